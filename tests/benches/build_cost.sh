@@ -11,7 +11,7 @@ measure() { # label, command...
     # shellcheck disable=SC2086
     row "$label" $spent
 }
-measure "the checker and its example, to the first counterexample" bash -c 'cargo run -q -p quorate-checker --example mirror || true'
+measure "the checker and its example, to the first counterexample" bash -c 'cargo run -q --example mirror || true'
 measure "the rest of what cargo model check needs, to the first verdict" cargo model check register --world two-gets
 measure "all tests, compiled" cargo test --workspace --no-run
 file=src/protocols/consensus/raft/election.rs
