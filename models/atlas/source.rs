@@ -113,15 +113,30 @@ impl Sources {
             .collect()
     }
 
+    /// The checks of mutants that contain this text.
+    fn checks(&self, text: &str) -> impl Iterator<Item = (&File, Range<usize>)> {
+        self.0.iter().flat_map(move |file| {
+            file.find(text).filter_map(move |at| {
+                let mut around = file.outwards(at).map(|at| file.statement(at));
+                Some((file, around.find(|lines| is_check(&file.text(lines)))?))
+            })
+        })
+    }
+
     /// The check that declares a mutant, and the functions in which it differs from the correct machine.
     pub(crate) fn mutant(&self, name: &str) -> Option<Value> {
-        let literal = format!("{name:?}");
-        let (home, check) = self.0.iter().find_map(|file| {
-            let mut around = file
-                .find(&literal)
-                .flat_map(|at| file.outwards(at))
-                .map(|at| file.statement(at));
-            Some((file, around.find(|lines| is_check(&file.text(lines)))?))
+        // A check without a name of its own is named after its variant.
+        let capital = |word: &str| {
+            word.split_at_checked(1)
+                .map(|(first, rest)| first.to_uppercase() + rest)
+        };
+        let variant: String = name.split('-').filter_map(capital).collect();
+        let is_unnamed =
+            |code: &str| !code.contains(".named(") && words(code).any(|word| word == variant);
+        let named = self.checks(&format!("{name:?}")).next();
+        let (home, check) = named.or_else(|| {
+            self.checks(&variant)
+                .find(|(file, lines)| is_unnamed(&file.text(lines)))
         })?;
         let all: Vec<&str> = self.0.iter().flat_map(File::bugs).collect();
         let mut declaration = home.text(&check);

@@ -19,6 +19,7 @@ pub mod membership;
 pub mod merkle;
 pub mod paxos_commit;
 pub mod pbft;
+mod prelude;
 pub mod raft;
 pub mod rebalance;
 pub mod reference_models;

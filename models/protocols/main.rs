@@ -17,13 +17,8 @@ fn main() -> ExitCode {
         quorate_models::export(registry, out)?;
         // A program of its own, so that no other command waits for a template library to compile.
         let mut cargo = Command::new(env!("CARGO"));
-        cargo.args([
-            "run",
-            "-q",
-            "--manifest-path",
-            &format!("{ROOT}/models/atlas/Cargo.toml"),
-            "--",
-        ]);
+        cargo.args(["run", "-q", "--bin", "quorate-atlas", "--manifest-path"]);
+        cargo.args([&format!("{ROOT}/Cargo.toml"), "--"]);
         quorate_checker::export::render(cargo.arg(out).arg(ROOT))
     })
 }

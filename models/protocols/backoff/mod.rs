@@ -1,19 +1,12 @@
 //! The model of [`quorate_protocols::clients::backoff`].
 
-use std::collections::BTreeSet;
-use std::fmt;
-
-use quorate_checker::check::{Check, Protocol};
-use quorate_checker::ghost::{Ghost, Violations};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::nobody_waits;
-use quorate_checker::world::{Disk, World};
-use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_protocols::clients::backoff::{Backoff, Call, Event, Timer};
 
 mod mutants;
 
 use mutants::Mutant;
+
+use crate::prelude::*;
 
 /// An executed request was the only one in its slot.
 const ALONE: &str = "one request per slot";
@@ -136,10 +129,8 @@ fn correct(name: &str, clients: usize) -> Model {
         })
 }
 
-fn mutant(mutant: Mutant, name: &str, clients: usize) -> Model {
-    world(name, clients, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, clients: usize) -> Model {
+    world(&name_of(mutant), clients, &with(mutant))
 }
 
 /// Back-off, its worlds and its mutants.
@@ -181,32 +172,30 @@ fn worlds() -> Vec<Check> {
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(OVERLAPS_END, 5, || {
-            mutant(Mutant::NoJitter, "no-jitter", 2)
+            mutant(Mutant::NoJitter, 2)
                 .describe("delays double but are not random: two clients collide for ever")
         }),
         Check::violates(OVERLAPS_END, 5, || {
-            mutant(Mutant::NeverDoubles, "never-doubles", 3).describe(
+            mutant(Mutant::NeverDoubles, 3).describe(
                 "delays are random but do not double: two slots are too few for three clients",
             )
         }),
         Check::violates(OVERLAPS_END, 5, || {
-            mutant(Mutant::NoDelay, "no-delay", 2)
+            mutant(Mutant::NoDelay, 2)
                 .describe("a client whose request overlapped retries without a delay")
         }),
         Check::violates(SERVED, 1, || {
-            mutant(Mutant::NoTimeout, "no-timeout", 2)
-                .describe("a client waits for an answer without a time-out")
+            mutant(Mutant::NoTimeout, 2).describe("a client waits for an answer without a time-out")
         }),
         Check::violates(BOUNDED, 10, || {
-            mutant(Mutant::UnboundedDelay, "unbounded-delay", 2)
-                .describe("delays double without a bound")
+            mutant(Mutant::UnboundedDelay, 2).describe("delays double without a bound")
         }),
         Check::violates(ALONE, 5, || {
-            mutant(Mutant::ExecutesCollisions, "executes-collisions", 2)
+            mutant(Mutant::ExecutesCollisions, 2)
                 .describe("the server executes every request of a slot")
         }),
         Check::violates(DONE_ONCE, 5, || {
-            mutant(Mutant::NoDeduplication, "no-deduplication", 2)
+            mutant(Mutant::NoDeduplication, 2)
                 .describe("the server does not record executed requests")
         }),
     ]

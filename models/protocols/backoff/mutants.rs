@@ -5,12 +5,9 @@
     reason = "each mutant changes one thing and leaves the rest alone"
 )]
 
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, Machine as _, Outbox, Output, State};
 use quorate_protocols::clients::backoff::{Backoff, Durable, Event, Message, Timer};
+
+use crate::prelude::*;
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,15 +1,11 @@
 //! The history variable of batching: the calls, the log, and the replies.
 
-use std::collections::BTreeSet;
-use std::fmt;
-
-use quorate_checker::ghost::{Ghost, Violations};
-use quorate_machine::{CallId, Machine, Map, NodeId};
 use quorate_protocols::clients::batch::{Call, Event, Outcome};
 
 use super::{
     ANSWERED_ONCE, BOUNDS, BYTES_MAX, DONE_ONCE, ITEM_BYTES_MAX, ITEMS_MAX, ITS_OWN, ORDER, READ,
 };
+use crate::prelude::*;
 
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct History {

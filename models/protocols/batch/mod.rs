@@ -1,10 +1,5 @@
 //! The model of [`quorate_protocols::clients::batch`].
 
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Envelope, Node, nobody_waits};
-use quorate_checker::world::{Disk, World};
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message};
 
 mod history;
@@ -12,6 +7,8 @@ mod mutants;
 
 use history::{History, Reached};
 use mutants::Mutant;
+
+use crate::prelude::*;
 
 /// No item is appended twice.
 const DONE_ONCE: &str = "executed at most once";
@@ -136,10 +133,8 @@ fn correct(name: &str, batchers: usize, room: u32, scripts: Scripts) -> Model {
     world(name, batchers, room, scripts, &Variant::correct).drop_obsolete(|_, _| true, is_obsolete)
 }
 
-fn mutant(mutant: Mutant, name: &str, room: u32, scripts: Scripts) -> Model {
-    world(name, 1, room, scripts, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, room: u32, scripts: Scripts) -> Model {
+    world(&name_of(mutant), 1, room, scripts, &with(mutant))
 }
 
 /// Batching, its worlds and its mutants.
@@ -207,73 +202,56 @@ fn worlds() -> Vec<Check> {
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(DONE_ONCE, 6, || {
-            mutant(
-                Mutant::RetryWithNewSerials,
-                "retry-with-new-serials",
-                1,
-                TWO,
-            )
-            .describe("a batcher sends all of a partly appended batch again, under new serials")
+            mutant(Mutant::RetryWithNewSerials, 1, TWO)
+                .describe("a batcher sends all of a partly appended batch again, under new serials")
         }),
         Check::violates(DONE_ONCE, 4, || {
-            mutant(Mutant::NoSerials, "no-serials", 9, ONE)
-                .describe("the server appends repeated items")
+            mutant(Mutant::NoSerials, 9, ONE).describe("the server appends repeated items")
         }),
         Check::violates(DONE_ONCE, 6, || {
-            mutant(Mutant::SerialsNotPersisted, "serials-not-persisted", 9, ONE)
+            mutant(Mutant::SerialsNotPersisted, 9, ONE)
                 .describe("the server forgets in a crash which items it appended")
                 .crashes(NodeSet::first(1), 1)
         }),
         Check::violates(ORDER, 10, || {
-            mutant(Mutant::RequeuesAtTheEnd, "requeues-at-the-end", 1, THREE)
+            mutant(Mutant::RequeuesAtTheEnd, 1, THREE)
                 .describe("items that the server had no capacity for go to the end of the queue")
         }),
         Check::violates(ORDER, 3, || {
-            mutant(Mutant::NewestFirst, "newest-first", 9, TWO)
-                .describe("a batcher sends the newest item first")
+            mutant(Mutant::NewestFirst, 9, TWO).describe("a batcher sends the newest item first")
         }),
         Check::violates(ITS_OWN, 4, || {
-            mutant(
-                Mutant::IgnoresPartialAppend,
-                "ignores-partial-append",
-                1,
-                TWO,
-            )
-            .describe("a batcher takes a partly appended batch for complete")
+            mutant(Mutant::IgnoresPartialAppend, 1, TWO)
+                .describe("a batcher takes a partly appended batch for complete")
         }),
         Check::violates(ITS_OWN, 7, || {
-            mutant(Mutant::AcceptsStaleReply, "accepts-stale-reply", 9, ONE)
+            mutant(Mutant::AcceptsStaleReply, 9, ONE)
                 .describe("a batcher takes the answer to an earlier batch for the present one's")
         }),
         Check::violates(ITS_OWN, 4, || {
-            mutant(Mutant::OneFailsAll, "one-fails-all", 9, ONE_TOO_LONG)
+            mutant(Mutant::OneFailsAll, 9, ONE_TOO_LONG)
                 .describe("the server refuses a whole batch because one item is too long")
         }),
         Check::violates(ITS_OWN, 8, || {
-            mutant(
-                Mutant::IncarnationForgotten,
-                "incarnation-forgotten",
-                9,
-                ONE,
-            )
-            .describe("a batcher that restarts uses the serials of its last incarnation again")
-            .crashes(NodeSet::first(2), 1)
+            mutant(Mutant::IncarnationForgotten, 9, ONE)
+                .describe("a batcher that restarts uses the serials of its last incarnation again")
+                .crashes(NodeSet::first(2), 1)
         }),
         Check::violates(ANSWERED_ONCE, 5, || {
-            mutant(Mutant::RepliesTwice, "replies-twice", 9, ONE)
+            mutant(Mutant::RepliesTwice, 9, ONE)
                 .describe("a batcher replies to its calls once for each answer that arrives")
         }),
         Check::violates(BOUNDS, 7, || {
-            mutant(Mutant::UnboundedBatch, "unbounded-batch", 9, FOUR)
+            mutant(Mutant::UnboundedBatch, 9, FOUR)
                 .describe("a batcher sends its whole queue in one batch")
         }),
         Check::violates(CALLS_RETURN, 0, || {
-            mutant(Mutant::NeverLingers, "waits-until-full", 9, ONE)
+            mutant(Mutant::NeverLingers, 9, ONE)
+                .named("waits-until-full")
                 .describe("a batch that is not full waits for more items without a timer")
         }),
         Check::violates(CALLS_RETURN, 2, || {
-            mutant(Mutant::NoRetry, "no-retry", 9, ONE)
-                .describe("a batcher does not send a lost batch again")
+            mutant(Mutant::NoRetry, 9, ONE).describe("a batcher does not send a lost batch again")
         }),
     ]
 }

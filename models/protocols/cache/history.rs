@@ -1,10 +1,7 @@
 //! The history variable of the cache: the puts, and what each cache returned at which of its ticks.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::fmt;
+use std::collections::VecDeque;
 
-use quorate_checker::ghost::{Ghost, Violations};
-use quorate_machine::{CallId, Machine, Map, NodeId};
 use quorate_protocols::clients::cache::{
     Age, Call, Event, Fallback, Need, Reach, RequestId, Version,
 };
@@ -13,6 +10,7 @@ use super::{
     AGE, BOUND, CURRENT, DONE_ONCE, EVERYWHERE, KEPT_TICKS, LIFETIME_TICKS, NEVER_BACK,
     WHAT_WAS_PUT, value_of,
 };
+use crate::prelude::*;
 
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct History {

@@ -1,10 +1,5 @@
 //! The model of [`quorate_protocols::clients::cache`].
 
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Envelope, Node, nobody_waits};
-use quorate_checker::world::{Disk, World};
-use quorate_machine::{CallId, NodeId, NodeSet};
 use quorate_protocols::clients::cache::{
     Cache, Call, Event, Fallback, Message, Need, RequestId, Waiting,
 };
@@ -14,6 +9,8 @@ mod mutants;
 
 use history::{History, Reached};
 use mutants::Mutant;
+
+use crate::prelude::*;
 
 /// A value with age `a` was the store's less than `a + 1` ticks ago.
 const AGE: &str = "reported age is an upper bound";
@@ -194,10 +191,8 @@ fn correct(name: &str, caches: usize, scripts: Scripts) -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-fn mutant(mutant: Mutant, name: &str, scripts: Scripts) -> Model {
-    world(name, 1, scripts, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, scripts: Scripts) -> Model {
+    world(&name_of(mutant), 1, scripts, &with(mutant))
 }
 
 /// The cache, its worlds and its mutants.
@@ -259,82 +254,59 @@ fn worlds() -> Vec<Check> {
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(EVERYWHERE, 9, || {
-            mutant(Mutant::StaleSet, "stale-set", PUT_AND_GETS)
+            mutant(Mutant::StaleSet, PUT_AND_GETS)
                 .describe("a cache keeps the answer to a fetch that it sent before an invalidation")
         }),
         Check::violates(EVERYWHERE, 7, || {
-            mutant(
-                Mutant::AckBeforeInvalidation,
-                "ack-before-invalidation",
-                PUT_AND_GETS,
+            mutant(Mutant::AckBeforeInvalidation, PUT_AND_GETS).describe(
+                "the store reports a put to be everywhere before the caches have invalidated",
             )
-            .describe("the store reports a put to be everywhere before the caches have invalidated")
         }),
         Check::violates(EVERYWHERE, 8, || {
-            mutant(
-                Mutant::TimeoutCountsAsAck,
-                "timeout-counts-as-ack",
-                PUT_AND_GETS,
-            )
-            .describe(
+            mutant(Mutant::TimeoutCountsAsAck, PUT_AND_GETS).describe(
                 "the store takes a cache that does not answer in time for one without older values",
             )
         }),
         Check::violates(AGE, 7, || {
-            mutant(Mutant::AgeFromAnswer, "age-from-answer", PUT_AND_GETS)
+            mutant(Mutant::AgeFromAnswer, PUT_AND_GETS)
                 .describe("the age counts from the store's answer, not from the request")
         }),
         Check::violates(AGE, 7, || {
-            mutant(Mutant::NeverAges, "never-ages", PUT_AND_GETS)
-                .describe("cached values do not age")
+            mutant(Mutant::NeverAges, PUT_AND_GETS).describe("cached values do not age")
         }),
         Check::violates(BOUND, 5, || {
-            mutant(Mutant::AlwaysFallsBack, "always-falls-back", GETS)
+            mutant(Mutant::AlwaysFallsBack, GETS)
                 .describe("if the store does not answer, every get falls back to a cached value")
         }),
         Check::violates(BOUND, 6, || {
-            mutant(Mutant::TooOld, "falls-back-too-far", GET_AND_FRESH)
+            mutant(Mutant::TooOld, GET_AND_FRESH)
+                .named("falls-back-too-far")
                 .describe("a get that accepts some staleness gets a value of any age")
         }),
         Check::violates(CURRENT, 7, || {
-            mutant(
-                Mutant::FallbackMarkedCurrent,
-                "fallback-marked-current",
-                PUT_AND_OLD,
-            )
-            .describe("a fallback is marked as current")
+            mutant(Mutant::FallbackMarkedCurrent, PUT_AND_OLD)
+                .describe("a fallback is marked as current")
         }),
         Check::violates(CURRENT, 6, || {
-            mutant(
-                Mutant::JoinsEarlierFetch,
-                "joins-earlier-fetch",
-                PUT_AND_CURRENT,
-            )
-            .describe("a get of the current value accepts the answer to an earlier fetch")
+            mutant(Mutant::JoinsEarlierFetch, PUT_AND_CURRENT)
+                .describe("a get of the current value accepts the answer to an earlier fetch")
         }),
         Check::violates(CURRENT, 8, || {
-            mutant(
-                Mutant::IncarnationForgotten,
-                "incarnation-forgotten",
-                TWO_CURRENT,
-            )
-            .describe("a cache that restarts uses the request ids of its last incarnation again")
-            .crashes(NodeSet::first(2), 1)
+            mutant(Mutant::IncarnationForgotten, TWO_CURRENT)
+                .describe(
+                    "a cache that restarts uses the request ids of its last incarnation again",
+                )
+                .crashes(NodeSet::first(2), 1)
         }),
         Check::violates(NEVER_BACK, 8, || {
-            mutant(
-                Mutant::AcceptsStaleReply,
-                "accepts-stale-reply",
-                TWO_CURRENT,
-            )
-            .describe("a cache accepts the answer to an earlier fetch")
+            mutant(Mutant::AcceptsStaleReply, TWO_CURRENT)
+                .describe("a cache accepts the answer to an earlier fetch")
         }),
         Check::violates(DONE_ONCE, 3, || {
-            mutant(Mutant::NoDeduplication, "no-deduplication", PUT_ALONE)
-                .describe("the store executes repeated puts")
+            mutant(Mutant::NoDeduplication, PUT_ALONE).describe("the store executes repeated puts")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(Mutant::NoTimeout, "no-timeout", PUT_AND_GET)
+            mutant(Mutant::NoTimeout, PUT_AND_GET)
                 .describe("a cache waits for the store without a time-out")
         }),
     ]

@@ -1,15 +1,13 @@
 //! The history variable of the CAP store.
 
-use std::fmt;
-
-use quorate_machine::{CallId, Element, Machine, Map, NodeId, NodeSet};
+use quorate_machine::Element;
 use quorate_protocols::storage::cap::{Call, Effect, Epoch, Event, Refusal, Tag};
 
 use super::properties::{
     EFFECTS_LATER, EPOCH_ONCE, NOT_BACK, READS_NOT_BACK, REFUSED, RETURN_ONCE, RYW,
 };
 use super::sequential::{Calls, is_sequential};
-use quorate_checker::ghost::{Ghost, Violations};
+use crate::prelude::*;
 use quorate_checker::histories::{self, OperationId, Register, RegisterCall, RegisterReply};
 
 type Reply = RegisterReply<Option<String>>;

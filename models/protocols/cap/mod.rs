@@ -1,14 +1,9 @@
 //! Worlds, properties and mutants of [`quorate_protocols::storage::cap`].
 
-use quorate_machine::{CallId, NodeId, NodeSet};
 use quorate_protocols::storage::cap::{Call, Cap, Event, Level, Message, Setting, Tag};
 
-use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Client, Snapshot, nobody_waits};
-use quorate_checker::world::{AnyWorld, Disk, World};
+use quorate_checker::state::Client;
+use quorate_checker::world::AnyWorld;
 
 pub(crate) mod during_faults;
 mod history;
@@ -29,6 +24,8 @@ use properties::{
     MAJORITY_SERVES, MINORITY, NOT_BACK, ONE_VALUE, READS_NOT_BACK, REFUSED, RETURN_ONCE, RYW,
     STAYS, of_ap, of_cp,
 };
+
+use crate::prelude::*;
 pub use sequential::Calls;
 pub use sequential::is_sequential;
 
@@ -202,27 +199,23 @@ pub(crate) fn of_sessions(setting: Setting, scripts: Scripts, make: Make<'_, Cap
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-fn make(mutant: Mutant) -> impl Fn(Cap) -> Variant<Cap> {
-    move |correct| Variant::mutant(correct, mutant)
-}
-
 /// A mutant in CP. No message is dropped: what is obsolete to the correct machine need not be to a mutant.
 fn cp_mutant(mutant: Mutant, scripts: Scripts, faults: Faults) -> Model {
-    let world = world(3, CP_ONCE, scripts, Detail::Calls, &make(mutant));
+    let world = world(3, CP_ONCE, scripts, Detail::Calls, &with(mutant));
     faulty(of_cp(world), faults)
 }
 
 /// A mutant in CP, and the property [`MAJORITY_SERVES`].
 fn unavailable_cp_mutant(mutant: Mutant, faults: Faults) -> Model {
     serving(MAJORITY_SERVES, Required::InMajority, || {
-        faulty(world(3, CP, &["?"], Detail::Calls, &make(mutant)), faults)
+        faulty(world(3, CP, &["?"], Detail::Calls, &with(mutant)), faults)
     })
 }
 
 /// [`Mutant::RewritesUnderLaterEpoch`] among two nodes. To it, a [`Message::Behind`] is obsolete only when
 /// its operation has ended.
 fn rewriting_mutant(scripts: Scripts) -> Model {
-    let make = &make(Mutant::RewritesUnderLaterEpoch);
+    let make = &with(Mutant::RewritesUnderLaterEpoch);
     let world = of_cp(world(2, CP, scripts, Detail::Calls, make));
     world.drop_obsolete(obsolete_at_sender, |sent, to| match sent.message {
         Message::Behind { operation, .. } => pending(to, *operation).is_none(),
@@ -237,7 +230,7 @@ fn rewriting_mutant(scripts: Scripts) -> Model {
 /// A mutant in AP, among two nodes. [`CONVERGENCE`] is checked once all calls are made, so that traces show
 /// them.
 fn ap_mutant(mutant: Mutant, scripts: Scripts, faults: Faults) -> Model {
-    let make = &make(mutant);
+    let make = &with(mutant);
     let world = || of_ap(world(2, Setting::AP, scripts, Detail::Order, make));
     let finished = world();
     let world = (world().except(CONVERGENCE)).recovers_with(
@@ -501,7 +494,7 @@ fn weakened() -> Vec<Check> {
                 reads: Level::Local,
                 writes: Level::All,
             };
-            let make = &make(Mutant::CountsOnlyReachable);
+            let make = &with(Mutant::CountsOnlyReachable);
             world(3, setting, &["A?"], Detail::Order, make)
                 .always_observed(RYW, |seen| !seen.ghost.violates(RYW))
                 .named("all-of-the-reachable")

@@ -2,12 +2,11 @@
 //!
 //! [`World::drop_obsolete`]: quorate_checker::world::World::drop_obsolete
 
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::{Envelope, Node};
-use quorate_machine::NodeId;
 use quorate_protocols::storage::cap::{
     Cap, Durable, Goal, Message, Operation, Pending, Phase, Version,
 };
+
+use crate::prelude::*;
 
 /// The operation, if it is pending at this node.
 pub(super) fn pending(

@@ -1,13 +1,10 @@
 //! Properties of the CAP store.
 
-use std::collections::BTreeMap;
-
-use quorate_machine::NodeSet;
 use quorate_protocols::storage::cap::Message;
 use quorate_protocols::values::clock::Stamp;
 
 use super::{KEY, Model, ROUNDS, State, recovering};
-use quorate_checker::state::nobody_waits;
+use crate::prelude::*;
 
 /// Each operation takes effect at one moment between call and return.
 pub(super) const LINEARIZABLE: &str = "linearizable";

@@ -1,9 +1,6 @@
 //! Commands with request ids, in CP: each takes effect once, whoever leads and whatever is written in
 //! between.
 
-use std::fmt;
-
-use quorate_machine::{CallId, Input, Machine, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::cap::{Call, Cap, Effect, Event, Message, Setting};
 use quorate_protocols::values::kv::{self, Reply, RequestId};
 
@@ -14,10 +11,7 @@ use crate::kv::{
     CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, ignore_conflict, operation_id,
     without_expiry,
 };
-use quorate_checker::check::Check;
-use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::{Make, Mutation, Variant};
-use quorate_checker::world::World;
+use crate::prelude::*;
 
 /// The commands of clients, and their replies.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
@@ -163,9 +157,7 @@ pub(super) fn worlds() -> Vec<Check> {
 
 pub(super) fn mutants() -> Vec<Check> {
     let mutant = |mutant: Mutant, nodes, clients_max, scripts| {
-        world(nodes, clients_max, scripts, &move |correct| {
-            Variant::mutant(correct, mutant)
-        })
+        world(nodes, clients_max, scripts, &with(mutant))
     };
     vec![
         Check::violates(LINEARIZABLE, 7, move || {

@@ -1,21 +1,16 @@
 //! The happened-before relation of updates, their deliveries, and the sessions of clients.
 
-use std::collections::BTreeSet;
-use std::fmt;
-
 use quorate_checker::causality::{Operation, convergent};
-use quorate_checker::ghost::{Ghost, Violations};
 use quorate_checker::symmetry::Permutation;
-use quorate_machine::{CallId, Map, NodeId};
 use quorate_protocols::storage::causal::{Call, Event, Update};
 use quorate_protocols::values::clock::{Dot, Relation};
-use serde::{Deserialize, Serialize};
 
 use super::member::Member;
 use super::{
     CAUSAL_DELIVERY, CLOCK_ORDER, CONVERGENT, FIFO, MONOTONIC_READS, MONOTONIC_WRITES, NO_CREATION,
     NO_DUPLICATION, READ_YOUR_WRITES, WRITES_FOLLOW_READS,
 };
+use crate::prelude::*;
 
 type Dots = BTreeSet<Dot>;
 

@@ -4,15 +4,10 @@
 //! token is a message: the node that answers sends it to all nodes, and the next call of the session begins
 //! at its node when the token arrives there. A session whose token is lost ends.
 
-use std::fmt;
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_checker::mutant::Variant;
-use quorate_machine::{CallId, Machine, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::causal::{self, Call, Causal, Durable, Event, Timer};
 use quorate_protocols::values::clock::Vector;
-use serde::{Deserialize, Serialize};
+
+use crate::prelude::*;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Member {

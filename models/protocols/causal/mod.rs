@@ -4,11 +4,6 @@
 //! checked. In the second, clients carry their tokens from node to node, and the guarantees of their sessions
 //! are checked.
 
-use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::world::{Disk, World};
-use quorate_machine::NodeSet;
 use quorate_protocols::storage::causal::{Call, Causal};
 use quorate_protocols::values::clock::Vector;
 
@@ -26,6 +21,8 @@ use properties::{
     with_answers, with_broadcast_properties, with_conflicts, with_premise, with_series,
     with_session_properties, with_survivors,
 };
+
+use crate::prelude::*;
 
 /// No node delivers an update twice.
 pub const NO_DUPLICATION: &str = "no duplication";
@@ -284,180 +281,133 @@ fn session_worlds() -> Vec<Check> {
 }
 
 /// A world of a mutant. It keeps obsolete messages, since the reduction is proven for the correct machine.
-fn mutant(mutant: Mutant, name: &str, cluster: Cluster, clients: &[&str]) -> Model {
-    broadcasts(name, cluster, clients, &|correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
+    broadcasts(&name_of(mutant), cluster, clients, &with(mutant))
 }
 
 fn broadcast_mutants() -> Vec<Check> {
     vec![
         Check::violates(NO_NEEDLESS_DELAY, 2, || {
-            mutant(Mutant::MergedFirst, "merged-first", TWO, &["xA"]).describe(
+            mutant(Mutant::MergedFirst, TWO, &["xA"]).describe(
                 "the stamp of an update is merged before the check whether it is the next",
             )
         }),
         Check::violates(NO_NEEDLESS_DELAY, 4, || {
-            mutant(Mutant::ReceiptTicks, "receipt-ticks", TWO, &["xA", "xB"])
+            mutant(Mutant::ReceiptTicks, TWO, &["xA", "xB"])
                 .describe("a receipt counts in the clock that numbers the node's own updates")
         }),
         Check::violates(NO_DUPLICATION, 5, || {
-            mutant(
-                Mutant::BatchByOneClock,
-                "batch-by-one-clock",
-                TWO,
-                &["xA xB"],
+            mutant(Mutant::BatchByOneClock, TWO, &["xA xB"]).describe(
+                "all held updates are checked against one clock and then delivered together",
             )
-            .describe("all held updates are checked against one clock and then delivered together")
         }),
         Check::violates(BOUNDED, 3, || {
-            mutant(Mutant::DuplicatesHeld, "duplicates-held", TWO, &["xA"])
+            mutant(Mutant::DuplicatesHeld, TWO, &["xA"])
                 .describe("an update that was delivered and arrives again is held back forever")
         }),
         Check::violates(BOUNDED, 5, || {
             let cluster = Cluster { held_max: 1, ..TWO };
             let clients = &["xA xB xC"];
-            mutant(
-                Mutant::HeldWithoutBound,
-                "held-without-bound",
-                cluster,
-                clients,
-            )
-            .describe("the hold-back queue has no limit")
+            mutant(Mutant::HeldWithoutBound, cluster, clients)
+                .describe("the hold-back queue has no limit")
         }),
         Check::violates(CLOCK_ORDER, 3, || {
             let clients = &["xA", "yB"];
-            mutant(
-                Mutant::LaterMembersDropped,
-                "later-members-dropped",
-                THREE,
-                clients,
-            )
-            .describe("stamps leave out the counts of n2, which joined later")
+            mutant(Mutant::LaterMembersDropped, THREE, clients)
+                .describe("stamps leave out the counts of n2, which joined later")
         }),
         Check::violates(CONVERGENCE, 4, || {
-            mutant(Mutant::ArrivalWins, "arrival-wins", TWO, &["xA", "xB"])
+            mutant(Mutant::ArrivalWins, TWO, &["xA", "xB"])
                 .describe("the last update of a key to arrive wins")
         }),
         Check::violates(DELIVERY, 1, || {
-            mutant(Mutant::SentOnce, "sent-once", TWO, &["xA"]).describe("updates are sent once")
+            mutant(Mutant::SentOnce, TWO, &["xA"]).describe("updates are sent once")
         }),
         Check::violates(CAUSAL_DELIVERY, 4, || {
-            mutant(Mutant::StampNotSent, "stamp-not-sent", THREE, &["xA", "yB"])
+            mutant(Mutant::StampNotSent, THREE, &["xA", "yB"])
                 .describe("a message has the number of its update, and not the causes")
         }),
         Check::violates(CAUSAL_DELIVERY, 4, || {
-            mutant(
-                Mutant::FifoForCausal,
-                "fifo-for-causal",
-                THREE,
-                &["xA", "yB"],
-            )
-            .describe("the next update of a node is delivered, whatever its causes")
+            mutant(Mutant::FifoForCausal, THREE, &["xA", "yB"])
+                .describe("the next update of a node is delivered, whatever its causes")
         }),
         Check::violates(FIFO, 3, || {
-            mutant(
-                Mutant::DeliversPastGaps,
-                "delivers-past-gaps",
-                TWO,
-                &["xA xB"],
-            )
-            .describe("any later update of a node is delivered, not only the next")
+            mutant(Mutant::DeliversPastGaps, TWO, &["xA xB"])
+                .describe("any later update of a node is delivered, not only the next")
         }),
         Check::violates(NO_NEEDLESS_DELAY, 4, || {
-            mutant(
-                Mutant::DependencyOffByOne,
-                "dependency-off-by-one",
-                TWO,
-                &["xA", "xB"],
-            )
-            .describe(
+            mutant(Mutant::DependencyOffByOne, TWO, &["xA", "xB"]).describe(
                 "an update waits for one more update of each other node than its stamp counts",
             )
         }),
         Check::violates(CLOCK_ORDER, 2, || {
-            mutant(
-                Mutant::SentBeforeCounted,
-                "sent-before-counted",
-                TWO,
-                &["xA", "xB"],
-            )
-            .describe("the stamp is made before the update is counted")
+            mutant(Mutant::SentBeforeCounted, TWO, &["xA", "xB"])
+                .describe("the stamp is made before the update is counted")
         }),
         Check::violates(NO_DUPLICATION, 2, || {
-            mutant(Mutant::SelfDelivery, "self-delivery", TWO, &["xA"]).describe(
+            mutant(Mutant::SelfDelivery, TWO, &["xA"]).describe(
                 "a node sends its updates to itself too, as first written by Raynal et al., 1991",
             )
         }),
         Check::violates(FORGOTTEN, 4, || {
             let clients = &["xA xB"];
-            mutant(
-                Mutant::HeldIsAcknowledged,
-                "held-is-acknowledged",
-                TWO,
-                clients,
+            mutant(Mutant::HeldIsAcknowledged, TWO, clients).describe(
+                "held updates are acknowledged, and with them the missing ones before them",
             )
-            .describe("held updates are acknowledged, and with them the missing ones before them")
         }),
         Check::violates(FORGOTTEN, 2, || {
-            mutant(
-                Mutant::TruncatesAtTwoAcks,
-                "truncates-at-two-acks",
-                THREE,
-                &["xA"],
-            )
-            .describe("a log forgets an update that two nodes have delivered")
+            mutant(Mutant::TruncatesAtTwoAcks, THREE, &["xA"])
+                .describe("a log forgets an update that two nodes have delivered")
         }),
         Check::violates(NO_CREATION, 4, || {
-            mutant(Mutant::ClockForgotten, "clock-forgotten", TWO, &["xA xB"])
+            mutant(Mutant::ClockForgotten, TWO, &["xA xB"])
                 .describe("the clock begins anew after a restart, and so do the names of updates")
                 .crashes(TWO.all(), 1)
         }),
         Check::violates(SURVIVORS, 2, || {
-            survivors("resends-only-own-updates", &["xA"], &|correct| {
-                Variant::mutant(correct, Mutant::ResendsOnlyOwnUpdates)
-            })
+            survivors(
+                "resends-only-own-updates",
+                &["xA"],
+                &with(Mutant::ResendsOnlyOwnUpdates),
+            )
             .describe("a node resends only its own updates, and never those of a crashed node")
         }),
     ]
 }
 
 fn session_mutants() -> Vec<Check> {
-    let mutant = |mutant: Mutant, name: &str, clients: &[&str]| {
-        sessions(name, TWO_TOKENS, clients, &|correct| {
-            Variant::mutant(correct, mutant)
-        })
+    let mutant = |mutant: Mutant, clients: &[&str]| {
+        sessions(&name_of(mutant), TWO_TOKENS, clients, &with(mutant))
     };
     vec![
         Check::violates(CALLS_RETURN, 5, move || {
-            mutant(Mutant::WaitForever, "waits-for-ever", &["xA x?"])
+            mutant(Mutant::WaitForever, &["xA x?"])
+                .named("waits-for-ever")
                 .describe("a call waits without a timeout for an update that a disk has lost")
                 .crashes(TWO.all(), 1)
                 .disk(Disk::Lying)
         }),
         Check::violates(CALLS_RETURN, 2, move || {
-            mutant(Mutant::EqualIsConcurrent, "equal-is-concurrent", &["xA x?"])
+            mutant(Mutant::EqualIsConcurrent, &["xA x?"])
                 .describe("a call waits at a node whose clock equals its token")
         }),
         Check::violates(READ_YOUR_WRITES, 3, move || {
-            mutant(Mutant::TokenIgnored, "token-ignored", &["xA x?"])
-                .describe("nodes ignore the token")
+            mutant(Mutant::TokenIgnored, &["xA x?"]).describe("nodes ignore the token")
         }),
         Check::violates(READ_YOUR_WRITES, 6, move || {
-            mutant(Mutant::GapsCounted, "gaps-counted", &["xA xB x?"]).describe(
+            mutant(Mutant::GapsCounted, &["xA xB x?"]).describe(
                 "the clock counts held updates, and with them the missing ones before them",
             )
         }),
         Check::violates(MONOTONIC_READS, 4, move || {
-            mutant(Mutant::GetNotInToken, "get-not-in-token", &["xA", "x? x?"])
+            mutant(Mutant::GetNotInToken, &["xA", "x? x?"])
                 .describe("a get returns the token unchanged")
         }),
         Check::violates(MONOTONIC_WRITES, 3, move || {
-            mutant(Mutant::PutNotInToken, "put-not-in-token", &["xA yB"])
-                .describe("a put returns the token unchanged")
+            mutant(Mutant::PutNotInToken, &["xA yB"]).describe("a put returns the token unchanged")
         }),
         Check::violates(CONVERGENT, 6, move || {
-            mutant(Mutant::RankByOwnCount, "rank-by-own-count", &["xA xB x?"])
+            mutant(Mutant::RankByOwnCount, &["xA xB x?"])
                 .describe("of two versions the one with the larger count of its own node wins")
         }),
     ]

@@ -1,11 +1,10 @@
 //! Obsolete messages of the causal store.
 
-use quorate_checker::state::{Envelope, Node};
-use quorate_machine::NodeId;
 use quorate_protocols::storage::causal;
 use quorate_protocols::values::clock::Vector;
 
 use super::member::{Member, Message};
+use crate::prelude::*;
 
 /// True if the sender knows that the receiver has all that the update counts. It stays so, as disks keep what
 /// they acknowledge. A token is never obsolete: its client may arrive at any time.

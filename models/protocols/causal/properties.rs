@@ -1,8 +1,6 @@
 //! The properties of the causal store.
 
 use quorate_checker::causality::Operation;
-use quorate_checker::state::{Node, Snapshot};
-use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::storage::causal;
 use quorate_protocols::values::clock::{Dot, Vector};
 
@@ -13,6 +11,7 @@ use super::{
     FORGOTTEN, MONOTONIC_READS, MONOTONIC_WRITES, Model, NO_CREATION, NO_DUPLICATION,
     NO_NEEDLESS_DELAY, READ_YOUR_WRITES, SURVIVORS, WRITES_FOLLOW_READS,
 };
+use crate::prelude::*;
 
 /// The timers that may fire in a recovery. One at each node resends all that another may lack.
 const ROUNDS: u32 = 6;

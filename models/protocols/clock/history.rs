@@ -1,14 +1,10 @@
 //! The happened-before relation, by causes alone, and the properties of the timestamps of events.
 
-use std::fmt;
-
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::clock::Relation;
-
-use quorate_checker::ghost::{Ghost, Violations};
 
 use super::timestamping::{Event, EventId, Process, Rules};
 use super::{CLOCK_CONDITION, COUNTED, STRONG_CLOCK_CONDITION, UNIQUE};
+use crate::prelude::*;
 
 /// The history variable.
 #[derive(Clone, PartialEq, Eq, Hash)]

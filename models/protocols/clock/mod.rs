@@ -4,11 +4,8 @@
 //! replicas keep [siblings], and the [abstraction](tla_abstraction) of a published specification allows
 //! counts to be compared with TLC.
 
-use quorate_checker::check::{Check, Protocol};
 use quorate_checker::ghost::NoGhost;
-use quorate_checker::state::{Envelope, Node};
-use quorate_checker::world::{Byzantine, World};
-use quorate_machine::{NodeId, NodeSet};
+use quorate_checker::world::Byzantine;
 use quorate_protocols::values::clock::{Hybrid, HybridTime, Stamp};
 
 mod history;
@@ -24,6 +21,8 @@ use timestamping::{
     Bounds, Durable, EventId, HybridRules, LamportRules, Message, Process, Rules, VectorRules,
 };
 use tla_abstraction::{Abstraction, AreOrdered, ReceiveRule};
+
+use crate::prelude::*;
 
 /// An event has a smaller timestamp than those that it happened before.
 pub const CLOCK_CONDITION: &str = "clock condition";

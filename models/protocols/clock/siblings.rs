@@ -6,13 +6,10 @@
 //! or twice, as two clients may have read the same versions. So every order of reads and writes is among the
 //! runs.
 
-use std::fmt;
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_machine::{Machine, Never, NodeId, NodeSet, Outbox, State, Value};
+use quorate_machine::{Never, Value};
 use quorate_protocols::values::clock::{Dot, Siblings, Vector};
-use serde::{Deserialize, Serialize};
+
+use crate::prelude::*;
 
 /// The versions of a key at a replica, and the rules for them.
 pub(super) trait Versioning:
@@ -144,17 +141,7 @@ pub(super) struct Durable<V> {
     pub(super) known: Known,
 }
 
-impl<V: Value + Default> quorate_machine::Durable for Durable<V> {
-    type Change = Self;
-
-    fn changes_since(&self, older: &Self) -> Vec<Self> {
-        (self != older).then(|| self.clone()).into_iter().collect()
-    }
-
-    fn apply(&mut self, change: Self) {
-        *self = change;
-    }
-}
+impl<V: Value> quorate_machine::Data for Durable<V> {}
 
 impl<V: Versioning> Machine for Replica<V> {
     type Call = ();

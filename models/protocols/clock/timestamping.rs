@@ -1,12 +1,9 @@
 //! Processes that timestamp their events and send the timestamps to each other.
 
-use std::fmt;
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State, Value};
+use quorate_machine::Value;
 use quorate_protocols::values::clock::{Hybrid, HybridTime, Lamport, Relation, Stamp, Vector};
-use serde::{Deserialize, Serialize};
+
+use crate::prelude::*;
 
 /// The use of a logical clock: its rules for events, and the order of its timestamps.
 pub(super) trait Rules:
@@ -193,17 +190,7 @@ pub(super) struct Durable<C> {
     pub(super) latest: u64,
 }
 
-impl<C: Value + Default> quorate_machine::Durable for Durable<C> {
-    type Change = Self;
-
-    fn changes_since(&self, older: &Self) -> Vec<Self> {
-        (self != older).then(|| self.clone()).into_iter().collect()
-    }
-
-    fn apply(&mut self, change: Self) {
-        *self = change;
-    }
-}
+impl<C: Value> quorate_machine::Data for Durable<C> {}
 
 impl<R: Rules> Machine for Process<R> {
     type Call = ();

@@ -5,14 +5,9 @@
 //! other. A process has room for one message, which the next one overwrites. Each step advances the physical
 //! clock of a process; then it sends a message, or receives the one it has, new or not.
 
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_machine::{Machine, NodeId, Outbox, State};
 use quorate_protocols::values::clock::{Hybrid, HybridTime};
-use serde::{Deserialize, Serialize};
 
-use quorate_checker::ghost::Ghost;
+use crate::prelude::*;
 
 /// The receive rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

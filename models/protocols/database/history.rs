@@ -1,14 +1,10 @@
 //! History of reads and writes: the order of the stamps that clients saw.
 
-use std::fmt;
-
-use quorate_checker::ghost::{Ghost, Violations};
-use quorate_checker::mutant::Variant;
-use quorate_machine::{CallId, Map, NodeId};
 use quorate_protocols::storage::database::{Call, Database, Event, Stamp, Value};
 
 use super::properties::{DELETED_STAYS, MONOTONIC, NEWER_WINS, REGULAR, RETURN_ONCE};
 use super::{KEY, answered_call, call_id};
+use crate::prelude::*;
 
 /// History of the key `x`.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]

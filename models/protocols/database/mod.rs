@@ -3,12 +3,6 @@
 //! Here are the worlds of reads and writes at consistency levels. `repair`, `transactions`, `request_ids` and
 //! `sessions` have those of their subjects.
 
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::{Make, Mutation, Variant};
-use quorate_checker::state::nobody_waits;
-use quorate_checker::world::{Disk, World};
-use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 use quorate_protocols::storage::database::{
     Call, Conflicts, Database, Event, Hints, Level, Placement, QuorumMode, ReadRepair, Token,
     Tombstones, Volatile,
@@ -32,6 +26,8 @@ use properties::{
     CALLS_RETURN, MONOTONIC, NEWER_WINS, ONE_VERSION, PLACEMENT, REGULAR, RETURN_ON_FAIR_RUNS,
     RETURN_ONCE, SERVED, VISIBLE, a_write_is_one_version, is_visible, only_replicas_have_it,
 };
+
+use crate::prelude::*;
 
 /// The key of most worlds.
 pub(crate) const KEY: &str = "x";
@@ -228,11 +224,6 @@ fn answered_call(event: &Event) -> CallId {
 
 type Model<G = History> = World<Variant<Database>, G>;
 
-/// Builds mutants with this bug.
-fn with(bug: impl Mutation<Database> + Copy) -> impl Fn(Database) -> Variant<Database> + Sync {
-    move |correct| Variant::mutant(correct, bug)
-}
-
 /// The id of the call after a recovery, and its clock reading: beyond those of all scripts.
 const NEW_CALL: u64 = 2_000;
 
@@ -343,8 +334,8 @@ fn correct(name: &str, cluster: Cluster, letters: &[&str]) -> Model {
 }
 
 /// A world of a mutant. It keeps obsolete messages, since they may matter to the mutant.
-fn mutant(name: &str, cluster: Cluster, letters: &[&str], bug: Mutant) -> Model {
-    world(name, cluster, letters, &with(bug))
+fn mutant(cluster: Cluster, letters: &[&str], bug: Mutant) -> Model {
+    world(&name_of(bug), cluster, letters, &with(bug))
 }
 
 /// The database, its worlds and its mutants.
@@ -480,61 +471,46 @@ fn worlds() -> Vec<Check> {
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(ONE_VERSION, 2, || {
-            mutant("stamp-per-replica", QUORUM, &["A"], Mutant::StampPerReplica)
+            mutant(QUORUM, &["A"], Mutant::StampPerReplica)
                 .describe("each replica gives a write its own stamp")
         }),
         Check::violates(REGULAR, 17, || {
-            let bug = Mutant::StampPerReplica;
-            mutant(
-                "stamp-per-replica-loses-write",
-                ONE_COORDINATOR,
-                &["ABr"],
-                bug,
-            )
-            .describe("each replica gives a write its own stamp, and a later write is lost")
+            mutant(ONE_COORDINATOR, &["ABr"], Mutant::StampPerReplica)
+                .named("stamp-per-replica-loses-write")
+                .describe("each replica gives a write its own stamp, and a later write is lost")
         }),
         Check::violates(PLACEMENT, 3, || {
             let two = Cluster {
                 replicas: 2,
                 ..ONE_COORDINATOR
             };
-            mutant(
-                "forwards-to-all-nodes",
-                two,
-                &["A"],
-                Mutant::ForwardsToAllNodes,
-            )
-            .describe("each replica forwards a write to all nodes, and they store it")
+            mutant(two, &["A"], Mutant::ForwardsToAllNodes)
+                .describe("each replica forwards a write to all nodes, and they store it")
         }),
         Check::violates(CALLS_RETURN, 0, || {
-            let bug = Mutant::IgnoresEmptyReplies;
-            mutant("ignores-empty-replies", ONE_COORDINATOR, &["r"], bug)
+            mutant(ONE_COORDINATOR, &["r"], Mutant::IgnoresEmptyReplies)
                 .describe("an answer without a value does not count")
         }),
         Check::violates(REGULAR, 9, || {
-            let bug = Mutant::QuorumOfTheUnsuspected;
-            mutant("quorum-of-the-unsuspected", QUORUM, &["2Ar"], bug)
+            mutant(QUORUM, &["2Ar"], Mutant::QuorumOfTheUnsuspected)
                 .describe("quorums are counted from the nodes that are not suspected")
         }),
         Check::violates(MONOTONIC, 12, || {
-            let bug = Mutant::RepairAfterTheAnswer;
-            mutant("repair-after-the-answer", QUORUM, &["A", "rr"], bug)
+            mutant(QUORUM, &["A", "rr"], Mutant::RepairAfterTheAnswer)
                 .describe("a read returns first and repairs afterwards")
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(REGULAR, 8, || {
-            let bug = Mutant::ReplyCountedTwice;
-            mutant("reply-counted-twice", ONE_COORDINATOR, &["Ar"], bug)
+            mutant(ONE_COORDINATOR, &["Ar"], Mutant::ReplyCountedTwice)
                 .describe("a repeated answer counts again")
         }),
         Check::violates(REGULAR, 16, || {
-            let bug = Mutant::StoreUnconditionally;
-            mutant("unconditional-store", ONE_COORDINATOR, &["ABr"], bug)
+            mutant(ONE_COORDINATOR, &["ABr"], Mutant::StoreUnconditionally)
+                .named("unconditional-store")
                 .describe("a replica stores the cell that arrives last, whatever its stamp")
         }),
         Check::violates(REGULAR, 13, || {
-            let bug = Mutant::IncarnationForgotten;
-            mutant("incarnation-forgotten", ONE_COORDINATOR, &["ABr"], bug)
+            mutant(ONE_COORDINATOR, &["ABr"], Mutant::IncarnationForgotten)
                 .describe("after a restart, operation numbers begin anew")
                 .crashes(ONE_COORDINATOR.nodes(), 1)
         }),
@@ -552,19 +528,14 @@ fn mutants() -> Vec<Check> {
             .describe("a read repairs every stale replica but the one that coordinates it")
         }),
         Check::violates(RETURN_ON_FAIR_RUNS, 4, || {
-            mutant(
-                "read-never-returns",
-                ONE_COORDINATOR,
-                &["r"],
-                Mutant::IgnoresEmptyReplies,
-            )
+            mutant(ONE_COORDINATOR, &["r"], Mutant::IgnoresEmptyReplies).named("read-never-returns")
             .describe(
                 "an answer without a value does not count, so a fair run ends with a read waiting",
             )
             .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant("no-retries", ONE_COORDINATOR, &["A"], Mutant::NoRetries)
+            mutant(ONE_COORDINATOR, &["A"], Mutant::NoRetries)
                 .describe("lost messages are not sent again")
         }),
     ]
@@ -640,7 +611,7 @@ fn obligations() -> Vec<Obligation> {
     };
     let obsolete = |name, letters: &'static [&'static str], bug| {
         Obligation::obsolete(name, move || {
-            mutant("", two(QUORUM), letters, bug)
+            mutant(two(QUORUM), letters, bug)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };

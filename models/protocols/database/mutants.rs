@@ -5,14 +5,13 @@
     reason = "each mutant changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::mutant::Mutation;
-use quorate_machine::{CallId, Input, Machine as _, Map, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::storage::database::{
     Cell, Database, Decision, Durable, Event, Fence, Hint, Message, OperationId, Outcome, Pending,
     Phase, Placement, Request, Stamp, Table, Task, Timer, Token, Volatile,
 };
 
 use super::KEY;
+use crate::prelude::*;
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

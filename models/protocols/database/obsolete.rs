@@ -1,12 +1,11 @@
 //! Obsolete messages of the database: see
 //! [`World::drop_obsolete`](quorate_checker::world::World::drop_obsolete).
 
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::{Envelope, Node};
-use quorate_machine::NodeId;
 use quorate_protocols::storage::database::{
     Cell, Database, Durable, Fence, Key, Message, OperationId, Phase, Reply, Stamp, Task, Volatile,
 };
+
+use crate::prelude::*;
 
 /// The database at one node, whatever machine embeds it.
 #[derive(Clone, Copy)]

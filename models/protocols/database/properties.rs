@@ -1,12 +1,9 @@
 //! Properties of the database.
 
-use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::{Node, Snapshot};
-use quorate_machine::NodeId;
 use quorate_protocols::storage::database::{Cell, Database, Durable, Message, Stamp};
 
 use super::{Cluster, History, KEY};
+use crate::prelude::*;
 
 /// A read returns nothing older than any write that returned before the read began.
 pub(crate) const REGULAR: &str = "regular";

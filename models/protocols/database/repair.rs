@@ -1,9 +1,5 @@
 //! Repair without reads: hints, anti-entropy, siblings, batches, and the collection of tombstones.
 
-use quorate_checker::check::{Check, Obligation};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::nobody_waits;
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
     Conflicts, Database, Durable, Hints, Level, ReadRepair, Timer, Tombstones,
 };
@@ -17,8 +13,9 @@ use super::properties::{
     have_converged, have_newest, nothing_comes_back,
 };
 use super::{
-    Cluster, History, KEY, LEVEL_ONE, Model, NO_READ_REPAIR, ROUNDS, SLOPPY, clients, with, world,
+    Cluster, History, KEY, LEVEL_ONE, Model, NO_READ_REPAIR, ROUNDS, SLOPPY, clients, world,
 };
+use crate::prelude::*;
 
 /// Anti-entropy alone repairs.
 const ANTI_ENTROPY: Cluster = Cluster {

@@ -1,16 +1,7 @@
 //! Commands with request ids: they take effect once, at whichever coordinator, between whatever writes, and
 //! after whatever deletes.
 
-use std::collections::BTreeMap;
-use std::fmt;
-
-use quorate_checker::check::{Check, Obligation};
-use quorate_checker::ghost::Ghost;
 use quorate_checker::histories::OperationId;
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Node, nobody_waits};
-use quorate_checker::world::World;
-use quorate_machine::{CallId, NodeId, NodeSet};
 use quorate_protocols::storage::database::{
     Attempt, Call, Database, Durable, Event, Failure, Level, Outcome, Pending, Phase, Task, Token,
     Version,
@@ -25,8 +16,9 @@ use super::properties::{
 };
 use super::repair::COLLECTED;
 use super::transactions::{ONE_BALLOT, TWO_BALLOTS};
-use super::{Cluster, KEY, NEW_CALL, ROUNDS, answered_call, call_id, serving, with};
+use super::{Cluster, KEY, NEW_CALL, ROUNDS, answered_call, call_id, serving};
 use crate::kv::{CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, operation_id};
+use crate::prelude::*;
 
 mod mutants;
 
@@ -219,8 +211,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
     world(name, cluster, clients, &Variant::correct)
 }
 
-fn mutant(name: &str, cluster: Cluster, clients: &[&str], bug: Mutant) -> Model {
-    world(name, cluster, clients, &with(bug))
+fn mutant(cluster: Cluster, clients: &[&str], bug: Mutant) -> Model {
+    world(&name_of(bug), cluster, clients, &with(bug))
 }
 
 /// True if a command has one moment in the records of all replicas.
@@ -443,71 +435,46 @@ pub(super) fn mutants() -> Vec<Check> {
                 .describe("a coordinator keeps a ballot that is older than the version it finds")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(
-                "unknown-reported-as-failed",
-                TWO,
-                &["+", "?"],
-                Mutant::UnknownReportedAsFailed,
-            )
-            .describe(
+            mutant(TWO, &["+", "?"], Mutant::UnknownReportedAsFailed).describe(
                 "a command that proposed a change and timed out is reported as without effect",
             )
         }),
         Check::violates(ONE_MOMENT, 22, || {
-            let (cluster, bug) = (RETRYING_AND_FORGETTING, Mutant::FreshAfterProposal);
-            mutant("fresh-after-proposal", cluster, &["!", "!"], bug)
+            let cluster = RETRYING_AND_FORGETTING;
+            mutant(cluster, &["!", "!"], Mutant::FreshAfterProposal)
                 .describe("a preempted command with a fresh request id is taken for not proposed")
         }),
         Check::violates(LINEARIZABLE, 13, || {
-            mutant("no-request-ids", TWO, &["+*"], Mutant::NoRequestIds)
-                .describe("a retry has another request id")
+            mutant(TWO, &["+*"], Mutant::NoRequestIds).describe("a retry has another request id")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(
-                "id-conflict-ignored",
-                TWO,
-                &["+="],
-                Mutant::IdConflictIgnored,
-            )
-            .describe("another command with the same request id gets the reply of the first")
+            mutant(TWO, &["+="], Mutant::IdConflictIgnored)
+                .describe("another command with the same request id gets the reply of the first")
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            let bug = Mutant::NewIdAfterPreemption;
-            mutant("new-id-after-preemption", RETRYING, &["+", "?"], bug)
+            mutant(RETRYING, &["+", "?"], Mutant::NewIdAfterPreemption)
                 .describe("a preempted command bids again by a new request id")
         }),
         Check::violates(LINEARIZABLE, 10, || {
-            mutant(
-                "retry-answered-locally",
-                THREE,
-                &["+*", "?"],
-                Mutant::RetryAnsweredLocally,
+            mutant(THREE, &["+*", "?"], Mutant::RetryAnsweredLocally).describe(
+                "a coordinator answers from a proposal that it has accepted, chosen or not",
             )
-            .describe("a coordinator answers from a proposal that it has accepted, chosen or not")
         }),
         Check::violates(GONE_STAYS, 24, || {
-            let bug = Mutant::ResumesCollectedProposal;
-            mutant("resumes-collected-proposal", SWEEPING, &["+-*?"], bug)
+            mutant(SWEEPING, &["+-*?"], Mutant::ResumesCollectedProposal)
                 .describe("a proposal that a collected tombstone superseded counts as unfinished")
         }),
         Check::violates(ONCE, 16, || {
-            let bug = Mutant::PlainWriteHidesExpiry;
-            mutant("plain-write-hides-expiry", TWO, &["+5*"], bug)
+            mutant(TWO, &["+5*"], Mutant::PlainWriteHidesExpiry)
                 .describe("a plain write does not note that it loses the records")
         }),
         Check::violates(LINEARIZABLE, 17, || {
-            let bug = Mutant::ExpiredSessionAccepted;
-            mutant("expired-session-accepted", FORGETTING, &["+*", "+"], bug)
+            mutant(FORGETTING, &["+*", "+"], Mutant::ExpiredSessionAccepted)
                 .describe("an expired record counts as none")
         }),
         Check::violates(LINEARIZABLE, 51, || {
-            mutant(
-                "collected-session-accepted",
-                SWEEPING,
-                &["+-*?"],
-                Mutant::CollectedSessionAccepted,
-            )
-            .describe("records that went with a tombstone count as none")
+            mutant(SWEEPING, &["+-*?"], Mutant::CollectedSessionAccepted)
+                .describe("records that went with a tombstone count as none")
         }),
     ]
 }

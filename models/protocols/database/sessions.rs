@@ -1,19 +1,8 @@
 //! Sessions: clients that carry a token from node to node.
 
-use std::fmt;
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_checker::check::Check;
-use quorate_checker::ghost::{Ghost, Violations};
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::{Envelope, Node};
-use quorate_checker::world::World;
-use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::storage::database::{
     Call, Database, Durable, Event, Message, Stamp, Timer, Token, Volatile,
 };
-use serde::{Deserialize, Serialize};
 
 use super::obsolete::Replica;
 use super::properties::{
@@ -23,6 +12,7 @@ use super::{
     Cluster, KEY, LEVEL_ONE, ROUNDS, answered_call, call_id, clients, new_write, scripts,
     serving_in,
 };
+use crate::prelude::*;
 
 /// Newest writes that each client wrote and read.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]

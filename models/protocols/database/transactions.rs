@@ -1,13 +1,6 @@
 //! Transactions, and plain reads and writes among them, as operations on one linearizable register.
 
-use std::fmt;
-
-use quorate_checker::check::{Check, Obligation};
-use quorate_checker::ghost::Ghost;
 use quorate_checker::histories::{self, OperationId, Specification};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::world::World;
-use quorate_machine::{CallId, NodeId, NodeSet};
 use quorate_protocols::storage::database::{
     Call, CompareAndSet, Database, Event, Failure, Level, Message, Outcome, Token, Value,
 };
@@ -15,7 +8,8 @@ use quorate_protocols::storage::database::{
 use super::mutants::Mutant;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{LINEARIZABLE, RETURN_ONCE, SETTLED};
-use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, serving, with};
+use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, serving};
+use crate::prelude::*;
 
 /// A transaction gives up after two ballots.
 pub(super) const TWO_BALLOTS: Cluster = Cluster {
@@ -369,8 +363,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
 }
 
 /// A world of a mutant with one ballot for each transaction, called at two of the replicas.
-fn mutant(name: &str, clients: &[&str], mutant: Mutant) -> Model {
-    world(name, ONE_BALLOT, clients, &with(mutant))
+fn mutant(clients: &[&str], mutant: Mutant) -> Model {
+    world(&name_of(mutant), ONE_BALLOT, clients, &with(mutant))
         .contacts(NodeSet::first(2))
         .drop_obsolete(obsolete_at_sender, move |sent, to| {
             let is_ballot = matches!(
@@ -409,40 +403,26 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn mutants() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 18, || {
-            let bug = Mutant::SerialReadDoesNotFinish;
-            mutant("serial-read-does-not-finish", &["A", "sB"], bug).describe(
+            mutant(&["A", "sB"], Mutant::SerialReadDoesNotFinish).describe(
                 "a read by a transaction does not finish an accepted proposal that it finds",
             )
         }),
         Check::violates(SETTLED, 14, || {
-            mutant(
-                "no-op-skips-propose",
-                &["A", "ss"],
-                Mutant::NoOpSkipsPropose,
-            )
-            .describe("a transaction that changes nothing returns without a propose phase")
+            mutant(&["A", "ss"], Mutant::NoOpSkipsPropose)
+                .describe("a transaction that changes nothing returns without a propose phase")
         }),
         Check::violates(SETTLED, 16, || {
-            let bug = Mutant::CommitForgetsBallot;
-            mutant("commit-forgets-ballot", &["A", "ss"], bug).describe(
+            mutant(&["A", "ss"], Mutant::CommitForgetsBallot).describe(
                 "a replica that stores a chosen version forgets the ballot in which it accepted it",
             )
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(
-                "ignores-accepted-value",
-                &["A", "B"],
-                Mutant::IgnoresAcceptedValue,
-            )
-            .describe("a coordinator proposes its own change, whatever was accepted before")
+            mutant(&["A", "B"], Mutant::IgnoresAcceptedValue)
+                .describe("a coordinator proposes its own change, whatever was accepted before")
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(
-                "accepts-lower-ballot",
-                &["A", "B"],
-                Mutant::AcceptsLowerBallot,
-            )
-            .describe("a replica accepts a ballot that is older than the one it has promised")
+            mutant(&["A", "B"], Mutant::AcceptsLowerBallot)
+                .describe("a replica accepts a ballot that is older than the one it has promised")
         }),
         Check::violates(LINEARIZABLE, 8, || {
             let make = with(Mutant::AnsweredWhenProposed);

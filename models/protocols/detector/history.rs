@@ -1,13 +1,10 @@
 //! The ghost of failure detectors: crashes, suspicions, and the number of mistakes.
 
-use std::fmt;
-
-use quorate_checker::ghost::Ghost;
-use quorate_machine::{CallId, Map, NodeId, NodeSet};
 use quorate_protocols::membership::detector::Event;
 
 use super::Setting;
 use super::partially_synchronous::{ClusterEvent, PartiallySynchronous};
+use crate::prelude::*;
 
 /// The emitted suspicions, and the crashes.
 #[derive(Clone, PartialEq, Eq, Hash)]

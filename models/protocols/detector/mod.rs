@@ -1,10 +1,5 @@
 //! The model of [`quorate_protocols::membership::detector`].
 
-use quorate_checker::check::{Check, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::Snapshot;
-use quorate_checker::world::World;
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::detector::Detector;
 
 mod history;
@@ -14,6 +9,8 @@ mod partially_synchronous;
 use history::History;
 use mutants::Mutant;
 use partially_synchronous::PartiallySynchronous;
+
+use crate::prelude::*;
 
 /// Every live node suspects a crashed one, from the detection time on for ever.
 const COMPLETENESS: &str = "strong completeness";
@@ -140,10 +137,8 @@ fn correct(name: &str, setting: Setting) -> World<PartiallySynchronous, History>
     world(name, setting, &Variant::correct)
 }
 
-fn mutant(mutant: Mutant, name: &str, setting: Setting) -> World<PartiallySynchronous, History> {
-    world(name, setting, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, setting: Setting) -> World<PartiallySynchronous, History> {
+    world(&name_of(mutant), setting, &with(mutant))
 }
 
 /// Failure detectors, their worlds and their mutants.
@@ -192,12 +187,7 @@ fn mutants() -> Vec<Check> {
     };
     vec![
         Check::violates(COMPLETENESS, 13, || {
-            mutant(
-                Mutant::SendCountsAsReceipt,
-                "send-counts-as-receipt",
-                LONG_TIMEOUT_TWO,
-            )
-            .describe(
+            mutant(Mutant::SendCountsAsReceipt, LONG_TIMEOUT_TWO).describe(
                 "a node that sends heartbeats counts as having received one from every other node",
             )
         }),
@@ -210,20 +200,12 @@ fn mutants() -> Vec<Check> {
             correct("fixed-timeout", setting).describe("the timeout never grows")
         }),
         Check::violates(BOUNDED, 0, move || {
-            mutant(
-                Mutant::SuspectsAtBoot,
-                "suspects-at-boot",
-                without_crash(LONG_TIMEOUT_TWO),
-            )
-            .describe("a node without any heartbeat yet is suspected at boot")
+            mutant(Mutant::SuspectsAtBoot, without_crash(LONG_TIMEOUT_TWO))
+                .describe("a node without any heartbeat yet is suspected at boot")
         }),
         Check::violates(REVOKED, 5, move || {
-            mutant(
-                Mutant::SuspicionIsFinal,
-                "suspicion-is-final",
-                without_crash(TWO),
-            )
-            .describe("heartbeats of a suspected node are ignored")
+            mutant(Mutant::SuspicionIsFinal, without_crash(TWO))
+                .describe("heartbeats of a suspected node are ignored")
         }),
         Check::violates(REVOKED, 10, move || {
             // The timeout is shorter than the interval between two heartbeats.
@@ -233,7 +215,7 @@ fn mutants() -> Vec<Check> {
                 delay_max: 1,
                 ..without_crash(TWO)
             };
-            mutant(Mutant::NoHeartbeatsToSuspects, "no-heartbeats-to-suspects", setting).describe(
+            mutant(Mutant::NoHeartbeatsToSuspects, setting).describe(
                 "a suspected node gets no heartbeats, so that two that suspect each other do so for ever",
             )
         }),

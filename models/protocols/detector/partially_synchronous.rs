@@ -13,16 +13,10 @@
 //! The state has no time, but only the ticks until something has to happen. So it is finite, although time
 //! never ends.
 
-use std::collections::BTreeSet;
-use std::fmt;
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_checker::mutant::Variant;
 use quorate_checker::timed::TimedNode;
-use quorate_machine::{Input, Machine, Map, NodeId, Outbox, Output, State};
 use quorate_protocols::membership::detector::{Detector, Durable, Event, Message, Timer, Volatile};
-use serde::{Deserialize, Serialize};
+
+use crate::prelude::*;
 
 type Member = Variant<Detector>;
 

@@ -1,14 +1,10 @@
 //! The ghost of leases: the holders, the tokens, and the drift of the clocks.
 
-use std::collections::BTreeSet;
-use std::fmt;
-
-use quorate_checker::ghost::Ghost;
 use quorate_checker::timed::TimedEvent;
-use quorate_machine::{CallId, NodeId};
 use quorate_protocols::membership::lease::{Call, Epoch, Event, Outcome, RequestId, Timer};
 
 use super::{AUTHORITY, Node, TERM};
+use crate::prelude::*;
 
 /// A term that both the authority and its holder count: the ticks of both clocks in it.
 #[derive(Clone, PartialEq, Eq, Hash)]

@@ -4,14 +4,8 @@
 //! Clocks may drift by any amount. The [history](History) notes when they drift past the bound; from then on
 //! *one holder at a time* is not required, and all other properties are.
 
-use std::ops::Range;
-
-use quorate_checker::check::{Check, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Client, nobody_waits};
+use quorate_checker::state::Client;
 use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
-use quorate_checker::world::{Disk, World};
-use quorate_machine::{CallId, Machine as _, NodeId, NodeSet};
 use quorate_protocols::membership::lease::{Call, Event, Lease, Timer};
 
 mod history;
@@ -19,6 +13,8 @@ mod mutants;
 
 use history::History;
 use mutants::Mutant;
+
+use crate::prelude::*;
 
 /// No two nodes hold at once, as long as clocks drift within the bound.
 const ONE_HOLDER: &str = "one holder at a time";
@@ -298,17 +294,13 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(mutant: Mutant, name: &str, bounds: Bounds) -> Model {
-    world(name, bounds, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, bounds: Bounds) -> Model {
+    world(&name_of(mutant), bounds, &with(mutant))
 }
 
 /// A world with a successor, in which the machines are mutants.
-fn mutant_succession(mutant: Mutant, name: &str) -> Model {
-    succession(name, bounds(&["A"], 2, 1), &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant_succession(mutant: Mutant) -> Model {
+    succession(&name_of(mutant), bounds(&["A"], 2, 1), &with(mutant))
 }
 
 const ACQUIRE: Bounds = bounds(&["A", "A"], 1, 0);
@@ -319,72 +311,66 @@ const WRITE_CRASH: Bounds = bounds(&["AW", "AW"], 1, 1);
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(ONE_HOLDER, 12, || {
-            mutant(Mutant::IgnoresDrift, "ignores-drift", ACQUIRE)
+            mutant(Mutant::IgnoresDrift, ACQUIRE)
                 .describe("the holder stops after T by its own clock, not after T(1 - ρ)")
         }),
         Check::violates(ONE_HOLDER, 13, || {
-            mutant(Mutant::NeverStops, "never-stops", ACQUIRE)
-                .describe("the holder does not stop by itself")
+            mutant(Mutant::NeverStops, ACQUIRE).describe("the holder does not stop by itself")
         }),
         Check::violates(ONE_HOLDER, 12, || {
-            mutant(Mutant::CountsFromAnswer, "counts-from-answer", ACQUIRE)
+            mutant(Mutant::CountsFromAnswer, ACQUIRE)
                 .describe("the holder counts its term from the answer, not from the request")
         }),
         Check::violates(ONE_HOLDER, 13, || {
             let two_attempts = bounds(&["A", "A"], 2, 0);
-            mutant(
-                Mutant::AcceptsStaleReply,
-                "accepts-stale-reply",
-                two_attempts,
-            )
-            .describe("an answer to the first attempt counts for the second")
+            mutant(Mutant::AcceptsStaleReply, two_attempts)
+                .describe("an answer to the first attempt counts for the second")
         }),
         Check::violates(ONE_HOLDER, 12, || {
             let renew = bounds(&["AR", "A"], 1, 0);
-            mutant(Mutant::RenewalNotExtended, "renewal-not-extended", renew)
+            mutant(Mutant::RenewalNotExtended, renew)
                 .describe("the authority grants a renewal without a new term")
         }),
         Check::violates(ONE_HOLDER, 8, || {
-            mutant(Mutant::GrantForgotten, "grant-forgotten", ACQUIRE_CRASH)
+            mutant(Mutant::GrantForgotten, ACQUIRE_CRASH)
                 .describe("a restarted authority has lost its grant, and grants again at once")
         }),
         Check::violates(ONE_HOLDER, 13, || {
-            let (bug, twice) = (Mutant::IncarnationForgotten, bounds(&["AA", "A"], 1, 1));
-            mutant(bug, "incarnation-forgotten", twice)
+            mutant(Mutant::IncarnationForgotten, bounds(&["AA", "A"], 1, 1))
                 .describe("a restarted node reuses its request ids")
         }),
         Check::violates(LARGER, 10, || {
             let twice = bounds(&["AA"], 1, 0);
-            mutant(Mutant::TokenReused, "token-reused", twice)
+            mutant(Mutant::TokenReused, twice)
                 .describe("the last holder gets the token of its last lease again")
         }),
         Check::violates(LARGER, 8, || {
-            mutant(Mutant::TokenForgotten, "token-forgotten", ACQUIRE_CRASH)
+            mutant(Mutant::TokenForgotten, ACQUIRE_CRASH)
                 .describe("a restarted authority has lost the last token")
         }),
         Check::violates(NO_INTERLEAVING, 15, || {
-            mutant(Mutant::NoFence, "no-fence", WRITE).describe("the resource accepts any token")
+            mutant(Mutant::NoFence, WRITE).describe("the resource accepts any token")
         }),
         Check::violates(NEVER_FALL, 14, || {
-            mutant(Mutant::FenceForgotten, "fence-forgotten", WRITE_CRASH)
+            mutant(Mutant::FenceForgotten, WRITE_CRASH)
                 .describe("a restarted resource has lost the largest accepted token")
         }),
         Check::violates(ONLY_DEPOSED, 6, || {
             let two_writes = bounds(&["AWW"], 1, 0);
-            mutant(Mutant::FenceTooStrict, "fence-too-strict", two_writes)
+            mutant(Mutant::FenceTooStrict, two_writes)
                 .describe("the resource accepts each token once")
         }),
         Check::violates(PASSES_ON, 2, || {
-            mutant_succession(Mutant::NeverExpires, "never-expires")
+            mutant_succession(Mutant::NeverExpires)
                 .describe("the authority never ends a lease, not even that of a crashed node")
         }),
         Check::violates(PASSES_ON, 2, || {
-            mutant_succession(Mutant::DenialIsFinal, "denial-is-final")
+            mutant_succession(Mutant::DenialIsFinal)
                 .describe("a denied node does not ask again, although the lease is over soon")
         }),
         Check::violates(CALLS_RETURN, 1, || {
             let one_acquires = bounds(&["A"], 1, 0);
-            mutant(Mutant::NoRetries, "no-retries", one_acquires)
+            mutant(Mutant::NoRetries, one_acquires)
                 .describe("a request is sent once, and awaited for ever")
         }),
     ]

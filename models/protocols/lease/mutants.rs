@@ -5,14 +5,11 @@
     reason = "each mutant changes one thing and leaves the rest alone"
 )]
 
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::membership::lease::{
     Durable, Epoch, Event, Lease, Message, RequestId, Timer, Volatile,
 };
+
+use crate::prelude::*;
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

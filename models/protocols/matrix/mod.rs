@@ -23,16 +23,12 @@ use std::fmt::{self, Write as _};
 use std::num::NonZero;
 use std::thread;
 
-use quorate_machine::{NodeSet, Output, State};
 use quorate_protocols::storage::cap::{Cap, Level, Setting, Timer};
 
 use crate::cap::during_faults::all_answer;
 use crate::cap::{History, Scripts, all_are_equal, of_sessions};
-use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Protocol};
+use crate::prelude::*;
 use quorate_checker::engine::{Options, ignore_progress, search};
-use quorate_checker::mutant::{Mutation, Variant};
-use quorate_checker::world::World;
 
 mod refuted;
 

@@ -1,10 +1,6 @@
 //! Logs and clients that send whatever they can forge.
 
-use std::collections::BTreeSet;
-
-use quorate_checker::state::Envelope;
 use quorate_checker::world::Byzantine;
-use quorate_machine::NodeId;
 use quorate_protocols::values::merkle::{Head, Inclusion};
 
 use super::LETTERS;
@@ -13,6 +9,7 @@ use super::mutants::Tree;
 use super::reader::{self, Reader};
 use super::specification::lists;
 use super::symbolic_hash::{Proven, Term, joined};
+use crate::prelude::*;
 
 /// A log that answers with any head of any list of at most `size_max` entries, after any size, with any proof
 /// that there is between two of them.

@@ -4,16 +4,12 @@
 //! The log sends the answers to all possible requests, so requests are left out: one that was not made is an
 //! answer that was lost.
 
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::values::merkle::{Consistency, Head, Log};
-use serde::{Deserialize, Serialize};
 
 pub use super::mutants::FollowerRules;
 use super::mutants::Relation;
 use super::symbolic_hash::{SymbolicHash, Term};
+use crate::prelude::*;
 
 /// The node of the log.
 pub(super) const LOG: NodeId = NodeId(0);
@@ -111,17 +107,7 @@ impl Default for Durable {
     }
 }
 
-impl quorate_machine::Durable for Durable {
-    type Change = Self;
-
-    fn changes_since(&self, older: &Self) -> Vec<Self> {
-        (self != older).then(|| self.clone()).into_iter().collect()
-    }
-
-    fn apply(&mut self, change: Self) {
-        *self = change;
-    }
-}
+impl quorate_machine::Data for Durable {}
 
 fn log_of(entries: &[String]) -> Log<Term> {
     let mut log = Log::new();

@@ -1,10 +1,5 @@
 //! The history variables of clients.
 
-use std::collections::BTreeMap;
-use std::fmt;
-
-use quorate_checker::ghost::{Ghost, Violations};
-use quorate_machine::{Map, NodeId};
 use quorate_protocols::values::merkle::Head;
 
 use super::follower::{self, Follower};
@@ -13,6 +8,7 @@ use super::reader::{self, Reader};
 use super::specification::{is_prefix, lists};
 use super::symbolic_hash::Term;
 use super::{AGREEMENT, APPEND_ONLY, IN_PLACE, ONE_FORM, ONE_LIST};
+use crate::prelude::*;
 
 /// The heads that clients accepted and compared.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]

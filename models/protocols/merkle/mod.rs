@@ -4,13 +4,6 @@
 //! fork, and [readers](reader) verify the entries that a log shows. Hashes are [symbolic](symbolic_hash), and
 //! [`specification`] has the definitions of RFC 9162.
 
-use std::collections::BTreeMap;
-
-use quorate_checker::check::{Check, Protocol};
-use quorate_checker::ghost::Violations;
-use quorate_checker::state::Snapshot;
-use quorate_checker::world::World;
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::merkle::Head;
 
 mod byzantine;
@@ -28,6 +21,8 @@ use mutants::Tree;
 use reader::Reader;
 use specification::is_prefix;
 use symbolic_hash::Term;
+
+use crate::prelude::*;
 
 /// Of two heads that a client accepted, the list under the first is a prefix of that under the second.
 pub const APPEND_ONLY: &str = "accepted heads are append-only";

@@ -1,14 +1,10 @@
 //! Clients that read from a log which may answer anything: an entry with its proof, or the whole list.
 
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_machine::{Machine, NodeId, Outbox, State};
 use quorate_protocols::values::merkle::Head;
-use serde::{Deserialize, Serialize};
 
 use super::mutants::Tree;
 use super::symbolic_hash::{Proven, Term};
+use crate::prelude::*;
 
 /// A client that makes a bounded number of requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -1,10 +1,10 @@
 //! A symbolic hash function: a digest is the term that it is the digest of, so that there are no collisions.
 
-use std::fmt;
 use std::sync::Arc;
 
 use quorate_protocols::values::merkle::{Hasher, Head, Inclusion};
-use serde::{Deserialize, Serialize};
+
+use crate::prelude::*;
 
 /// A digest.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -1,12 +1,11 @@
 //! The nodes, clients and bounds of a world.
 
 use quorate_checker::bounded::Bound;
-use quorate_checker::mutant::Make;
-use quorate_checker::world::World;
-use quorate_machine::{NodeId, NodeSet, Quorums, State};
+use quorate_machine::Quorums;
 use quorate_protocols::commit::paxos_commit::{PaxosCommit, Phase, Timer};
 
 use super::Model;
+use crate::prelude::*;
 use crate::two_phase_commit::{History, with_clients};
 
 /// The roles of the nodes, and the bounds. Participants are the first nodes, then come a coordinator and

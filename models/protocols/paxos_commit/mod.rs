@@ -4,14 +4,9 @@
 //! search reaches every state within this bound. Recoveries have no bound: from each of these states the
 //! machine itself goes on.
 
-use quorate_checker::action::Cut;
-
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::Node;
-use quorate_checker::world::{Disk, World};
 use quorate_protocols::commit::paxos_commit::{Message, PaxosCommit};
 
+use crate::prelude::*;
 use crate::two_phase_commit::specification::{Stage, refines};
 use crate::two_phase_commit::{
     AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, History, ONE_LOCK, ONE_ORDER, RECOVERY,
@@ -64,16 +59,14 @@ fn stopped(name: &str, cluster: Cluster, tolerated: usize) -> Model {
     })
 }
 
-fn mutant(mutant: Mutant, name: &str, cluster: Cluster, clients: &[&str]) -> Model {
-    restarting(name, cluster, clients, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
+    restarting(&name_of(mutant), cluster, clients, &with(mutant))
 }
 
 /// A mutant with reductions, for traces that are too long to find without. A message that is dropped might as
 /// well be lost, so each trace is one of the mutant.
-fn reduced_mutant(bug: Mutant, name: &str, cluster: Cluster) -> Model {
-    let world = reduced(mutant(bug, name, cluster, &["A"]), cluster);
+fn reduced_mutant(bug: Mutant, cluster: Cluster) -> Model {
+    let world = reduced(mutant(bug, cluster, &["A"]), cluster);
     world.drop_obsolete(obsolete_at_sender, |sent, to| {
         // A leader may count late answers.
         !matches!(sent.message, Message::Phase2b { .. }) && obsolete_at_receiver(sent, to)
@@ -178,24 +171,19 @@ fn acceptor_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC1, 12, || {
             let cluster = PAIR.with_crashes(1);
-            mutant(Mutant::AcceptorForgets, "acceptor-forgets", cluster, &["A"])
+            mutant(Mutant::AcceptorForgets, cluster, &["A"])
                 .describe("an acceptor forgets its promises and values in a crash")
         }),
         Check::violates(AC1, 11, || {
-            mutant(
-                Mutant::AcceptsLowerBallot,
-                "accepts-lower-ballot",
-                PAIR,
-                &["A"],
-            )
-            .describe("an acceptor accepts values in lower ballots than it has promised")
+            mutant(Mutant::AcceptsLowerBallot, PAIR, &["A"])
+                .describe("an acceptor accepts values in lower ballots than it has promised")
         }),
         Check::violates(AC1, 12, || {
-            mutant(Mutant::BallotsShared, "ballots-shared", PAIR, &["A"])
+            mutant(Mutant::BallotsShared, PAIR, &["A"])
                 .describe("two leaders of one round have the same ballot")
         }),
         Check::violates(RECOVERY, 4, || {
-            mutant(Mutant::RefusesSilently, "refuses-silently", PAIR, &["A"])
+            mutant(Mutant::RefusesSilently, PAIR, &["A"])
                 .describe("an acceptor does not answer a preempted leader, which waits for ever")
         }),
     ]
@@ -204,68 +192,49 @@ fn acceptor_mutants() -> Vec<Check> {
 fn leader_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC1, 7, || {
-            mutant(Mutant::NoPhaseOne, "no-phase-one", TRIO, &["A"])
+            mutant(Mutant::NoPhaseOne, TRIO, &["A"])
                 .describe("a leader proposes without asking for accepted values")
         }),
         Check::violates(AC1, 9, || {
-            let bug = Mutant::AbortsWhatWasChosen;
-            mutant(bug, "aborts-what-was-chosen", TRIO, &["A"])
+            mutant(Mutant::AbortsWhatWasChosen, TRIO, &["A"])
                 .describe("a leader proposes to abort whatever values were accepted before")
         }),
         Check::violates(AC2, 6, || {
-            mutant(
-                Mutant::PreparedWithoutVote,
-                "prepared-without-vote",
-                TRIO,
-                &["A"],
-            )
-            .describe("a leader proposes \"prepared\" for participants that have not voted")
+            mutant(Mutant::PreparedWithoutVote, TRIO, &["A"])
+                .describe("a leader proposes \"prepared\" for participants that have not voted")
         }),
         Check::violates(AC1, 12, || {
-            mutant(Mutant::LowestBallot, "lowest-ballot", PAIR, &["A"])
+            mutant(Mutant::LowestBallot, PAIR, &["A"])
                 .describe("a leader proposes the value accepted in the lowest ballot")
         }),
         Check::violates(AC1, 11, || {
-            mutant(Mutant::CountedTwice, "counted-twice", LONE, &["A"])
+            mutant(Mutant::CountedTwice, LONE, &["A"])
                 .describe("a leader counts each acceptance for two acceptors")
         }),
         Check::violates(AC1, 27, || {
-            reduced_mutant(
-                Mutant::CountsEarlierBallots,
-                "counts-earlier-ballots",
-                LONE.with_rounds(2),
-            )
-            .describe("a leader counts acceptances of its earlier ballots")
+            reduced_mutant(Mutant::CountsEarlierBallots, LONE.with_rounds(2))
+                .describe("a leader counts acceptances of its earlier ballots")
         }),
         Check::violates(AC2, 7, || {
-            mutant(Mutant::OneInstance, "one-instance", DUO, &["A"])
+            mutant(Mutant::OneInstance, DUO, &["A"])
                 .describe("a leader commits when one participant is prepared")
         }),
         Check::violates(AC1, 23, || {
-            reduced_mutant(
-                Mutant::BallotsReused,
-                "ballots-reused",
-                FLEXIBLE.with_crashes(1),
-            )
-            .describe("a leader that restarts uses the ballots of its last incarnation again")
+            reduced_mutant(Mutant::BallotsReused, FLEXIBLE.with_crashes(1))
+                .describe("a leader that restarts uses the ballots of its last incarnation again")
         }),
         Check::violates(RECOVERY, 4, || {
-            mutant(
-                Mutant::NeverRaisesBallot,
-                "never-raises-ballot",
-                PAIR,
-                &["A"],
-            )
-            .describe("a leader that was preempted tries the same ballot again")
+            mutant(Mutant::NeverRaisesBallot, PAIR, &["A"])
+                .describe("a leader that was preempted tries the same ballot again")
         }),
         Check::violates(RECOVERY, 2, || {
             let cluster = THREE.with_crashes(1);
-            mutant(Mutant::OneLeader, "one-leader-restarts", cluster, &["A"])
+            mutant(Mutant::OneLeader, cluster, &["A"])
+                .named("one-leader-restarts")
                 .describe("only the coordinator leads, and it forgets the transaction in a crash")
         }),
         Check::violates(CALLS_RETURN, 2, || {
-            mutant(Mutant::NoRetries, "no-retries", PAIR, &["A"])
-                .describe("no message is sent again")
+            mutant(Mutant::NoRetries, PAIR, &["A"]).describe("no message is sent again")
         }),
     ]
 }
@@ -273,66 +242,41 @@ fn leader_mutants() -> Vec<Check> {
 fn participant_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC1, 6, || {
-            mutant(Mutant::AbortInDoubt, "abort-in-doubt", PAIR, &["A"])
+            mutant(Mutant::AbortInDoubt, PAIR, &["A"])
                 .describe("a participant aborts after a time-out although it voted yes")
         }),
         Check::violates(AC1, 16, || {
-            mutant(Mutant::ProposesTwice, "proposes-twice", LONE, &["A"]).describe(
+            mutant(Mutant::ProposesTwice, LONE, &["A"]).describe(
                 "a participant proposes both values in ballot 0: to abort, after a time-out",
             )
         }),
         Check::violates(AC1, 10, || {
             let cluster = DUO.with_crashes(1);
-            mutant(
-                Mutant::VoteForgotten,
-                "vote-forgotten",
-                cluster,
-                &["A", "B"],
-            )
-            .describe("a participant forgets its yes votes in a crash")
+            mutant(Mutant::VoteForgotten, cluster, &["A", "B"])
+                .describe("a participant forgets its yes votes in a crash")
         }),
         Check::violates(RECOVERY, 2, || {
             let cluster = PAIR.with_crashes(1);
-            mutant(
-                Mutant::NoTimerAfterRestart,
-                "no-timer-after-restart",
-                cluster,
-                &["A"],
-            )
-            .describe("a participant that restarts in doubt sets no timer")
+            mutant(Mutant::NoTimerAfterRestart, cluster, &["A"])
+                .describe("a participant that restarts in doubt sets no timer")
         }),
         Check::violates(VOTES_KEPT, 3, || {
-            mutant(
-                Mutant::VoteForgotten,
-                "yes-vote-not-durable",
-                PAIR.with_crashes(1),
-                &["A"],
-            )
-            .describe("a participant does not write its yes vote to disk")
+            mutant(Mutant::VoteForgotten, PAIR.with_crashes(1), &["A"])
+                .named("yes-vote-not-durable")
+                .describe("a participant does not write its yes vote to disk")
         }),
         Check::violates(RECOVERY, 0, || {
-            mutant(
-                Mutant::DuplicateResetsTimer,
-                "duplicate-resets-timer",
-                PAIR,
-                &["A"],
-            )
-            .describe(
+            mutant(Mutant::DuplicateResetsTimer, PAIR, &["A"]).describe(
                 "each repeated request to prepare restarts the timer of a participant in doubt",
             )
         }),
         Check::violates(AC2, 8, || {
             let cluster = DUO.with_crashes(1);
-            mutant(
-                Mutant::IncarnationForgotten,
-                "incarnation-forgotten",
-                cluster,
-                &["AB"],
-            )
-            .describe("a coordinator that restarts uses earlier transaction ids again")
+            mutant(Mutant::IncarnationForgotten, cluster, &["AB"])
+                .describe("a coordinator that restarts uses earlier transaction ids again")
         }),
         Check::violates(AC4, 8, || {
-            mutant(Mutant::PreparesAgain, "prepares-again", DUO, &["A"])
+            mutant(Mutant::PreparesAgain, DUO, &["A"])
                 .describe("a participant that has aborted votes again when it is asked again")
         }),
     ]
@@ -341,27 +285,20 @@ fn participant_mutants() -> Vec<Check> {
 fn lock_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC3, 6, || {
-            mutant(Mutant::AbortByKey, "abort-by-key", DUO.open(), &["A", "B"])
+            mutant(Mutant::AbortByKey, DUO.open(), &["A", "B"])
                 .describe("an abort names a key, and ends whichever transaction holds it")
         }),
         Check::violates(ONE_LOCK, 3, || {
-            mutant(
-                Mutant::LocksNothing,
-                "locks-nothing",
-                PAIR.open(),
-                &["A", "B"],
-            )
-            .describe("a participant votes yes although another transaction holds the keys")
+            mutant(Mutant::LocksNothing, PAIR.open(), &["A", "B"])
+                .describe("a participant votes yes although another transaction holds the keys")
         }),
         Check::violates(ONE_ORDER, 12, || {
             let cluster = PAIR.open().with_rounds(0);
-            mutant(
-                Mutant::LocksNothing,
-                "last-writer-wins",
-                cluster,
-                &["A", "B"],
-            )
-            .describe("without locks, commits overwrite each other in the order of their arrival")
+            mutant(Mutant::LocksNothing, cluster, &["A", "B"])
+                .named("last-writer-wins")
+                .describe(
+                    "without locks, commits overwrite each other in the order of their arrival",
+                )
         }),
     ]
 }
@@ -436,7 +373,7 @@ fn obligations() -> Vec<Obligation> {
         }),
         Obligation::obsolete(
             "late acceptances are obsolete to a leader that counts them",
-            || reduced(mutant(Mutant::CountsEarlierBallots, "", TRIO, &["A"]), TRIO),
+            || reduced(mutant(Mutant::CountsEarlierBallots, TRIO, &["A"]), TRIO),
         )
         .refuted(),
         Obligation::symmetric("symmetric acceptors", || correct("", TWO_ACCEPTORS, &["A"])),

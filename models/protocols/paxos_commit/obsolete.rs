@@ -4,12 +4,11 @@
 //! ballot; the answers to a leader within its ballot, to which it never returns; the votes and decisions of a
 //! participant.
 
-use quorate_checker::state::Envelope;
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::commit::paxos_commit::{Acceptance, Ballot, Message, Phase, Values};
 use quorate_protocols::commit::two_phase_commit::{Branch, Transaction};
 
 use super::Member;
+use crate::prelude::*;
 
 /// The phase of this ballot at its leader, unless that was preempted.
 fn phase(node: &Member, transaction: Transaction, ballot: Ballot) -> Option<&Phase> {

@@ -1,13 +1,10 @@
 //! The properties of Paxos Commit: those of two-phase commit, and *AC5*.
 
-use quorate_checker::mutant::Make;
-
-use quorate_checker::state::{Snapshot, nobody_waits};
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::commit::paxos_commit::{Ballot, PaxosCommit, Phase};
 
 use super::cluster::Cluster;
 use super::{Member, Model, Participant};
+use crate::prelude::*;
 use crate::two_phase_commit::{
     AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, History, RECOVERY, with_properties,
 };

@@ -10,8 +10,15 @@ use quorate_protocols::consensus::raft::{
     Call, Command, Entry, Event, Index, Membership, Operation, Outcome, Position, Store, Term,
 };
 
-use super::properties::{ELECTION_SAFETY, OWN_TERM, STATE_MACHINE_SAFETY};
 use crate::kv;
+
+/// At most one leader is elected in a term.
+/// Checked in `history.rs`, which remembers the leader of each term, at every `Event::Elected`.
+pub(super) const ELECTION_SAFETY: &str = "Election Safety";
+/// No two nodes apply different entries at one index.
+pub(super) const STATE_MACHINE_SAFETY: &str = "State Machine Safety";
+/// A leader commits by counting the copies of an entry of its own term.
+pub(super) const OWN_TERM: &str = "only entries of its own term are counted";
 
 /// The leader of a term.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

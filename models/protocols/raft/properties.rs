@@ -8,25 +8,19 @@ use quorate_protocols::consensus::raft::{
 };
 
 use super::Member;
+pub(super) use super::history::{ELECTION_SAFETY, OWN_TERM, STATE_MACHINE_SAFETY};
 use super::history::{History, TermLeader};
 
-/// At most one leader is elected in a term.
-/// Checked in `history.rs`, which remembers the leader of each term, at every `Event::Elected`.
-pub(super) const ELECTION_SAFETY: &str = "Election Safety";
 /// A leader only appends to its log.
 pub(super) const LEADER_APPEND_ONLY: &str = "Leader Append-Only";
 /// Two logs that have an entry of one index and term are equal up to it.
 pub(super) const LOG_MATCHING: &str = "Log Matching";
 /// The logs of the leaders of later terms have the entries that were committed in a term.
 pub(super) const LEADER_COMPLETENESS: &str = "Leader Completeness";
-/// No two nodes apply different entries at one index.
-pub(super) const STATE_MACHINE_SAFETY: &str = "State Machine Safety";
 /// A majority of disks has every entry that a running node knows to be committed.
 pub(super) const SURVIVES: &str = "committed entries survive";
 /// A follower has every entry that the leader of its term believes it to have.
 pub(super) const MATCH_INDEX: &str = "match index is sound";
-/// A leader commits by counting the copies of an entry of its own term.
-pub(super) const OWN_TERM: &str = "only entries of its own term are counted";
 /// Clients see one store, and each command takes effect once.
 pub(super) const LINEARIZABLE: &str = "linearizable";
 /// In a recovery, a leader is elected and commits its whole log, and every member that runs receives it.

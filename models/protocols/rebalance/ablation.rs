@@ -1,71 +1,14 @@
 //! Ablation: ring changes without some of their rules, for each set of them.
 
-use std::fmt;
-
 use quorate_checker::action::Action;
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 
 use super::mutants::Mutant;
+pub use super::mutants::{Ablation, Rule};
 use super::worlds::{WRITE_AND_READ_TWICE, mutant};
 use super::{Change, Model, Scenario, scenario};
 use crate::database::History;
 use crate::database::properties::{MONOTONIC, REGULAR};
-
-/// A rule of ring changes that can be left out by itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Rule {
-    /// A replica ignores writes of an earlier stage.
-    FencedWrites,
-    /// A replica ignores reads of an earlier stage.
-    FencedReads,
-    /// A write needs acknowledgements from the new replicas, too.
-    CountedPending,
-    /// A pending replica streams its keys from a quorum.
-    StreamedFromQuorum,
-    /// A read repairs the new replicas, too.
-    RepairedPending,
-    /// The old ring is given up once a quorum of its replicas knows that reads have switched.
-    Barrier,
-}
-
-impl Rule {
-    /// All of them.
-    pub const ALL: [Self; 6] = [
-        Self::FencedWrites,
-        Self::FencedReads,
-        Self::CountedPending,
-        Self::StreamedFromQuorum,
-        Self::RepairedPending,
-        Self::Barrier,
-    ];
-}
-
-/// The rules that are left out: one bit for each.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub struct Ablation(u8);
-
-impl Ablation {
-    /// Leaves out every rule.
-    pub const EVERYTHING: Self = Self((1 << Rule::ALL.len()) - 1);
-
-    /// Leaves out one rule.
-    pub fn of(rule: Rule) -> Self {
-        Self(1 << rule as u8)
-    }
-
-    /// True if the rule is left out.
-    pub fn contains(self, rule: Rule) -> bool {
-        self.0 & Self::of(rule).0 != 0
-    }
-}
-
-impl fmt::Debug for Ablation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all = Rule::ALL.into_iter();
-        let missing = all.filter(|rule| self.contains(*rule));
-        f.debug_set().entries(missing).finish()
-    }
-}
 
 /// The effect of an ablation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

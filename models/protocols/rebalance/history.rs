@@ -1,15 +1,10 @@
 //! History of the calls, and the steps that each node has learned.
 
-use std::collections::BTreeMap;
-use std::fmt;
-
-use quorate_checker::ghost::{Ghost, Violations};
-use quorate_checker::mutant::Variant;
-use quorate_machine::{CallId, NodeId};
 use quorate_protocols::storage::database::{self, Database, Outcome};
 use quorate_protocols::storage::rebalance::{Call, Event, Rebalance, Stage, Step};
 
 use super::{FIRST, IN_ORDER};
+use crate::prelude::*;
 
 /// History of the database's calls, `calls`, and of the ring.
 #[derive(Clone, PartialEq, Eq, Hash)]

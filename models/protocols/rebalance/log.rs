@@ -1,10 +1,6 @@
 //! Worlds of the replicated log, and of aborted changes. Node 3 joins, and node 1 is called.
 
 use quorate_checker::bounded::Bound;
-use quorate_checker::check::{Check, Obligation};
-use quorate_checker::mutant::{Make, Mutation, Variant};
-use quorate_checker::state::Node;
-use quorate_machine::{Input, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::storage::rebalance::{
     Call, Durable, Log, Message, Proposal, Rebalance, Step, Timer, View, Volatile,
 };
@@ -12,9 +8,10 @@ use quorate_protocols::storage::rebalance::{
 use super::mutants::Mutant;
 use super::{
     Change, ENDS, FIRST_CHANGE, Model, OVER, ROUNDS, SERVED, Scenario, changing, is_quiet,
-    scenario, with, worlds,
+    scenario, worlds,
 };
 use crate::database::History;
+use crate::prelude::*;
 
 /// No two nodes learn different steps after the same stage.
 const AGREE: &str = "nodes learn the same steps";

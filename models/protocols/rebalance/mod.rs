@@ -5,12 +5,6 @@
 //!
 //! In most worlds one node stands for the log. Those of `log` have the replicated one that is deployed.
 
-use quorate_checker::check::Protocol;
-use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Snapshot, nobody_waits};
-use quorate_checker::world::World;
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
     self, Conflicts, Database, Hints, Level, Placement, QuorumMode, ReadRepair, Tombstones,
 };
@@ -23,6 +17,7 @@ use quorate_protocols::values::ring::{Epoch, Member, Rack, Ring, Token};
 use crate::database::properties::SERVED;
 use crate::database::transactions::new_transaction;
 use crate::database::{KEY, is_served, new_write};
+use crate::prelude::*;
 
 pub mod ablation;
 mod history;
@@ -283,11 +278,6 @@ impl Scenario {
         };
         droppable.drop_from(world, false)
     }
-}
-
-/// Builds mutants with this bug.
-fn with(bug: Mutant) -> impl Fn(Rebalance) -> Variant<Rebalance> + Sync {
-    move |correct| Variant::mutant(correct, bug)
 }
 
 /// A world in which the ring changes while clients make these calls. Each later change has a client of its

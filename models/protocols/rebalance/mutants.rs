@@ -5,15 +5,69 @@
     reason = "each mutant changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::storage::database::{self, Cleanup, OperationId, Pending, Phase, Task};
 use quorate_protocols::storage::rebalance::{
     Call, Durable, Event, Log, Message, Rebalance, Refusal, Stage, Step, Stream, Timer, View,
     Volatile, Vote,
 };
 
-use super::ablation::{Ablation, Rule};
+use crate::prelude::*;
+
+/// A rule of ring changes that can be left out by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Rule {
+    /// A replica ignores writes of an earlier stage.
+    FencedWrites,
+    /// A replica ignores reads of an earlier stage.
+    FencedReads,
+    /// A write needs acknowledgements from the new replicas, too.
+    CountedPending,
+    /// A pending replica streams its keys from a quorum.
+    StreamedFromQuorum,
+    /// A read repairs the new replicas, too.
+    RepairedPending,
+    /// The old ring is given up once a quorum of its replicas knows that reads have switched.
+    Barrier,
+}
+
+impl Rule {
+    /// All of them.
+    pub const ALL: [Self; 6] = [
+        Self::FencedWrites,
+        Self::FencedReads,
+        Self::CountedPending,
+        Self::StreamedFromQuorum,
+        Self::RepairedPending,
+        Self::Barrier,
+    ];
+}
+
+/// The rules that are left out: one bit for each.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Ablation(pub(super) u8);
+
+impl Ablation {
+    /// Leaves out every rule.
+    pub const EVERYTHING: Self = Self((1 << Rule::ALL.len()) - 1);
+
+    /// Leaves out one rule.
+    pub fn of(rule: Rule) -> Self {
+        Self(1 << rule as u8)
+    }
+
+    /// True if the rule is left out.
+    pub fn contains(self, rule: Rule) -> bool {
+        self.0 & Self::of(rule).0 != 0
+    }
+}
+
+impl fmt::Debug for Ablation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let all = Rule::ALL.into_iter();
+        let missing = all.filter(|rule| self.contains(*rule));
+        f.debug_set().entries(missing).finish()
+    }
+}
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,14 +1,13 @@
 //! Obsolete messages of a ring change: see
 //! [`World::drop_obsolete`](quorate_checker::world::World::drop_obsolete).
 
-use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::{self, Envelope};
+use quorate_checker::state::{self};
 use quorate_protocols::storage::database::{self, Database};
 use quorate_protocols::storage::rebalance::{Message, Rebalance, Round, Stage, Step, Stream};
 
 use super::{Model, stage_on};
 use crate::database::obsolete::Replica;
+use crate::prelude::*;
 
 type Node = state::Node<Variant<Rebalance>>;
 

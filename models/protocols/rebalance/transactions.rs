@@ -1,14 +1,12 @@
 //! Worlds of transactions during ring changes: node 3 joins, node 1 loses the key, and node 2 has the log.
 
-use quorate_checker::check::{Check, Obligation};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_machine::NodeId;
 use quorate_protocols::storage::rebalance::{Log, Rebalance};
 
 use super::mutants::Mutant;
-use super::{Change, Model, Scenario, changing, scenario, with};
+use super::{Change, Model, Scenario, changing, scenario};
 use crate::database::properties::{LINEARIZABLE, SETTLED};
 use crate::database::transactions::{self, History};
+use crate::prelude::*;
 
 /// Transactions of two clients, each at one node, and the steps before the world begins.
 #[derive(Clone, Copy)]

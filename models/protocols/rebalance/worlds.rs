@@ -1,20 +1,16 @@
 //! Worlds of reads and writes during ring changes.
 
-use quorate_checker::check::{Check, Obligation};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::world::Disk;
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{self, Level};
 use quorate_protocols::storage::rebalance::{Durable, Log, Rebalance, Timer, WriteQuorum};
 
-use super::ablation::{Ablation, Rule};
-use super::mutants::Mutant;
+use super::mutants::{Ablation, Mutant, Rule};
 use super::{
     CALLS_RETURN, Change, ENDS, IN_ORDER, Model, ROUNDS, Scenario, State, changing, scenario,
-    stages, with,
+    stages,
 };
 use crate::database::properties::{CONVERGE, HINTED, MONOTONIC, REGULAR};
 use crate::database::{History, KEY};
+use crate::prelude::*;
 
 const NOTHING: &[&str] = &[""];
 const WRITE: &[&str] = &["w"];

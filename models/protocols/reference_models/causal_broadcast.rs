@@ -11,17 +11,13 @@
 //! The network of a world keeps all messages. So a node remembers the copies that it has received, and
 //! ignores them from then on. The copies in flight follow from this, so the states are the same.
 
-use std::collections::BTreeSet;
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_machine::{Machine, Never, NodeId, NodeSet, Outbox, State};
+use quorate_machine::Never;
 use quorate_protocols::storage::causal::Version;
 use quorate_protocols::values::clock::Vector;
-use serde::{Deserialize, Serialize};
 
 use quorate_checker::ghost::NoGhost;
-use quorate_checker::world::World;
+
+use crate::prelude::*;
 
 /// The fate of a copy that is received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

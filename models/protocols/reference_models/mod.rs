@@ -6,14 +6,9 @@
 //! time-outs, disks and clients. TLC finds 288, 1,568, 8,832 and 50,816 states for three to six resource
 //! managers.
 
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
-use serde::{Deserialize, Serialize};
-
 use quorate_checker::ghost::NoGhost;
-use quorate_checker::world::World;
+
+use crate::prelude::*;
 
 pub mod causal_broadcast;
 pub mod paxos;

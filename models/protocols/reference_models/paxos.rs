@@ -3,15 +3,7 @@
 //! Lamport, *Paxos Made Simple*, 2001, without learners: a proposer learns that its value is chosen when a
 //! majority of the acceptors has accepted it.
 
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
-use serde::{Deserialize, Serialize};
-
-use quorate_checker::ghost::Ghost;
-use quorate_checker::state::{Envelope, Node};
-use quorate_checker::world::World;
+use crate::prelude::*;
 
 /// No two proposers learn different values.
 pub const AGREEMENT: &str = "one value is chosen";

@@ -11,16 +11,10 @@
 //! - **Ballots belong to instances.** An acceptor has a promise and an accepted value for each resource
 //!   manager.
 
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
-use serde::{Deserialize, Serialize};
-
 use super::CONSISTENT;
+use crate::prelude::*;
 use quorate_checker::ghost::NoGhost;
-use quorate_checker::state::Envelope;
-use quorate_checker::world::{Byzantine, World};
+use quorate_checker::world::Byzantine;
 
 /// A participant. Nobody fails, and each spontaneous action is a timer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

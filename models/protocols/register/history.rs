@@ -1,11 +1,9 @@
 //! The history variable: the calls of clients, and whether they are linearizable and regular.
 
-use std::fmt;
-
-use quorate_checker::ghost::Ghost;
 use quorate_checker::histories::{self, OperationId, RegisterCall, RegisterReply};
-use quorate_machine::{CallId, Machine, NodeId};
 use quorate_protocols::storage::register::{Call, Event};
+
+use crate::prelude::*;
 
 /// The calls of clients and their replies.
 #[derive(Clone, PartialEq, Eq, Hash)]

@@ -1,12 +1,7 @@
 //! Worlds, properties and mutants of [`quorate_protocols::storage::register`].
 
-use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Snapshot, nobody_waits};
-use quorate_checker::world::{Disk, World};
 use quorate_checker::{obsolete as reduction, symmetry};
-use quorate_machine::{NodeSet, Quorums};
+use quorate_machine::Quorums;
 use quorate_protocols::storage::register::{Call, Event, Message, Reads, Register, Version};
 
 mod history;
@@ -16,6 +11,8 @@ mod obsolete;
 pub use history::History;
 use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_receiver_except_stores, obsolete_at_sender};
+
+use crate::prelude::*;
 
 /// Each put and get takes effect at one moment between call and return.
 pub const LINEARIZABLE: &str = "linearizable";
@@ -184,10 +181,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
 }
 
 /// A world of a mutant. It keeps every message: the conditions for obsolete ones assume the correct machine.
-fn mutant(mutant: Mutant, name: &str, cluster: Cluster, clients: &[&str]) -> Model {
-    world(name, cluster, clients, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
+    world(&name_of(mutant), cluster, clients, &with(mutant))
 }
 
 fn everyone(cluster: Cluster) -> NodeSet {
@@ -304,117 +299,77 @@ fn worlds() -> Vec<Check> {
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 9, || {
-            mutant(
-                Mutant::RepairAfterTheAnswer,
-                "repair-after-the-answer",
-                THREE,
-                &["A", "rr"],
-            )
-            .describe("a get returns before it has written its value back")
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(Mutant::RepairAfterTheAnswer, THREE, &["A", "rr"])
+                .describe("a get returns before it has written its value back")
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(
-                Mutant::StoreUnconditionally,
-                "unconditional-store",
-                THREE,
-                &["ABr"],
-            )
-            .describe("a replica stores the version that arrives last, whatever its tag")
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
+            mutant(Mutant::StoreUnconditionally, THREE, &["ABr"])
+                .named("unconditional-store")
+                .describe("a replica stores the version that arrives last, whatever its tag")
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
         }),
         Check::violates(LINEARIZABLE, 9, || {
-            mutant(Mutant::NoQueryPhase, "no-query-phase", THREE, &["ABr"])
+            mutant(Mutant::NoQueryPhase, THREE, &["ABr"])
                 .describe("a put chooses its tag without a query")
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 13, || {
-            mutant(
-                Mutant::VersionNotIncremented,
-                "version-not-incremented",
-                THREE,
-                &["ABr"],
-            )
-            .describe("a put reuses the largest tag that it saw")
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(Mutant::VersionNotIncremented, THREE, &["ABr"])
+                .describe("a put reuses the largest tag that it saw")
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 16, || {
-            mutant(Mutant::NoTieBreak, "no-tie-break", TWO, &["Ar", "Br"])
+            mutant(Mutant::NoTieBreak, TWO, &["Ar", "Br"])
                 .describe("tags with equal numbers are equal, whoever wrote them")
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(ONE_VALUE, 6, || {
-            mutant(
-                Mutant::CoordinatorSkipsStore,
-                "coordinator-skips-store",
-                THREE,
-                &["A", "B"],
-            )
-            .describe("a coordinator does not store the version that it writes")
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(Mutant::CoordinatorSkipsStore, THREE, &["A", "B"])
+                .describe("a coordinator does not store the version that it writes")
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(Mutant::LateReplyCounted, "late-reply", THREE, &["ABr"])
+            mutant(Mutant::LateReplyCounted, THREE, &["ABr"])
+                .named("late-reply")
                 .describe("an answer to an earlier operation counts for the present one")
         }),
         Check::violates(RETURN_ONCE, 4, || {
-            mutant(Mutant::AnswerTwice, "answered-twice", TWO, &["r"])
+            mutant(Mutant::AnswerTwice, TWO, &["r"])
+                .named("answered-twice")
                 .describe("a call is answered again by every late reply")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(
-                Mutant::IncarnationForgotten,
-                "incarnation-forgotten",
-                THREE,
-                &["Ar", "r"],
-            )
-            .describe("operation ids repeat after a restart")
-            .crashes(everyone(THREE), 1)
+            mutant(Mutant::IncarnationForgotten, THREE, &["Ar", "r"])
+                .describe("operation ids repeat after a restart")
+                .crashes(everyone(THREE), 1)
         }),
         Check::violates(LINEARIZABLE, 11, || {
             let cluster = Cluster {
                 coordinators: 1,
                 ..THREE
             };
-            mutant(
-                Mutant::ReplyCountedTwice,
-                "reply-counted-twice",
-                cluster,
-                &["Ar"],
-            )
-            .describe("a repeated answer counts again")
+            mutant(Mutant::ReplyCountedTwice, cluster, &["Ar"])
+                .describe("a repeated answer counts again")
         }),
         Check::violates(LINEARIZABLE, 6, || {
-            mutant(
-                Mutant::MajorityOfTheReachable,
-                "majority-of-the-reachable",
-                THREE,
-                &["Ar"],
-            )
-            .describe("a majority of the replicas that answer in time is enough")
+            mutant(Mutant::MajorityOfTheReachable, THREE, &["Ar"])
+                .describe("a majority of the replicas that answer in time is enough")
         }),
         Check::violates(FAIR_RUNS, 3, || {
-            mutant(
-                Mutant::IgnoresEmptyReplies,
-                "get-of-no-value-starves",
-                THREE,
-                &["r"],
-            )
-            .eventually_for_clients(FAIR_RUNS, nobody_waits)
-            .describe("a get of a key without a value waits for ever, though every message arrives")
+            mutant(Mutant::IgnoresEmptyReplies, THREE, &["r"])
+                .named("get-of-no-value-starves")
+                .eventually_for_clients(FAIR_RUNS, nobody_waits)
+                .describe(
+                    "a get of a key without a value waits for ever, though every message arrives",
+                )
         }),
         Check::violates(CALLS_RETURN, 0, || {
-            mutant(
-                Mutant::IgnoresEmptyReplies,
-                "ignores-empty-replies",
-                THREE,
-                &["r"],
-            )
-            .describe("an answer without a value does not count")
+            mutant(Mutant::IgnoresEmptyReplies, THREE, &["r"])
+                .describe("an answer without a value does not count")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(Mutant::NoRetries, "no-retries", THREE, &["A"])
-                .describe("lost messages are not sent again")
+            mutant(Mutant::NoRetries, THREE, &["A"]).describe("lost messages are not sent again")
         }),
     ]
 }
@@ -459,7 +414,7 @@ pub fn with_cuts(cuts: u32) -> World<Variant<Register>, History> {
 fn obligations() -> Vec<Obligation> {
     let obsolete = |name, bug, clients: &'static [&'static str]| {
         Obligation::obsolete(name, move || {
-            mutant(bug, name, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(bug, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
     let symmetric = |name, replicas: Cluster, clients: &'static [&'static str]| {
@@ -497,13 +452,13 @@ fn obligations() -> Vec<Obligation> {
             &["A", "B"],
         ),
         Obligation::obsolete("obsolete unconditional store", || {
-            mutant(Mutant::StoreUnconditionally, "", TWO, &["A", "B"])
+            mutant(Mutant::StoreUnconditionally, TWO, &["A", "B"])
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
         }),
         // A replica that stores every version needs every store.
         Obligation::new("unconditional stores are obsolete", || {
             let world = || {
-                mutant(Mutant::StoreUnconditionally, "", TWO, &["A", "B"])
+                mutant(Mutant::StoreUnconditionally, TWO, &["A", "B"])
                     .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             };
             reduction::obligations(world).map(drop)

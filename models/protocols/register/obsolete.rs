@@ -1,9 +1,8 @@
 //! Obsolete messages: those for which neither end has a use.
 
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::{Envelope, Node};
-use quorate_machine::NodeId;
 use quorate_protocols::storage::register::{Message, Operation, Phase, Register};
+
+use crate::prelude::*;
 
 /// True if the coordinator waits for the member's answer to a query.
 fn awaits_answer(node: &Node<Variant<Register>>, operation: Operation, member: NodeId) -> bool {

@@ -67,17 +67,7 @@ pub(super) struct Disk<D> {
     pub(super) store: D,
 }
 
-impl<D: Value + Default> quorate_machine::Durable for Disk<D> {
-    type Change = Self;
-
-    fn changes_since(&self, older: &Self) -> Vec<Self> {
-        Vec::from_iter((self != older).then(|| self.clone()))
-    }
-
-    fn apply(&mut self, change: Self) {
-        *self = change;
-    }
-}
+impl<D: Value> quorate_machine::Data for Disk<D> {}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Memory<V, T: Ord> {

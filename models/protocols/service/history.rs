@@ -1,11 +1,6 @@
 //! The history variable of the service: the requests, their executions, and the state of each caller as its
 //! events show it.
 
-use std::collections::BTreeSet;
-use std::fmt;
-
-use quorate_checker::ghost::{Ghost, Violations};
-use quorate_machine::{CallId, Machine, Map, NodeId};
 use quorate_protocols::clients::service::{
     Add, Call, Event, Outcome, Refusal, Request, RequestId, Tenant,
 };
@@ -14,6 +9,7 @@ use super::{
     CLOSED_BY, DECLINED, DONE_ONCE, FEW_PROBES, NOBODY_SHED, ONE_REQUEST, ONE_RESULT, OPEN, PAID,
     SHARES, Setup,
 };
+use crate::prelude::*;
 
 /// A caller.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]

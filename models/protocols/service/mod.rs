@@ -1,12 +1,5 @@
 //! The model of [`quorate_protocols::clients::service`].
 
-use std::collections::BTreeSet;
-
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Envelope, Node, Snapshot, nobody_waits};
-use quorate_checker::world::{Disk, World};
-use quorate_machine::{CallId, NodeId, NodeSet};
 use quorate_protocols::clients::service::{
     Add, BreakerLimits, Call, Counting, Event, Message, Outcome, Request, RequestId, RetryLimits,
     Service, Stage, Tenant,
@@ -17,6 +10,8 @@ mod mutants;
 
 use history::{Breaker, History, Reached};
 use mutants::Mutant;
+
+use crate::prelude::*;
 
 /// No request is executed twice, and none that no client made.
 const DONE_ONCE: &str = "executed at most once";
@@ -304,10 +299,8 @@ fn correct(name: &str, setup: Setup, scripts: Scripts) -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-fn mutant(mutant: Mutant, name: &str, setup: Setup, scripts: Scripts) -> Model {
-    world(name, setup, scripts, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, setup: Setup, scripts: Scripts) -> Model {
+    world(&name_of(mutant), setup, scripts, &with(mutant))
 }
 
 /// The service, its worlds and its mutants.
@@ -408,54 +401,33 @@ fn worlds() -> Vec<Check> {
 fn server_mutants() -> Vec<Check> {
     vec![
         Check::violates(DONE_ONCE, 3, || {
-            mutant(Mutant::NoDeduplication, "no-deduplication", SESSIONS, TWO)
+            mutant(Mutant::NoDeduplication, SESSIONS, TWO)
                 .describe("the server executes every copy of a request")
         }),
         Check::violates(DONE_ONCE, 5, || {
-            mutant(
-                Mutant::RecordsNotPersisted,
-                "records-not-persisted",
-                SESSIONS,
-                TWO,
-            )
-            .describe("the records are in memory, and the effects on disk")
-            .crashes(NodeSet::first(1), 1)
+            mutant(Mutant::RecordsNotPersisted, SESSIONS, TWO)
+                .describe("the records are in memory, and the effects on disk")
+                .crashes(NodeSet::first(1), 1)
         }),
         Check::violates(ONE_RESULT, 5, || {
-            mutant(Mutant::BySerialAlone, "by-serial-alone", SESSIONS, TWO)
+            mutant(Mutant::BySerialAlone, SESSIONS, TWO)
                 .describe("request ids do not contain the client")
         }),
         Check::violates(ONE_REQUEST, 5, || {
-            mutant(
-                Mutant::IdConflictIgnored,
-                "id-conflict-ignored",
-                SESSIONS,
-                ONE_NAME,
-            )
-            .describe("the server does not compare the operations of requests with one id")
+            mutant(Mutant::IdConflictIgnored, SESSIONS, ONE_NAME)
+                .describe("the server does not compare the operations of requests with one id")
         }),
         Check::violates(DONE_ONCE, 6, || {
-            mutant(
-                Mutant::CollectedIsFresh,
-                "collected-is-fresh",
-                SESSIONS,
-                COLLECTED,
-            )
-            .describe("the server takes a request whose record was collected for a new one")
+            mutant(Mutant::CollectedIsFresh, SESSIONS, COLLECTED)
+                .describe("the server takes a request whose record was collected for a new one")
         }),
         Check::violates(DECLINED, 9, || {
-            declines(mutant(
-                Mutant::DeclinedIsFresh,
-                "declined-is-fresh",
-                SESSIONS,
-                TOO_MUCH,
-            ))
-            .describe(
+            declines(mutant(Mutant::DeclinedIsFresh, SESSIONS, TOO_MUCH)).describe(
                 "the server keeps no record of a declined request, and executes a late copy of it",
             )
         }),
         Check::violates(ONE_RESULT, 6, || {
-            mutant(Mutant::LatestResult, "latest-result", SESSIONS, TWO)
+            mutant(Mutant::LatestResult, SESSIONS, TWO)
                 .describe("the server answers a repeated request with the present sum")
         }),
     ]
@@ -464,19 +436,19 @@ fn server_mutants() -> Vec<Check> {
 fn caller_mutants() -> Vec<Check> {
     vec![
         Check::violates(DONE_ONCE, 3, || {
-            mutant(Mutant::NewIdPerAttempt, "new-id-per-attempt", SESSIONS, TWO)
+            mutant(Mutant::NewIdPerAttempt, SESSIONS, TWO)
                 .describe("each attempt has a request id of its own")
         }),
         Check::violates(FEW_PROBES, 5, || {
-            mutant(Mutant::UnlimitedProbes, "unlimited-probes", BREAKER, THREE)
+            mutant(Mutant::UnlimitedProbes, BREAKER, THREE)
                 .describe("a half-open breaker admits every call")
         }),
         Check::violates(NOTHING_LEFT, 4, || {
-            mutant(Mutant::LostProbe, "lost-probe", BREAKER, TWO)
+            mutant(Mutant::LostProbe, BREAKER, TWO)
                 .describe("a lost probe counts as in progress for ever")
         }),
         Check::violates(CLOSED_BY, 5, || {
-            mutant(Mutant::StaleReplyCloses, "stale-reply-closes", BREAKER, TWO)
+            mutant(Mutant::StaleReplyCloses, BREAKER, TWO)
                 .describe("the answer to an attempt from before the breaker opened closes it")
         }),
         Check::violates(OPEN, 2, || {
@@ -484,47 +456,31 @@ fn caller_mutants() -> Vec<Check> {
                 failures_max: 1,
                 ..ONE_CALLER
             };
-            mutant(
-                Mutant::RetriesBypassBreaker,
-                "retries-bypass-breaker",
-                setup,
-                TWO,
-            )
-            .describe("a retry does not need the breaker's permit")
+            mutant(Mutant::RetriesBypassBreaker, setup, TWO)
+                .describe("a retry does not need the breaker's permit")
         }),
         Check::violates(NOTHING_LEFT, 1, || {
-            mutant(Mutant::PermitLeaks, "permit-leaks", TENANTED, TWO)
+            mutant(Mutant::PermitLeaks, TENANTED, TWO)
                 .describe("a call without an answer stays in the bulkhead")
         }),
         Check::violates(SHARES, 6, || {
-            mutant(
-                Mutant::PermitReleasedTwice,
-                "permit-released-twice",
-                TENANTED,
-                TENANTS,
-            )
-            .describe("a late answer frees a place in the bulkhead a second time")
+            mutant(Mutant::PermitReleasedTwice, TENANTED, TENANTS)
+                .describe("a late answer frees a place in the bulkhead a second time")
         }),
         Check::violates(NOBODY_SHED, 2, || {
-            mutant(Mutant::OnePool, "one-pool", TENANTED, TENANTS)
+            mutant(Mutant::OnePool, TENANTED, TENANTS)
                 .describe("all tenants have one share in common")
         }),
         Check::violates(PAID, 3, || {
-            mutant(Mutant::NoBudget, "no-budget", BUDGET, TWO)
+            mutant(Mutant::NoBudget, BUDGET, TWO)
                 .describe("every call is tried three times, however many fail")
         }),
         Check::violates(PAID, 5, || {
-            mutant(
-                Mutant::RepeatedCallIsFree,
-                "repeated-call-is-free",
-                GRANTED,
-                CALLED_AGAIN,
-            )
-            .describe("a repeated call costs no retry")
+            mutant(Mutant::RepeatedCallIsFree, GRANTED, CALLED_AGAIN)
+                .describe("a repeated call costs no retry")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(Mutant::NoTimeout, "no-timeout", PLAIN, TWO)
-                .describe("an attempt has no time-out")
+            mutant(Mutant::NoTimeout, PLAIN, TWO).describe("an attempt has no time-out")
         }),
     ]
 }
@@ -571,7 +527,7 @@ fn obligations() -> Vec<Obligation> {
             correct("", setup, TWO)
         }),
         Obligation::obsolete("requests are obsolete without records", || {
-            mutant(Mutant::NoDeduplication, "", SESSIONS, TWO)
+            mutant(Mutant::NoDeduplication, SESSIONS, TWO)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),

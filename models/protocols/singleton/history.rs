@@ -1,15 +1,10 @@
 //! The ghost of the singleton service: the roles of the nodes, and the accepted writes.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-
-use quorate_checker::ghost::{Ghost, Violations};
-use quorate_checker::mutant::Variant;
-use quorate_machine::{CallId, NodeId};
 use quorate_protocols::membership::lease::{self, Epoch, Outcome};
 use quorate_protocols::membership::singleton::{Call, Event, Role, Singleton};
 
 use super::{ASIDE, NEVER_FALL, ONE_WRITER};
+use crate::prelude::*;
 
 /// The emitted events, as far as the properties need them.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]

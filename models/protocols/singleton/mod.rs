@@ -3,11 +3,6 @@
 //! The detectors are the adversary's: each of their views is a client's call, at any node and at any time. So
 //! every view that SWIM or another detector could have is covered.
 
-use quorate_checker::check::{Check, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::Node;
-use quorate_checker::world::{Disk, World};
-use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_protocols::membership::lease::Lease;
 use quorate_protocols::membership::singleton::{Call, REQUESTS_UNBOUNDED, Role, Singleton};
 use quorate_protocols::membership::split_brain::{Roster, Strategy};
@@ -17,6 +12,8 @@ mod mutants;
 
 pub use history::History;
 use mutants::Mutant;
+
+use crate::prelude::*;
 pub(crate) use mutants::hold_without_lease;
 
 /// The resource accepts writes with one token from one node alone.
@@ -202,11 +199,9 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(mutant: Mutant, name: &str, crashes: u32) -> Model {
+fn mutant(mutant: Mutant, crashes: u32) -> Model {
     let bounds = Bounds { crashes, ..TWICE };
-    world(name, bounds, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+    world(&name_of(mutant), bounds, &with(mutant))
 }
 
 /// One client writes twice. The first writes of two nodes with one token are the same to the resource.
@@ -218,36 +213,32 @@ const TWICE: Bounds = Bounds {
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(ONE_WRITER, 12, || {
-            mutant(Mutant::NoLease, "no-lease", 0).describe(
+            mutant(Mutant::NoLease, 0).describe(
                 "a node that runs the service asks for no lease: each side has the first token",
             )
         }),
         Check::violates(ONE_WRITER, 19, || {
-            mutant(Mutant::TokenForgotten, "token-forgotten", 1)
+            mutant(Mutant::TokenForgotten, 1)
                 .describe("a restarted authority has lost the last token")
         }),
         Check::violates(NEVER_FALL, 14, || {
-            mutant(Mutant::NoFence, "no-fence", 0).describe("the resource accepts any token")
+            mutant(Mutant::NoFence, 0).describe("the resource accepts any token")
         }),
         Check::violates(NEVER_FALL, 16, || {
-            mutant(Mutant::FenceForgotten, "fence-forgotten", 1)
+            mutant(Mutant::FenceForgotten, 1)
                 .describe("a restarted resource has lost the largest accepted token")
         }),
         Check::violates(ASIDE, 8, || {
-            mutant(
-                Mutant::WritesAfterSteppingAside,
-                "writes-after-stepping-aside",
-                0,
-            )
-            .describe("a node that has stepped aside writes while it holds the lease")
+            mutant(Mutant::WritesAfterSteppingAside, 0)
+                .describe("a node that has stepped aside writes while it holds the lease")
         }),
         Check::violates(TAKES_OVER, 3, || {
-            let make = |correct| Variant::mutant(correct, Mutant::AsksOnce);
+            let make = with(Mutant::AsksOnce);
             world("survivor-asks-once", SPLIT, &make)
                 .describe("a node that is denied the lease of a dead holder does not ask again")
         }),
         Check::violates(RUNS_AGAIN, 6, || {
-            let make = |correct| Variant::mutant(correct, Mutant::AsksOnce);
+            let make = with(Mutant::AsksOnce);
             healing("asks-once", &make).describe("a node asks for the lease once")
         }),
         Check::violates(ONE_WRITER, 18, || {

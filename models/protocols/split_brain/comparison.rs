@@ -1,10 +1,9 @@
 //! The comparison of resolvers that the atlas shows: each on all [views] of up to four members.
 
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::split_brain::{Alone, Strategy, View};
-use serde::Serialize;
 
 use super::views::{self, Rule, Tally, by};
+use crate::prelude::*;
 
 /// A resolver. Its cells are for partitions, those while a member joins or leaves, graphs, and unsettled views.
 #[derive(Serialize)]

@@ -1,14 +1,10 @@
 //! The ghost of split-brain prevention: the status of each node, and the answers of nodes that have stepped
 //! aside.
 
-use std::collections::BTreeMap;
-use std::fmt;
-
-use quorate_checker::ghost::Ghost;
-use quorate_machine::{CallId, NodeId};
 use quorate_protocols::membership::split_brain::{Answer, Call, Event, Status};
 
 use super::synchronous::{NodeEvent, Synchronous};
+use crate::prelude::*;
 
 /// The emitted events, as far as the properties need them.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]

@@ -1,14 +1,6 @@
 //! The model of [`quorate_protocols::membership::split_brain`]: of the machine, here, in [synchronous]
 //! clusters; of its resolvers, in [`views`], for every view of a few members.
 
-use std::collections::BTreeSet;
-
-use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::Snapshot;
-use quorate_checker::world::World;
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::split_brain::{
     Alone, Durable, SplitBrain, Stage, Status, Strategy, Timing, Verdict, resolve,
 };
@@ -22,6 +14,8 @@ pub mod views;
 use history::History;
 use mutants::Mutant;
 use synchronous::{Change, Cluster, NodeState, Synchronous};
+
+use crate::prelude::*;
 
 /// Once a node has taken over, no node outside its side serves.
 const ONE_SIDE: &str = "one side";
@@ -284,10 +278,8 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(mutant: Mutant, name: &str, bounds: Bounds) -> Model {
-    world(name, bounds, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, bounds: Bounds) -> Model {
+    world(&name_of(mutant), bounds, &with(mutant))
 }
 
 /// Mutants that take the wrong nodes for a side that goes on, or for members.
@@ -298,42 +290,31 @@ fn mutants_of_sides() -> Vec<Check> {
                 cuts: vec![Cut::Split(NodeSet::first(2))],
                 ..majority(4, 1)
             };
-            mutant(Mutant::AnyQuorum, "any-quorum", halves)
+            mutant(Mutant::AnyQuorum, halves)
                 .describe("two nodes are a quorum, although there are four")
         }),
         Check::violates(ONE_SIDE, 13, || {
-            let bug = Mutant::MajorityOfTheReachable;
-            mutant(bug, "majority-of-the-reachable", majority(3, 1))
+            mutant(Mutant::MajorityOfTheReachable, majority(3, 1))
                 .describe("a side is a majority of the reachable nodes, not of the members")
         }),
         Check::violates(ONE_SIDE, 12, || {
-            mutant(Mutant::TieUndecided, "tie-undecided", majority(2, 1))
-                .describe("each of two halves goes on")
+            mutant(Mutant::TieUndecided, majority(2, 1)).describe("each of two halves goes on")
         }),
         Check::violates(ONE_SIDE, 13, || {
-            let bug = Mutant::AssumesSymmetricLinks;
-            mutant(bug, "assumes-symmetric-links", majority(3, 1))
+            mutant(Mutant::AssumesSymmetricLinks, majority(3, 1))
                 .describe("a node that sends heartbeats counts as one that receives them")
         }),
         Check::violates(GOES_ON, 1, || {
-            mutant(
-                Mutant::MajorityStepsAside,
-                "majority-steps-aside",
-                majority(3, 1),
-            )
-            .describe("a node with an incomplete view steps aside, even in a majority")
+            mutant(Mutant::MajorityStepsAside, majority(3, 1))
+                .describe("a node with an incomplete view steps aside, even in a majority")
         }),
         Check::violates(ONE_SIDE, 18, || {
-            mutant(
-                Mutant::CountsAtOnce,
-                "counts-at-once",
-                changing(Stage::Joining),
-            )
-            .describe("a new member counts at once, although other nodes do not know of it yet")
+            mutant(Mutant::CountsAtOnce, changing(Stage::Joining))
+                .describe("a new member counts at once, although other nodes do not know of it yet")
         }),
         Check::violates(ONE_SIDE, 19, || {
             let joins = changing(Stage::Joining).crashing();
-            mutant(Mutant::MembersForgotten, "members-forgotten", joins)
+            mutant(Mutant::MembersForgotten, joins)
                 .describe("a restarted node has only its initial members")
         }),
     ]
@@ -343,15 +324,15 @@ fn mutants_of_sides() -> Vec<Check> {
 fn mutants_of_time() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, 9, || {
-            mutant(Mutant::NoMargin, "no-margin", majority(2, 1))
+            mutant(Mutant::NoMargin, majority(2, 1))
                 .describe("a node that stays takes over at once")
         }),
         Check::violates(ONE_SIDE, 8, || {
-            mutant(Mutant::NoSettling, "no-settling", majority(3, 2))
+            mutant(Mutant::NoSettling, majority(3, 2))
                 .describe("a node decides at once, and takes over at once")
         }),
         Check::violates(ONE_SIDE, 14, || {
-            mutant(Mutant::OldDecision, "old-decision", majority(2, 2))
+            mutant(Mutant::OldDecision, majority(2, 2))
                 .describe("a changed view does not withdraw the decision to stay")
         }),
         Check::violates(ONE_SIDE, 23, || {
@@ -368,7 +349,7 @@ fn mutants_of_time() -> Vec<Check> {
                 },
                 ..majority(2, 6)
             };
-            mutant(Mutant::NoLimit, "no-limit", flapping)
+            mutant(Mutant::NoLimit, flapping)
                 .describe("a node serves as long as its view does not settle")
         }),
         Check::violates(ONE_SIDE, 17, || {
@@ -383,24 +364,16 @@ fn mutants_of_status() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, 13, || {
             let crash = majority(2, 1).crashing();
-            mutant(Mutant::ServesAsItBoots, "serves-as-it-boots", crash)
+            mutant(Mutant::ServesAsItBoots, crash)
                 .describe("a restarted node serves before it has a view")
         }),
         Check::violates(ASIDE, 10, || {
-            mutant(
-                Mutant::ServesAfterSteppingAside,
-                "serves-after-stepping-aside",
-                majority(2, 1),
-            )
-            .describe("a node that has stepped aside serves")
+            mutant(Mutant::ServesAfterSteppingAside, majority(2, 1))
+                .describe("a node that has stepped aside serves")
         }),
         Check::violates(REJOIN, 2, || {
-            mutant(
-                Mutant::SilentAfterSteppingAside,
-                "silent-after-stepping-aside",
-                majority(2, 1),
-            )
-            .describe("a node that has stepped aside sends no more heartbeats")
+            mutant(Mutant::SilentAfterSteppingAside, majority(2, 1))
+                .describe("a node that has stepped aside sends no more heartbeats")
         }),
         Check::violates(REJOIN, 1, || {
             let make = |correct: SplitBrain| {

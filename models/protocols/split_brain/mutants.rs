@@ -5,15 +5,12 @@
     reason = "each mutant changes one thing and leaves the rest alone"
 )]
 
-use std::ops::Range;
-use std::time::Duration;
-
-use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::membership::split_brain::{
     Alone, Answer, Call, Durable, Event, Message, SplitBrain, Stage, Status, Strategy, Timer,
     Volatile,
 };
+
+use crate::prelude::*;
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,18 +9,13 @@
 //! In traces the nodes are called A, B, C, because n0 is the cluster.
 
 use std::collections::VecDeque;
-use std::fmt;
-use std::ops::Range;
-use std::time::Duration;
 
-use quorate_checker::action::Cut;
-use quorate_checker::mutant::Variant;
 use quorate_checker::timed::TimedNode;
-use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::membership::split_brain::{
     Call, Durable, Event, Message, Roster, SplitBrain, Stage, Status, Timer, View, Volatile,
 };
-use serde::{Deserialize, Serialize};
+
+use crate::prelude::*;
 
 /// The nodes of a cluster, and what may happen to them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -1,15 +1,11 @@
 //! The history variable of the strong store: leaders, promises, decisions, and the calls of clients.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-
-use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 use quorate_protocols::storage::store::{Call, Event, Term};
 use quorate_protocols::values::kv::{Operation, Reply};
 
 use super::properties::{FENCED, ONE_LEADER, ONE_VALUE};
 use crate::kv::{ClientHistory, operation_id};
-use quorate_checker::ghost::{Ghost, Violations};
+use crate::prelude::*;
 use quorate_checker::symmetry::Permutation;
 
 /// The history of a cluster, and the violations that follow from it.

@@ -6,14 +6,7 @@
 
 use std::ops::RangeFrom;
 
-use quorate_machine::{CallId, NodeSet};
 use quorate_protocols::storage::store::{Call, Event, Operation, RequestId, Store, Term};
-
-use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::Snapshot;
-use quorate_checker::world::{Disk, World};
 
 mod bounds;
 mod history;
@@ -23,6 +16,7 @@ mod properties;
 mod request_ids;
 
 use crate::kv::RETRY;
+use crate::prelude::*;
 use bounds::{CrashStop, LastTerm};
 use history::History;
 use mutants::{Bug, Mutant};
@@ -209,7 +203,7 @@ fn make(mutant: Mutant) -> impl Fn(Store) -> Variant<Store> {
 
 /// A mutant, without reductions: they could hide its bug.
 fn mutant(mutant: Mutant, cluster: Cluster, scripts: &[&str]) -> Model {
-    world(cluster, scripts, &make(mutant))
+    world(cluster, scripts, &make(mutant)).named(&name_of(mutant))
 }
 
 /// The strong store.
@@ -417,12 +411,10 @@ fn mutants_of_leaders() -> Vec<Check> {
     vec![
         Check::violates(ONE_LEADER, 2, || {
             mutant(Mutant::LeadsWithoutVotes, TWO, &[])
-                .named("leads-without-votes")
                 .describe("a member without a leader leads at once, without votes")
         }),
         Check::violates(SERVES, 0, || {
             mutant(Mutant::FixedLeader, THREE, &["A"])
-                .named("fixed-leader")
                 .describe("after the first leader no other is elected")
         }),
         Check::violates(ONE_LEADER, 8, move || {
@@ -437,17 +429,14 @@ fn mutants_of_leaders() -> Vec<Check> {
         }),
         Check::violates(ONE_LEADER, 6, || {
             mutant(Mutant::VotesTwice, ONE_TERM, &[])
-                .named("votes-twice")
                 .describe("a member votes for every candidate of a term")
         }),
         Check::violates(ONE_LEADER, 6, || {
             mutant(Mutant::NeverStepsDown, TWO, &[])
-                .named("never-steps-down")
                 .describe("a leader that learns of a later term leads that")
         }),
         Check::violates(FENCED, 11, || {
             mutant(Mutant::LeadsAfterRestart, CRASH, &["rr"])
-                .named("leads-after-restart")
                 .describe("a leader that crashed continues to lead when it restarts")
         }),
         Check::violates(LINEARIZABLE, 12, || {
@@ -459,7 +448,6 @@ fn mutants_of_leaders() -> Vec<Check> {
         }),
         Check::violates(LINEARIZABLE, 13, || {
             mutant(Mutant::DirtyReads, THREE, &["A", "rr"])
-                .named("dirty-reads")
                 .describe("a get returns a value that is prepared and not decided")
         }),
         Check::violates(FENCED, 10, || {
@@ -468,15 +456,12 @@ fn mutants_of_leaders() -> Vec<Check> {
                 .describe("an answer to an earlier request counts for the present one")
         }),
         Check::violates(LINEARIZABLE, 12, || {
-            mutant(Mutant::AbortUndoesNothing, THREE, &["Ar"])
-                .named("abort-undoes-nothing")
-                .describe(
-                    "after a timeout a leader reports a write as failed, and does not undo it",
-                )
+            mutant(Mutant::AbortUndoesNothing, THREE, &["Ar"]).describe(
+                "after a timeout a leader reports a write as failed, and does not undo it",
+            )
         }),
         Check::violates(LINEARIZABLE, 14, || {
             mutant(Mutant::UnknownReportedAsFailed, THREE, &["Ar"])
-                .named("unknown-reported-as-failed")
                 .describe("a deposed leader reports a write of unknown outcome as failed")
         }),
         Check::violates(SURVIVES, 13, || {
@@ -486,17 +471,13 @@ fn mutants_of_leaders() -> Vec<Check> {
         }),
         Check::violates(ONE_VALUE, 11, || {
             mutant(Mutant::VersionsFromClock, THREE, &["AB"])
-                .named("versions-from-clock")
                 .describe("versions are milliseconds, and two writes may share one")
         }),
         Check::violates(SERVES, 4, || {
-            mutant(Mutant::NoRetries, THREE, &["A"])
-                .named("no-retries")
-                .describe("lost messages are not sent again")
+            mutant(Mutant::NoRetries, THREE, &["A"]).describe("lost messages are not sent again")
         }),
         Check::violates(ONE_VALUE, 12, || {
             mutant(Mutant::NewLeaderSkipsQuery, THREE, &["AB"])
-                .named("new-leader-skips-query")
                 .describe("a new leader goes by its own disk, and aborts what was committed")
         }),
         Check::violates(LINEARIZABLE, 14, || {
@@ -506,7 +487,6 @@ fn mutants_of_leaders() -> Vec<Check> {
         }),
         Check::violates(ONLY_DECIDED, 12, || {
             mutant(Mutant::PresumesCommit, THREE, &["Ar"])
-                .named("presumes-commit")
                 .describe("a new leader takes prepared records for committed ones")
         }),
         Check::violates(SURVIVES, 6, || {
@@ -516,12 +496,10 @@ fn mutants_of_leaders() -> Vec<Check> {
         }),
         Check::violates(SURVIVES, 6, || {
             mutant(Mutant::CountsOnlyReachable, THREE, &["A"])
-                .named("counts-only-reachable")
                 .describe("members that do not answer in time are not counted as members")
         }),
         Check::violates(SURVIVES, 10, || {
             mutant(Mutant::HalfDecides, FOUR, &["A"])
-                .named("half-decides")
                 .describe("half of the members count as a majority")
         }),
         Check::violates(SURVIVES, 11, || {
@@ -542,13 +520,11 @@ fn mutants_of_members() -> Vec<Check> {
         }),
         Check::violates(ONE_VALUE, 16, || {
             mutant(Mutant::NoFencing, THREE, &["A", "B"])
-                .named("no-fencing")
                 .describe("members obey leaders of earlier terms, so that two write at once")
                 .symmetric(THREE.all())
         }),
         Check::violates(SURVIVES, 8, || {
             mutant(Mutant::PrepareStoresNothing, THREE, &["A"])
-                .named("prepare-stores-nothing")
                 .describe("a member acknowledges a prepare, and persists nothing")
         }),
         Check::violates(SURVIVES, 12, || {
@@ -558,12 +534,10 @@ fn mutants_of_members() -> Vec<Check> {
         }),
         Check::violates(ONLY_DECIDED, 7, || {
             mutant(Mutant::CommitsOnPrepare, THREE, &["A"])
-                .named("commits-on-prepare")
                 .describe("a member takes prepared records for committed ones")
         }),
         Check::violates(SURVIVES, 10, || {
             mutant(Mutant::NoDecisionLog, CRASH, &["A"])
-                .named("no-decision-log")
                 .describe("a leader does not persist its decisions")
         }),
         Check::violates(SURVIVES, 10, || {

@@ -5,10 +5,9 @@
 //! a crash nobody waits for answers. The leader that a member knows does not survive one, so with crashes a
 //! heartbeat is obsolete only when its term is over.
 
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::Envelope;
-use quorate_machine::NodeId;
 use quorate_protocols::storage::store::{Message, Phase, Record, Role, Store, Term};
+
+use crate::prelude::*;
 
 type Node = quorate_checker::state::Node<Variant<Store>>;
 

@@ -1,12 +1,10 @@
 //! Properties of the strong store.
 
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::nobody_waits;
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::store::{Durable, Phase, Purpose, Role, Status, Store, Term};
 
 use super::bounds::CrashStop;
 use super::{Model, State};
+use crate::prelude::*;
 
 /// Each operation takes effect at one moment between call and return; a refused one never does.
 pub(super) const LINEARIZABLE: &str = "linearizable";

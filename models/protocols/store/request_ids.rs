@@ -1,8 +1,5 @@
 //! Commands with request ids: each takes effect once, whoever leads and whatever is written in between.
 
-use quorate_checker::check::Check;
-use quorate_checker::mutant::{Mutation, Variant};
-use quorate_machine::{Input, Outbox, Output, State};
 use quorate_protocols::storage::store::{
     Action, Call, Event, Message, Phase, Purpose, Role, Store, Work,
 };
@@ -11,6 +8,7 @@ use quorate_protocols::values::kv::Records;
 use super::properties::{ABORTED, FENCED_CALLED, LINEARIZABLE, SEEN, TWO_LEADERS};
 use super::{Cluster, Model, THREE, TWO, correct, reduced};
 use crate::kv::{CONFLICT, FORGOTTEN, RETRIED, ignore_conflict, without_expiry};
+use crate::prelude::*;
 
 const ONE_TERM: Cluster = Cluster { terms: 1, ..TWO };
 
@@ -57,29 +55,23 @@ pub(super) fn worlds() -> Vec<Check> {
 
 pub(super) fn mutants() -> Vec<Check> {
     fn mutant(mutant: Mutant, cluster: Cluster, scripts: &[&str]) -> Model {
-        reduced(cluster, scripts, &|correct| {
-            Variant::mutant(correct, mutant)
-        })
+        reduced(cluster, scripts, &with(mutant)).named(&name_of(mutant))
     }
     vec![
         Check::violates(LINEARIZABLE, 11, || {
             mutant(Mutant::NoRequestIds, ONE_TERM, &["+*"])
-                .named("no-request-ids")
                 .describe("a retried command is executed again")
         }),
         Check::violates(LINEARIZABLE, 11, || {
             mutant(Mutant::IdConflictIgnored, ONE_TERM, &["+-"])
-                .named("id-conflict-ignored")
                 .describe("a command gets the reply of another one with its request id")
         }),
         Check::violates(LINEARIZABLE, 14, || {
             mutant(Mutant::PutsDropRecords, ONE_TERM, &["+*", "A"])
-                .named("puts-drop-records")
                 .describe("a put drops the records of earlier commands")
         }),
         Check::violates(LINEARIZABLE, 16, || {
             mutant(Mutant::FinishesWithoutRecords, THREE, &["+*"])
-                .named("finishes-without-records")
                 .describe("a leader that finishes another's write drops its records")
         }),
         Check::violates(LINEARIZABLE, 14, || {
@@ -88,7 +80,6 @@ pub(super) fn mutants() -> Vec<Check> {
                 ..ONE_RECORD
             };
             mutant(Mutant::ExpiredSessionAccepted, cluster, &["+*", "+"])
-                .named("expired-session-accepted")
                 .describe("a client whose record is forgotten counts as a new one")
         }),
     ]

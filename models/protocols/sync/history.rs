@@ -1,14 +1,10 @@
 //! The entries that replicas have reported as stored.
 
-use std::fmt;
-
-use quorate_machine::{Machine, Map, NodeId};
 use quorate_protocols::storage::sync::{Call, Entry, Event};
 use quorate_protocols::values::clock::Stamp;
 
-use quorate_checker::ghost::{Ghost, Violations};
-
 use super::{NO_RESURRECTION, NOTHING_BACK, ONE_VALUE};
+use crate::prelude::*;
 
 /// The history variable.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]

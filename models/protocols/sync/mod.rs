@@ -1,11 +1,5 @@
 //! The model of data synchronization, [`quorate_protocols::storage::sync`].
 
-use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Envelope, Node, Snapshot};
-use quorate_checker::world::{Disk, World};
-use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::storage::sync::{Call, Message, Sync};
 use quorate_protocols::values::merkle::keyed::{Place, Shape};
 
@@ -15,6 +9,8 @@ mod symbolic_hash;
 
 use history::History;
 use mutants::Mutant;
+
+use crate::prelude::*;
 pub use symbolic_hash::{Encoding, SymbolicHash};
 
 /// Once faults end, all replicas become equal.
@@ -167,10 +163,8 @@ fn correct(name: &str, line: Line, clients: &[&str]) -> Model {
 }
 
 /// A world of two mutants. It keeps obsolete messages, since the reduction is proven for the correct machine.
-fn mutant(mutant: Mutant, name: &str, clients: &[&str]) -> Model {
-    world(name, TWO, clients, &|correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, clients: &[&str]) -> Model {
+    world(&name_of(mutant), TWO, clients, &with(mutant))
 }
 
 /// The model, for the registry.
@@ -258,12 +252,9 @@ fn mutants() -> Vec<Check> {
     };
     vec![
         Check::violates(CONVERGED, 1, || {
-            mutant(
-                Mutant::SkipOtherShapes,
-                "skips-other-shapes",
-                &["a=x", "b=y"],
-            )
-            .describe("a replica ignores a place at which only one of the two trees branches")
+            mutant(Mutant::SkipOtherShapes, &["a=x", "b=y"])
+                .named("skips-other-shapes")
+                .describe("a replica ignores a place at which only one of the two trees branches")
         }),
         Check::violates(ONE_MAP, 2, move || {
             encoded(Encoding::Joined, "fields-joined", &["a=b:c", "a:b=c"])
@@ -274,48 +265,42 @@ fn mutants() -> Vec<Check> {
                 .describe("digests leave out the writer of an entry")
         }),
         Check::violates(CONVERGED, 0, || {
-            mutant(Mutant::NeverDescends, "never-descends", &["a=x", "b=y"])
+            mutant(Mutant::NeverDescends, &["a=x", "b=y"])
                 .describe("a replica answers a different digest by its own instead of descending")
         }),
         Check::violates(CONVERGED, 0, || {
-            mutant(Mutant::NoTieBreak, "no-tie-break", &["a=x", "a=y"])
+            mutant(Mutant::NoTieBreak, &["a=x", "a=y"])
                 .describe("of two entries of one time each replica keeps its own")
         }),
         Check::violates(CONVERGED, 0, || {
-            mutant(Mutant::NeverPull, "never-pulls", &["a=x", "a=y"])
+            mutant(Mutant::NeverPull, &["a=x", "a=y"])
+                .named("never-pulls")
                 .describe("a replica does not request newer entries that it is offered")
         }),
         Check::violates(CONVERGED, 1, || {
-            mutant(Mutant::CompareOnce, "compares-once", &["a=x", "b=y"])
+            mutant(Mutant::CompareOnce, &["a=x", "b=y"])
+                .named("compares-once")
                 .describe("trees are compared once, not periodically")
         }),
         Check::violates(NOTHING_BACK, 6, || {
-            mutant(Mutant::ArrivalWins, "arrival-wins", &["a=x a=y"])
+            mutant(Mutant::ArrivalWins, &["a=x a=y"])
                 .describe("an entry that arrives replaces the present one, older or newer")
         }),
         Check::violates(NOTHING_BACK, 7, || {
-            mutant(
-                Mutant::ClockNotMerged,
-                "clock-not-merged",
-                &["a=x a=y", "a=z"],
-            )
-            .describe("entries that arrive do not advance the clock")
+            mutant(Mutant::ClockNotMerged, &["a=x a=y", "a=z"])
+                .describe("entries that arrive do not advance the clock")
         }),
         Check::violates(NO_RESURRECTION, 6, || {
-            mutant(Mutant::NoTombstones, "no-tombstones", &["a=x a-"])
+            mutant(Mutant::NoTombstones, &["a=x a-"])
                 .describe("a deletion removes the entry and leaves no tombstone")
         }),
         Check::violates(ONE_VALUE, 4, || {
-            mutant(
-                Mutant::ClockNotPersisted,
-                "clock-not-persisted",
-                &["a=x a=y"],
-            )
-            .describe("the clock begins anew after a restart")
-            .crashes(NodeSet::first(2), 1)
+            mutant(Mutant::ClockNotPersisted, &["a=x a=y"])
+                .describe("the clock begins anew after a restart")
+                .crashes(NodeSet::first(2), 1)
         }),
         Check::violates(TREE, 2, || {
-            mutant(Mutant::StaleTree, "stale-tree", &["a=x a=y"])
+            mutant(Mutant::StaleTree, &["a=x a=y"])
                 .describe("the tree does not change when a key is written again")
         }),
         Check::violates(STAYS, 3, || {
@@ -335,7 +320,7 @@ fn obligations() -> Vec<Obligation> {
         }),
         // To a replica that stores whatever arrives, no push is obsolete.
         Obligation::obsolete("obsolete push where arrival wins", || {
-            mutant(Mutant::ArrivalWins, "", &["a=x", "a=y"])
+            mutant(Mutant::ArrivalWins, &["a=x", "a=y"])
                 .drop_obsolete(|_, _| true, obsolete_at_receiver)
         })
         .refuted(),

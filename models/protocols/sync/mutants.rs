@@ -5,12 +5,11 @@
     reason = "each mutant changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::sync::{Durable, Event, Message, Sync, Volatile};
 use quorate_protocols::values::merkle::keyed::Place;
 
 use super::symbolic_hash::SymbolicHash;
+use crate::prelude::*;
 
 type Replica = Sync<SymbolicHash>;
 

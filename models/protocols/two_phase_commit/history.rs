@@ -1,12 +1,10 @@
 //! The history variable of atomic commit: votes, decisions, and the order of commits.
 
-use std::fmt;
-
-use quorate_checker::ghost::Ghost;
-use quorate_machine::{Machine, Map, NodeId, NodeSet};
 use quorate_protocols::commit::two_phase_commit::{
     Call, Event, Outcome, Transaction, Vote, Writes,
 };
+
+use crate::prelude::*;
 
 /// The votes and decisions of one transaction.
 #[derive(Clone, PartialEq, Eq, Hash)]

@@ -1,13 +1,7 @@
 //! The model of [`quorate_protocols::commit::two_phase_commit`], and the parts that [`crate::paxos_commit`]
 //! shares.
 
-use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Obligation, Protocol};
-use quorate_checker::mutant::{Make, Variant};
 use quorate_checker::property::Recovery;
-use quorate_checker::state::{Node, Snapshot, nobody_waits};
-use quorate_checker::world::{Disk, World};
-use quorate_machine::{Machine, NodeSet};
 use quorate_protocols::commit::two_phase_commit::{Branches, Call, Commit, Event, Writes};
 
 mod crash_stop;
@@ -21,6 +15,8 @@ pub use history::History;
 use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use specification::{Stage, refines};
+
+use crate::prelude::*;
 
 /// No two nodes decide differently.
 pub(crate) const AC1: &str = "AC1 agreement";
@@ -191,10 +187,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str], crashes: u32) -> Mode
         .never("fire Retry")
 }
 
-fn mutant(mutant: Mutant, name: &str, cluster: Cluster, clients: &[&str], crashes: u32) -> Model {
-    world(name, cluster, clients, crashes, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str], crashes: u32) -> Model {
+    world(&name_of(mutant), cluster, clients, crashes, &with(mutant))
 }
 
 /// One transaction, where a node that crashes never restarts. *AC5* is as weak as possible, so that its
@@ -307,47 +301,36 @@ fn worlds() -> Vec<Check> {
 fn vote_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC2, 3, || {
-            mutant(
-                Mutant::FirstVoteDecides,
-                "first-vote-decides",
-                TWO,
-                &["A"],
-                0,
-            )
-            .describe("the coordinator commits on the first yes")
+            mutant(Mutant::FirstVoteDecides, TWO, &["A"], 0)
+                .describe("the coordinator commits on the first yes")
         }),
         Check::violates(AC2, 2, || {
-            mutant(
-                Mutant::CountsOnlyReachable,
-                "counts-only-reachable",
-                TWO,
-                &["A"],
-                0,
+            mutant(Mutant::CountsOnlyReachable, TWO, &["A"], 0).describe(
+                "the coordinator commits without the participants that do not vote in time",
             )
-            .describe("the coordinator commits without the participants that do not vote in time")
         }),
         Check::violates(AC4, 4, || {
-            mutant(Mutant::VoteNotLogged, "vote-not-logged", TWO, &["A"], 0)
+            mutant(Mutant::VoteNotLogged, TWO, &["A"], 0)
                 .describe("a participant votes yes without a durable record")
         }),
         Check::violates(AC1, 9, || {
-            mutant(Mutant::VoteForgotten, "vote-forgotten", TWO, &["A"], 1)
+            mutant(Mutant::VoteForgotten, TWO, &["A"], 1)
                 .describe("a participant forgets its yes votes in a crash")
         }),
         Check::violates(AC1, 6, || {
-            mutant(Mutant::AbortInDoubt, "abort-in-doubt", TWO, &["A"], 0)
+            mutant(Mutant::AbortInDoubt, TWO, &["A"], 0)
                 .describe("a participant aborts after a time-out although it voted yes")
         }),
         Check::violates(AC2, 3, || {
-            mutant(Mutant::CommitInDoubt, "commit-in-doubt", TWO, &["A"], 0)
+            mutant(Mutant::CommitInDoubt, TWO, &["A"], 0)
                 .describe("a participant commits after a time-out because it voted yes")
         }),
         Check::violates(AC4, 4, || {
-            mutant(Mutant::PreparesAgain, "prepares-again", TWO, &["A"], 0)
+            mutant(Mutant::PreparesAgain, TWO, &["A"], 0)
                 .describe("a participant that has aborted votes again when it is asked again")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(Mutant::NoRetries, "no-retries", TWO, &["A"], 0)
+            mutant(Mutant::NoRetries, TWO, &["A"], 0)
                 .describe("the coordinator sends the request to prepare once, and has no time-out")
         }),
     ]
@@ -356,64 +339,42 @@ fn vote_mutants() -> Vec<Check> {
 fn decision_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC1, 8, || {
-            mutant(Mutant::PresumesTooSoon, "presumes-too-soon", TWO, &["A"], 0)
+            mutant(Mutant::PresumesTooSoon, TWO, &["A"], 0)
                 .describe("the coordinator presumes an abort while it still counts votes")
         }),
         Check::violates(AC1, 9, || {
-            mutant(
-                Mutant::InDoubtPeersAbort,
-                "in-doubt-peers-abort",
-                THREE,
-                &["A"],
-                0,
+            mutant(Mutant::InDoubtPeersAbort, THREE, &["A"], 0).describe(
+                "two participants in doubt abort without the third, which knows the outcome",
             )
-            .describe("two participants in doubt abort without the third, which knows the outcome")
         }),
         Check::violates(AC1, 8, || {
-            mutant(
-                Mutant::RefusalNotLogged,
-                "refusal-not-logged",
-                TWO,
-                &["A"],
-                0,
-            )
-            .describe("a participant answers an inquiry with an abort, and votes yes later")
+            mutant(Mutant::RefusalNotLogged, TWO, &["A"], 0)
+                .describe("a participant answers an inquiry with an abort, and votes yes later")
         }),
         Check::violates(AC1, 10, || {
-            mutant(Mutant::RecordNotForced, "record-not-forced", TWO, &["A"], 1)
+            mutant(Mutant::RecordNotForced, TWO, &["A"], 1)
                 .describe("the coordinator sends the decision before the commit record is durable")
         }),
         Check::violates(AC1, 10, || {
-            let bug = Mutant::EndAtFirstAcknowledgement;
-            mutant(bug, "end-too-early", TWO, &["A"], 0)
+            mutant(Mutant::EndAtFirstAcknowledgement, TWO, &["A"], 0)
+                .named("end-too-early")
                 .describe("the coordinator drops the commit record at the first acknowledgement")
         }),
         Check::violates(AC2, 8, || {
-            mutant(
-                Mutant::IncarnationForgotten,
-                "incarnation-forgotten",
-                TWO,
-                &["AB"],
-                1,
-            )
-            .describe("a coordinator that restarts uses earlier transaction ids again")
+            mutant(Mutant::IncarnationForgotten, TWO, &["AB"], 1)
+                .describe("a coordinator that restarts uses earlier transaction ids again")
         }),
         Check::violates(RECOVERY, 3, || {
-            mutant(
-                Mutant::DecisionSentOnce,
-                "decision-sent-once",
-                TWO,
-                &["A"],
-                0,
-            )
-            .describe("the coordinator sends the decision once, and no participant asks for it")
+            mutant(Mutant::DecisionSentOnce, TWO, &["A"], 0)
+                .describe("the coordinator sends the decision once, and no participant asks for it")
         }),
         Check::violates(RECOVERY, 3, || {
-            mutant(Mutant::NoInquiry, "no-inquiry", TWO, &["A"], 0)
+            mutant(Mutant::NoInquiry, TWO, &["A"], 0)
                 .describe("a participant in doubt does not ask for the outcome")
         }),
         Check::violates(TERMINATION, 9, || {
-            mutant(Mutant::NoInquiry, "in-doubt-for-ever", TWO, &["A"], 1)
+            mutant(Mutant::NoInquiry, TWO, &["A"], 1)
+                .named("in-doubt-for-ever")
                 .describe(
                     "nobody in doubt asks, and the coordinator forgets the transaction in a crash",
                 )
@@ -425,34 +386,19 @@ fn decision_mutants() -> Vec<Check> {
 fn lock_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC3, 4, || {
-            mutant(
-                Mutant::AbortByKey,
-                "abort-by-key",
-                TWO_OF_TWO,
-                &["A", "B"],
-                0,
-            )
-            .describe("an abort names a key, and ends whichever transaction holds it")
+            mutant(Mutant::AbortByKey, TWO_OF_TWO, &["A", "B"], 0)
+                .describe("an abort names a key, and ends whichever transaction holds it")
         }),
         Check::violates(ONE_LOCK, 3, || {
-            mutant(
-                Mutant::LocksNothing,
-                "locks-nothing",
-                TWO_OF_TWO,
-                &["A", "B"],
-                0,
-            )
-            .describe("a participant votes yes although another transaction holds the keys")
+            mutant(Mutant::LocksNothing, TWO_OF_TWO, &["A", "B"], 0)
+                .describe("a participant votes yes although another transaction holds the keys")
         }),
         Check::violates(ONE_ORDER, 8, || {
-            mutant(
-                Mutant::LocksNothing,
-                "last-writer-wins",
-                TWO_OF_TWO,
-                &["A", "B"],
-                0,
-            )
-            .describe("without locks, commits overwrite each other in the order of their arrival")
+            mutant(Mutant::LocksNothing, TWO_OF_TWO, &["A", "B"], 0)
+                .named("last-writer-wins")
+                .describe(
+                    "without locks, commits overwrite each other in the order of their arrival",
+                )
         }),
     ]
 }
@@ -487,7 +433,7 @@ fn obligations() -> Vec<Obligation> {
             correct("", TWO_OF_TWO, &["A", "B"], 0)
         }),
         Obligation::obsolete("requests to prepare are obsolete after an abort", || {
-            mutant(Mutant::PreparesAgain, "", TWO, &["A"], 0)
+            mutant(Mutant::PreparesAgain, TWO, &["A"], 0)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),

@@ -1,11 +1,10 @@
 //! Obsolete messages of two-phase commit.
 
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::{Envelope, Node};
-use quorate_machine::NodeId;
 use quorate_protocols::commit::two_phase_commit::{
     Branch, Commit, Message, Outcome, Transaction, Vote,
 };
+
+use crate::prelude::*;
 
 type Member = Node<Variant<Commit>>;
 

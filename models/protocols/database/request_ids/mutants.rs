@@ -5,8 +5,6 @@
     reason = "each mutant changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::database::{
     Accepted, Attempt, Call, Cell, Database, Event, Failure, Message, Request, Task, Timer, Version,
 };
@@ -15,6 +13,7 @@ use quorate_protocols::values::kv::{Records, Reply};
 
 use super::super::KEY;
 use super::{ALMOST_FULL, is_queued, is_superseded};
+use crate::prelude::*;
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

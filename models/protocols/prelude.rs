@@ -1,0 +1,34 @@
+//! The names that most models need.
+
+pub(crate) use std::collections::{BTreeMap, BTreeSet};
+pub(crate) use std::fmt;
+pub(crate) use std::ops::Range;
+pub(crate) use std::time::Duration;
+
+pub(crate) use quorate_checker::action::Cut;
+pub(crate) use quorate_checker::check::{Check, Obligation, Protocol};
+pub(crate) use quorate_checker::ghost::{Ghost, Violations};
+pub(crate) use quorate_checker::mutant::{Make, Mutation, Variant};
+pub(crate) use quorate_checker::state::{Envelope, Node, Snapshot, nobody_waits};
+pub(crate) use quorate_checker::world::{Disk, World};
+pub(crate) use quorate_machine::{
+    CallId, Input, Machine, Map, NodeId, NodeSet, Outbox, Output, State,
+};
+pub(crate) use serde::{Deserialize, Serialize};
+
+/// Seeds a bug into every node: a [`Make`].
+pub(crate) fn with<M: Machine>(bug: impl Mutation<M> + Copy) -> impl Fn(M) -> Variant<M> + Sync {
+    move |correct| Variant::mutant(correct, bug)
+}
+
+/// The name of a mutant's world, unless it is [named](World::named) otherwise: `no-retry` for `NoRetry`.
+pub(crate) fn name_of(bug: impl fmt::Debug) -> String {
+    let mut name = String::new();
+    for letter in format!("{bug:?}").chars() {
+        if letter.is_uppercase() && !name.is_empty() {
+            name.push('-');
+        }
+        name.push(letter.to_ascii_lowercase());
+    }
+    name
+}
