@@ -292,7 +292,7 @@ fn main() -> ExitCode {
             Err(error) => fail_with(INVALID, &error),
             Ok(executable) => match demo(with_increments(show, increments), &executable) {
                 Ok(()) => ExitCode::SUCCESS,
-                Err(error) => fail_with(FAILURE, &error),
+                Err(error) => fail(FAILURE, &error),
             },
         },
     }

@@ -1,113 +1,95 @@
 //! CAP: a consistent and an available cluster of the same machine, both partitioned. The consistent one
 //! refuses what the available one accepts, and never returns what the available one then returns.
 
-use super::{DemoCluster, DemoError, eventually, report};
-use crate::remote::display;
-use crate::serve::print_line;
-use quorate_machine::{NodeId, NodeSet};
+use super::{DemoCluster, Result, eventually, wrong};
+use quorate_machine::NodeId;
 use std::time::Instant;
 
 const ALONE: NodeId = NodeId(0);
 const OTHER: NodeId = NodeId(1);
 
-pub(super) fn show(cp: &mut DemoCluster<'_>, ap: &mut DemoCluster<'_>) -> Result<(), DemoError> {
-    print_line(
+pub(super) fn show(cp: &mut DemoCluster, ap: &mut DemoCluster) -> Result {
+    say!(
         "Six processes in two clusters of three: the same machine, configured for consistency and for \
-         availability.",
+         availability."
     );
-    print_line("\nconsistent");
+    say!("\nconsistent");
     cp.start_all()?;
-    print_line("available");
+    say!("available");
     ap.start_all()?;
 
-    print_line("\nWithout faults both clusters behave alike.");
+    say!("\nWithout faults both clusters behave alike.");
     for (name, cluster) in [("consistent", &*cp), ("available", &*ap)] {
-        print_line(name);
-        cluster.expect(OTHER, &["SET", "colour", "green"], "OK")?;
-        await_value(cluster, OTHER, "green")?;
+        say!("{}", name);
+        cluster.expect(OTHER, "SET colour green", "OK")?;
+        cluster.await_reply(OTHER, "GET colour", "green")?;
     }
-    print_line(
+    say!(
         "The consistent cluster supports increments, and executes a retried one once. The available one \
-         supports none.",
+         supports none."
     );
-    cp.expect(OTHER, &["INCR", "visits"], "1")?;
-    ap.expect(OTHER, &["INCR", "visits"], "REFUSED")?;
+    cp.expect(OTHER, "INCR visits", "1")?;
+    ap.expect(OTHER, "INCR visits", "REFUSED")?;
 
-    print_line("\nn0 is partitioned from the others in both clusters. Each side gets writes.");
+    say!("\nn0 is partitioned from the others in both clusters. Each side gets writes.");
     for cluster in [&*cp, &*ap] {
-        cluster.cut([ALONE].into_iter().collect::<NodeSet>())?;
+        cluster.cut(ALONE)?;
     }
-    print_line("consistent: the majority serves, and the minority refuses reads and writes");
-    cp.expect(OTHER, &["SET", "colour", "blue"], "OK")?;
-    cp.expect(OTHER, &["GET", "colour"], "blue")?;
-    refuses(cp, &["SET", "colour", "red"])?;
-    refuses(cp, &["GET", "colour"])?;
-    cp.expect(OTHER, &["INCR", "visits"], "2")?;
-    refuses(cp, &["INCR", "visits"])?;
-    print_line("available: both sides serve, and do not see each other's writes");
-    ap.expect(OTHER, &["SET", "colour", "blue"], "OK")?;
-    ap.expect(ALONE, &["SET", "colour", "red"], "OK")?;
-    ap.expect(OTHER, &["GET", "colour"], "blue")?;
-    ap.expect(ALONE, &["GET", "colour"], "red")?;
+    say!("consistent: the majority serves, and the minority refuses reads and writes");
+    cp.expect(OTHER, "SET colour blue", "OK")?;
+    cp.expect(OTHER, "GET colour", "blue")?;
+    refuses(cp, "SET colour red")?;
+    refuses(cp, "GET colour")?;
+    cp.expect(OTHER, "INCR visits", "2")?;
+    refuses(cp, "INCR visits")?;
+    say!("available: both sides serve, and do not see each other's writes");
+    ap.expect(OTHER, "SET colour blue", "OK")?;
+    ap.expect(ALONE, "SET colour red", "OK")?;
+    ap.expect(OTHER, "GET colour", "blue")?;
+    ap.expect(ALONE, "GET colour", "red")?;
 
-    print_line(
+    say!(
         "\nThe partitions are healed. Each cluster converges to one value. The available one lost an \
-         acknowledged write: it only guarantees that the later one in its total order remains.",
+         acknowledged write: it only guarantees that the later one in its total order remains."
     );
     for (name, cluster) in [("consistent", &*cp), ("available", &*ap)] {
-        print_line(name);
+        say!("{}", name);
         cluster.heal()?;
         converges(cluster)?;
     }
-    cp.expect(OTHER, &["GET", "colour"], "blue")?;
-    cp.expect(OTHER, &["INCR", "visits"], "3")?;
+    cp.expect(OTHER, "GET colour", "blue")?;
+    cp.expect(OTHER, "INCR visits", "3")?;
     cp.terminate_all()?;
     ap.terminate_all()
 }
 
-/// Waits until a node returns this value.
-fn await_value(cluster: &DemoCluster<'_>, node: NodeId, value: &str) -> Result<(), DemoError> {
-    let started = Instant::now();
-    let request = format!("{node}: GET colour");
-    eventually(&request, value, || {
-        let reply = display(&cluster.ask(node, &["GET", "colour"])?);
-        Ok(if reply == value { Ok(()) } else { Err(reply) })
-    })?;
-    report(started, &format!("{request} -> {value}"));
-    Ok(())
-}
-
 /// Expects the node in the minority to refuse a command.
-fn refuses(cluster: &DemoCluster<'_>, words: &[&str]) -> Result<(), DemoError> {
+fn refuses(cluster: &DemoCluster, command: &str) -> Result {
     let started = Instant::now();
-    let reply = display(&cluster.ask(ALONE, words)?);
-    let request = format!("{ALONE}: {}", words.join(" "));
+    let reply = cluster.text(ALONE, command)?;
+    let request = format!("{ALONE}: {command}");
     let refused = ["UNANSWERED", "UNKNOWN", "REFUSED"];
     if !refused.iter().any(|word| reply.starts_with(word)) {
-        return Err(DemoError::UnexpectedReply {
-            request,
-            expected: "a refusal".into(),
-            reply,
-        });
+        return Err(wrong(&request, "a refusal", &reply));
     }
-    report(started, &format!("{request} -> {reply}"));
+    report!(started, "{request} -> {reply}");
     Ok(())
 }
 
 /// Waits until all nodes return the same value.
-fn converges(cluster: &DemoCluster<'_>) -> Result<(), DemoError> {
+fn converges(cluster: &DemoCluster) -> Result {
     let started = Instant::now();
     let request = "every node: GET colour";
     let value = eventually(request, "one value", || {
         let values = cluster.nodes().into_iter();
-        let values = values.map(|node| Ok(display(&cluster.ask(node, &["GET", "colour"])?)));
-        let mut values: Vec<String> = values.collect::<Result<_, DemoError>>()?;
+        let values = values.map(|node| cluster.text(node, "GET colour"));
+        let mut values: Vec<String> = values.collect::<Result<_>>()?;
         values.dedup();
         Ok(match values.as_slice() {
             [one] if ["blue", "red"].contains(&one.as_str()) => Ok(one.clone()),
             _ => Err(values.join(", ")),
         })
     })?;
-    report(started, &format!("{request} -> {value}"));
+    report!(started, "{request} -> {value}");
     Ok(())
 }

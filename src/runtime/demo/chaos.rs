@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::{DemoCluster, DemoError, free_addresses, random, report};
+use super::{DemoCluster, Result, cannot, wrong};
 use crate::caller::counters::Log;
 use crate::caller::{Caller, Policy};
 use crate::configuration::Protocol;
+use crate::loopback::free_addresses;
+use crate::random;
 use crate::resp::Value;
-use crate::serve::print_line;
 use crate::wire::DATAGRAM_BYTES_MAX;
 use quorate_machine::NodeId;
 use quorate_protocols::clients::service::Tenant;
@@ -35,28 +36,26 @@ const THINKS: Duration = Duration::from_millis(40);
 /// The time after which an unacknowledged increment fails the demonstration.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) fn show(cluster: &mut DemoCluster<'_>, increments: u64) -> Result<(), DemoError> {
-    print_line(&format!(
+pub(super) fn show(cluster: &mut DemoCluster, increments: u64) -> Result {
+    say!(
         "Three processes of Raft, each with its own journal in {}. {LOSS_PERCENT}% of the datagrams between \
          them are lost.",
         cluster.directory.display()
-    ));
-    let network = Network::between(cluster)
-        .map_err(|error| DemoError::System("start a lossy network".into(), error))?;
+    );
+    let network = Network::between(cluster).map_err(cannot("start a lossy network"))?;
     cluster.start_all()?;
 
-    print_line(&format!(
+    say!(
         "\n{CLIENTS} clients of {TENANTS} tenants increment one number {increments} times. Members are \
          killed and restarted one after the other, and once two at a time, so that no majority is left for \
          a while."
-    ));
+    );
     let caller = Caller::start(
         &cluster.configuration,
         Policy::of(Protocol::Raft, CALL_TIMEOUT),
         Log::Off,
     );
-    let caller =
-        Arc::new(caller.map_err(|error| DemoError::System("start a caller".into(), error))?);
+    let caller = Arc::new(caller.map_err(cannot("start a caller"))?);
     let started = Instant::now();
     let left = Arc::new(AtomicU64::new(increments));
     let done = Arc::new(AtomicU64::new(0));
@@ -84,36 +83,34 @@ pub(super) fn show(cluster: &mut DemoCluster<'_>, increments: u64) -> Result<(),
     let kills = disturbed?;
     let mut numbers = BTreeSet::new();
     for client in counted {
-        numbers.extend(client.map_err(|why| wrong("each increment", "done", why))?);
+        numbers.extend(client.map_err(|why| wrong("each increment", "done", &why))?);
     }
-    report(
+    report!(
         started,
-        &format!("{increments} increments acknowledged, members killed {kills} times"),
+        "{increments} increments acknowledged, members killed {kills} times"
     );
     verify(&caller, &numbers, increments)?;
-    print_line(&format!(
+    say!(
         "\nThe clients' circuit breaker and retry budget:\n{}",
         caller.counters()
-    ));
-    print_line(&caller.counters().metrics());
+    );
+    say!("{}", caller.counters().metrics());
     drop(network);
     cluster.terminate_all()
 }
 
 /// Checks that each acknowledged increment returned a different number, and that the last one is their count.
-fn verify(caller: &Caller, numbers: &BTreeSet<i64>, increments: u64) -> Result<(), DemoError> {
+fn verify(caller: &Caller, numbers: &BTreeSet<i64>, increments: u64) -> Result {
     let started = Instant::now();
     let client = caller.client(Tenant(0));
-    let mut client =
-        client.map_err(|error| DemoError::System("generate a random number".into(), error))?;
+    let mut client = client.map_err(cannot("generate a random number"))?;
     let value = client.call(&["GET", "n"], CALL_TIMEOUT);
-    let value =
-        value.map_err(|error| wrong("GET n", &increments.to_string(), error.to_string()))?;
+    let value = value.map_err(cannot("GET n"))?;
     if value != Value::Bulk(increments.to_string()) {
         return Err(wrong(
             "GET n",
             &increments.to_string(),
-            format!("{value:?}"),
+            &format!("{value:?}"),
         ));
     }
     let distinct = u64::try_from(numbers.len()).unwrap_or(u64::MAX);
@@ -121,21 +118,13 @@ fn verify(caller: &Caller, numbers: &BTreeSet<i64>, increments: u64) -> Result<(
     if distinct != increments || u64::try_from(last) != Ok(increments) {
         let were = format!("{distinct} numbers up to {last}");
         let expected = format!("{increments} numbers, each once");
-        return Err(wrong("the increments", &expected, were));
+        return Err(wrong("the increments", &expected, &were));
     }
-    report(
+    report!(
         started,
-        &format!("GET n -> {increments}: every increment took effect exactly once"),
+        "GET n -> {increments}: every increment took effect exactly once"
     );
     Ok(())
-}
-
-fn wrong(request: &str, expected: &str, reply: String) -> DemoError {
-    DemoError::UnexpectedReply {
-        request: request.into(),
-        expected: expected.into(),
-        reply,
-    }
 }
 
 /// Increments until none are left, and returns the numbers from the replies.
@@ -166,15 +155,15 @@ fn count(
 
 /// Kills and restarts members until the clients are finished, and returns the number of kills.
 fn disturb(
-    cluster: &mut DemoCluster<'_>,
+    cluster: &mut DemoCluster,
     done: &AtomicU64,
     increments: u64,
     is_over: impl Fn() -> bool,
-) -> Result<u32, DemoError> {
+) -> Result<u32> {
     let nodes = cluster.nodes();
     let mut kills = 0;
     let mut outage = false;
-    let rest = |cluster: &DemoCluster<'_>, longest: Duration| -> Result<(), DemoError> {
+    let rest = |cluster: &DemoCluster, longest: Duration| -> Result {
         let began = Instant::now();
         while began.elapsed() < longest && !is_over() {
             cluster.check()?;
@@ -218,7 +207,7 @@ struct Network {
 }
 
 impl Network {
-    fn between(cluster: &mut DemoCluster<'_>) -> io::Result<Self> {
+    fn between(cluster: &mut DemoCluster) -> io::Result<Self> {
         let hidden = free_addresses(cluster.configuration.members.len())?;
         let mut known = Vec::new();
         for ((node, address), (listen, _)) in cluster.configuration.members.iter().zip(hidden) {

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{DemoCluster, DemoError, TIMEOUT, report};
+use super::{DemoCluster, Result, TIMEOUT, wrong};
 use crate::remote::{Remote, display};
 use crate::resp::Value;
-use crate::serve::print_line;
 use quorate_machine::NodeId;
 use std::thread;
 use std::time::Instant;
@@ -16,22 +15,22 @@ const LOG: NodeId = NodeId(0);
 const CLIENTS: usize = 8;
 const ITEMS: usize = 50;
 
-pub(super) fn show(cluster: &mut DemoCluster<'_>) -> Result<(), DemoError> {
-    print_line(&format!(
+pub(super) fn show(cluster: &mut DemoCluster) -> Result {
+    say!(
         "Three processes, each with its own journal in {}. n0 keeps a log; n1 and n2 collect items and send \
          them to it in batches.",
         cluster.directory.display()
-    ));
+    );
     cluster.start_all()?;
     let one = NodeId(1);
-    cluster.expect(one, &["RPUSH", "log", "hello"], "1")?;
-    cluster.expect(LOG, &["LRANGE", "log", "0", "-1"], "hello")?;
+    cluster.expect(one, "RPUSH log hello", "1")?;
+    cluster.expect(LOG, "LRANGE log 0 -1", "hello")?;
 
     let clients = 2 * CLIENTS;
-    print_line(&format!(
+    say!(
         "\n{clients} clients append {ITEMS} items each, one after the other. Meanwhile n0 is killed and \
          restarts."
-    ));
+    );
     let started = Instant::now();
     let contacts = [one, NodeId(2)].map(|node| cluster.configuration.clients.get(&node).copied());
     let appending: Vec<_> = (contacts.into_iter().flatten())
@@ -57,43 +56,25 @@ pub(super) fn show(cluster: &mut DemoCluster<'_>) -> Result<(), DemoError> {
         let appended = appended
             .join()
             .unwrap_or_else(|_| Err("a client panicked".into()));
-        appended.map_err(|reply: String| DemoError::UnexpectedReply {
-            request: "RPUSH log".into(),
-            expected: "its position".into(),
-            reply,
-        })?;
+        appended.map_err(|reply: String| wrong("RPUSH log", "its position", &reply))?;
     }
     let items = clients * ITEMS;
-    report(started, &format!("{items} items acknowledged"));
+    report!(started, "{items} items acknowledged");
     verify(cluster, items)?;
     cluster.terminate_all()
 }
 
 /// Checks that the log has each item once.
-fn verify(cluster: &mut DemoCluster<'_>, items: usize) -> Result<(), DemoError> {
+fn verify(cluster: &mut DemoCluster, items: usize) -> Result {
     let started = Instant::now();
-    let reply = cluster.ask(LOG, &["LRANGE", "log", "1", "-1"])?;
-    let Value::Array(log) = &reply else {
-        return Err(DemoError::UnexpectedReply {
-            request: format!("{LOG}: LRANGE log 1 -1"),
-            expected: format!("{items} items"),
-            reply: display(&reply),
-        });
-    };
-    let log: Vec<String> = log.iter().map(display).collect();
-    let distinct: BTreeSet<&String> = log.iter().collect();
+    let reply = cluster.text(LOG, "LRANGE log 1 -1")?;
+    let log: Vec<&str> = reply.lines().collect();
+    let distinct: BTreeSet<_> = log.iter().collect();
     for (what, counted) in [("items", log.len()), ("different items", distinct.len())] {
         if counted != items {
-            return Err(DemoError::WrongCount {
-                what: what.into(),
-                expected: items,
-                counted,
-            });
+            return Err(format!("{counted} {what} instead of {items}"));
         }
     }
-    report(
-        started,
-        &format!("LRANGE log 1 -1 -> {items} items, each once"),
-    );
+    report!(started, "LRANGE log 1 -1 -> {items} items, each once");
     Ok(())
 }

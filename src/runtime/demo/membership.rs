@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::{DemoCluster, DemoError, report, time, within};
-use crate::remote::display;
-use crate::serve::print_line;
+use super::{DemoCluster, Result, time, within, wrong};
 use crate::served::Served as _;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::Membership;
@@ -19,66 +17,60 @@ const KILLED: NodeId = NodeId(4);
 /// The number of writes per worker during the partition.
 const ATTEMPTS: usize = 50;
 
-pub(super) fn show(cluster: &mut DemoCluster<'_>) -> Result<(), DemoError> {
-    print_line(
+pub(super) fn show(cluster: &mut DemoCluster) -> Result {
+    say!(
         "Seven processes: five workers that may run a service, the authority that grants its lease, and the \
          resource that the service writes to. The workers monitor each other, and their views decide which \
-         of them runs the service.",
+         of them runs the service."
     );
     cluster.start_all()?;
     let bound = bound(cluster);
     all_alive(cluster, bound)?;
     await_runner(cluster, NodeId(0), bound)?;
-    cluster.expect(NodeId(0), &["SET", "colour", "green"], "OK")?;
-    cluster.expect(NodeId(1), &["SET", "colour", "red"], "NOTLEADER n0")?;
+    cluster.expect(NodeId(0), "SET colour green", "OK")?;
+    cluster.expect(NodeId(1), "SET colour red", "NOTLEADER n0")?;
     show_view(cluster, NodeId(1))?;
 
-    print_line(
+    say!(
         "\nn3 is stopped (SIGSTOP) until another member suspects it. After it continues (SIGCONT) it \
-         refutes the suspicion with a new incarnation.",
+         refutes the suspicion with a new incarnation."
     );
     suspect_and_refute(cluster, bound)?;
 
-    print_line(&format!(
+    say!(
         "\nn4 is killed (SIGKILL). Each of the others must declare it dead within {}, the maximum that \
          their timers allow.",
         time(bound)
-    ));
+    );
     kill_and_detect(cluster, bound)?;
 
-    print_line("\nn4 restarts with a later incarnation.");
+    say!("\nn4 restarts with a later incarnation.");
     cluster.start(KILLED, None)?;
     all_alive(cluster, bound)?;
 
-    print_line(
+    say!(
         "\nn0 and n1 are partitioned from n2, n3 and n4. Both sides reach the authority and the resource. \
-         The lowest member of the majority runs the service; the minority steps aside.",
+         The lowest member of the majority runs the service; the minority steps aside."
     );
     cut(cluster, bound)?;
 
-    print_line(
+    say!(
         "\nThe partition is healed. The members declared dead are contacted, refute that, and the lowest \
-         member runs the service again.",
+         member runs the service again."
     );
     cluster.heal()?;
     all_alive(cluster, bound)?;
     await_runner(cluster, NodeId(0), bound)?;
-    cluster.expect(NodeId(0), &["SET", "colour", "violet"], "OK")?;
+    cluster.expect(NodeId(0), "SET colour violet", "OK")?;
     let started = Instant::now();
     let written = cluster.status_line(RESOURCE, "written")?;
     if written != "colour=violet" {
-        return Err(DemoError::WrongValue {
-            key: "colour".into(),
-            written: "violet".into(),
-            read: Some(written),
-        });
+        return Err(wrong("INFO, written", "colour=violet", &written));
     }
-    report(
+    report!(
         started,
-        &format!(
-            "{RESOURCE}: {written}, written with token {}",
-            cluster.status_line(RESOURCE, "token")?
-        ),
+        "{RESOURCE}: {written}, written with token {}",
+        cluster.status_line(RESOURCE, "token")?
     );
     cluster.terminate_all()
 }
@@ -88,7 +80,7 @@ fn workers() -> NodeSet {
 }
 
 /// The maximum detection time of the machine.
-fn bound(cluster: &DemoCluster<'_>) -> Duration {
+fn bound(cluster: &DemoCluster) -> Duration {
     let machine = Membership::machine(&cluster.configuration, NodeId(0));
     Duration::from_millis(machine.swim.detection_ms_max(WORKERS - 1))
 }
@@ -96,7 +88,7 @@ fn bound(cluster: &DemoCluster<'_>) -> Duration {
 /// A node's view of the others: their status and incarnation.
 type View = BTreeMap<NodeId, (String, u64)>;
 
-fn view(cluster: &DemoCluster<'_>, node: NodeId) -> Result<View, DemoError> {
+fn view(cluster: &DemoCluster, node: NodeId) -> Result<View> {
     let status = cluster.status_line(node, "view")?;
     let pieces = status.split("; ").filter_map(|piece| {
         let mut words = piece.split(' ');
@@ -109,12 +101,12 @@ fn view(cluster: &DemoCluster<'_>, node: NodeId) -> Result<View, DemoError> {
 
 /// Waits until each of `watchers` has `node` with this status, and returns its latest incarnation.
 fn await_held(
-    cluster: &DemoCluster<'_>,
+    cluster: &DemoCluster,
     watchers: NodeSet,
     node: NodeId,
     status: &str,
     limit: Duration,
-) -> Result<u64, DemoError> {
+) -> Result<u64> {
     let request = format!("each of {watchers}: INFO");
     let expected = format!("{node} {status}");
     within(limit, &request, &expected, || {
@@ -134,17 +126,17 @@ fn await_held(
 }
 
 /// Waits until all workers regard each other as alive.
-fn all_alive(cluster: &DemoCluster<'_>, limit: Duration) -> Result<(), DemoError> {
+fn all_alive(cluster: &DemoCluster, limit: Duration) -> Result {
     let started = Instant::now();
     for node in workers() {
         await_held(cluster, workers(), node, "alive", limit)?;
     }
-    report(started, "all five regard each other as alive");
+    report!(started, "all five regard each other as alive");
     Ok(())
 }
 
 /// Waits until this node runs the service.
-fn await_runner(cluster: &DemoCluster<'_>, node: NodeId, limit: Duration) -> Result<(), DemoError> {
+fn await_runner(cluster: &DemoCluster, node: NodeId, limit: Duration) -> Result {
     let started = Instant::now();
     let request = format!("{node}: INFO");
     let token = within(limit, &request, "runs, with a token", || {
@@ -155,23 +147,21 @@ fn await_runner(cluster: &DemoCluster<'_>, node: NodeId, limit: Duration) -> Res
         let runs = role == "runs" && token != "none";
         Ok(if runs { Ok(token) } else { Err(role) })
     })?;
-    report(
-        started,
-        &format!("{node} runs the service with token {token}"),
-    );
+    report!(started, "{node} runs the service with token {token}");
     Ok(())
 }
 
-fn show_view(cluster: &DemoCluster<'_>, node: NodeId) -> Result<(), DemoError> {
+fn show_view(cluster: &DemoCluster, node: NodeId) -> Result {
     let started = Instant::now();
-    report(
+    report!(
         started,
-        &format!("{node} sees: {}", cluster.status_line(node, "view")?),
+        "{node} sees: {}",
+        cluster.status_line(node, "view")?
     );
     Ok(())
 }
 
-fn suspect_and_refute(cluster: &DemoCluster<'_>, bound: Duration) -> Result<(), DemoError> {
+fn suspect_and_refute(cluster: &DemoCluster, bound: Duration) -> Result {
     let mut others = workers();
     others.remove(STOPPED);
     let before = await_held(cluster, others, STOPPED, "alive", bound)?;
@@ -187,7 +177,7 @@ fn suspect_and_refute(cluster: &DemoCluster<'_>, bound: Duration) -> Result<(), 
         }
         Ok(Err("no member suspects it".into()))
     })?;
-    report(started, &format!("{who} suspects {STOPPED}"));
+    report!(started, "{who} suspects {STOPPED}");
     show_view(cluster, who)?;
     cluster.signal(STOPPED, "CONT")?;
     let started = Instant::now();
@@ -205,14 +195,14 @@ fn suspect_and_refute(cluster: &DemoCluster<'_>, bound: Duration) -> Result<(), 
         }
         Ok(Ok(latest))
     })?;
-    report(
+    report!(
         started,
-        &format!("all others regard {STOPPED} as alive, with incarnation {later} after {before}"),
+        "all others regard {STOPPED} as alive, with incarnation {later} after {before}"
     );
     Ok(())
 }
 
-fn kill_and_detect(cluster: &mut DemoCluster<'_>, bound: Duration) -> Result<(), DemoError> {
+fn kill_and_detect(cluster: &mut DemoCluster, bound: Duration) -> Result {
     let mut others = workers();
     others.remove(KILLED);
     cluster.kill(KILLED)?;
@@ -224,7 +214,7 @@ fn kill_and_detect(cluster: &mut DemoCluster<'_>, bound: Duration) -> Result<(),
             let held = view(cluster, *node)?.remove(&KILLED);
             if held.is_some_and(|(status, _)| status == "dead") {
                 aware.push(*node);
-                report(started, &format!("{node} declared {KILLED} dead"));
+                report!(started, "{node} declared {KILLED} dead");
             }
         }
         unaware.retain(|node| !aware.contains(node));
@@ -235,19 +225,15 @@ fn kill_and_detect(cluster: &mut DemoCluster<'_>, bound: Duration) -> Result<(),
     })
 }
 
-fn cut(cluster: &DemoCluster<'_>, bound: Duration) -> Result<(), DemoError> {
+fn cut(cluster: &DemoCluster, bound: Duration) -> Result {
     let minority = NodeSet::first(2);
     let majority = workers().difference(minority);
     let successor = NodeId(2);
     cluster.cut_between(minority, majority)?;
     let started = Instant::now();
     for node in minority {
-        let request = format!("{node}: INFO");
-        within(bound * 2, &request, "aside", || {
-            let role = cluster.status_line(node, "role")?;
-            Ok(if role == "aside" { Ok(()) } else { Err(role) })
-        })?;
-        report(started, &format!("{node} is aside"));
+        cluster.await_status(bound * 2, node, "role", "aside")?;
+        report!(started, "{node} is aside");
     }
     await_runner(cluster, successor, bound * 2)?;
     let started = Instant::now();
@@ -255,27 +241,21 @@ fn cut(cluster: &DemoCluster<'_>, bound: Duration) -> Result<(), DemoError> {
     for attempt in 0..ATTEMPTS {
         for node in workers() {
             let value = format!("{node}-{attempt}");
-            let reply = display(&cluster.ask(node, &["SET", "writer", &value])?);
+            let reply = cluster.text(node, &format!("SET writer {value}"))?;
             *done.entry(node).or_default() += usize::from(reply == "OK");
         }
     }
     let accepted = done.remove(&successor).unwrap_or_default();
     let others: usize = done.values().sum();
     if accepted == 0 || others > 0 {
-        return Err(DemoError::WrongCount {
-            what: format!(
-                "accepted writes of members other than {successor} (which had {accepted})"
-            ),
-            expected: 0,
-            counted: others,
-        });
+        return Err(format!(
+            "{successor} accepted {accepted} writes, the others {others}"
+        ));
     }
-    report(
+    report!(
         started,
-        &format!(
-            "{ATTEMPTS} writes at each of the five: {accepted} of {successor} are accepted, and none of the \
-             others"
-        ),
+        "{ATTEMPTS} writes at each of the five: {accepted} of {successor} are accepted, and none of the \
+         others"
     );
     show_view(cluster, NodeId(0))?;
     show_view(cluster, successor)

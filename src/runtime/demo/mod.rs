@@ -7,20 +7,31 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use super::caller::CallError;
-use super::configuration::{Cluster, ConfigurationError, Member, Protocol, Settings};
+use super::configuration::{Cluster, Member, Protocol, Settings};
 use super::keys::{Password, SecretKey};
 use super::loopback::free_addresses;
 use super::random;
-use super::remote::{Remote, RemoteError, display};
+use super::remote::{Remote, display};
 use super::resp::Value;
-use super::serve::{print_line, stop_on_signals};
+use super::serve::stop_on_signals;
 use quorate_machine::{NodeId, NodeSet};
 use std::io::{self, BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::{env, fs, process, thread};
+
+/// Prints a line of the narrative.
+macro_rules! say {
+    ($($text:tt)+) => { crate::serve::print_line(&format!($($text)+)) };
+}
+
+/// Prints a result after the time that it took.
+macro_rules! report {
+    ($started:expr, $($text:tt)+) => {
+        say!("  {:>8}  {}", crate::demo::time($started.elapsed()), format!($($text)+))
+    };
+}
 
 pub mod byzantine;
 mod cache;
@@ -41,84 +52,20 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that a member may take to start, or a cluster to settle, on a busy machine.
 const READY_MAX: Duration = Duration::from_secs(20);
 
-/// The failure of a demonstration. Its processes are stopped and its files removed.
-#[derive(Debug)]
-pub enum DemoError {
-    /// An operating system call failed.
-    System(String, io::Error),
-    /// The generated settings are not valid.
-    Configuration(ConfigurationError),
-    /// A process did not start or stop as it should.
-    Process(NodeId, String),
-    /// A call failed.
-    Call(String, CallError),
-    /// A member did not reply.
-    NoReply(String, RemoteError),
-    /// A reply differs from the expected one.
-    UnexpectedReply {
-        /// The request and its member.
-        request: String,
-        /// The expected reply.
-        expected: String,
-        /// The reply.
-        reply: String,
-    },
-    /// A value differs from the one written.
-    WrongValue {
-        /// The key.
-        key: String,
-        /// The value written.
-        written: String,
-        /// The value read.
-        read: Option<String>,
-    },
-    /// A count differs from the expected one.
-    WrongCount {
-        /// The counted things.
-        what: String,
-        /// The expected count.
-        expected: usize,
-        /// The count.
-        counted: usize,
-    },
-    /// A signal asked to stop.
-    Interrupted,
+/// A failure is a sentence for the user.
+type Result<T = (), E = String> = std::result::Result<T, E>;
+
+fn cannot<E: fmt::Display>(what: &str) -> impl Fn(E) -> String {
+    move |error| format!("cannot {what}: {error}")
 }
 
-impl fmt::Display for DemoError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::System(what, error) => write!(f, "the demo cannot {what}: {error}"),
-            Self::Configuration(error) => error.fmt(f),
-            Self::Process(node, what) => write!(f, "the demo failed: {node} {what}"),
-            Self::Call(what, error) => write!(f, "the demo failed to {what}: {error}"),
-            Self::NoReply(what, error) => write!(f, "the demo failed to {what}: {error}"),
-            Self::UnexpectedReply {
-                request,
-                expected,
-                reply,
-            } => write!(
-                f,
-                "the demo failed: {request} returned {reply} instead of {expected}"
-            ),
-            Self::WrongValue { key, written, read } => write!(
-                f,
-                "the demo failed: {key} was written as {written:?} and read as {read:?}"
-            ),
-            Self::WrongCount {
-                what,
-                expected,
-                counted,
-            } => write!(f, "the demo failed: {counted} {what} instead of {expected}"),
-            Self::Interrupted => write!(
-                f,
-                "the demo was interrupted; its processes and files are removed"
-            ),
-        }
-    }
+fn wrong(request: &str, expected: &str, reply: &str) -> String {
+    format!("{request} returned {reply} instead of {expected}")
 }
 
-impl std::error::Error for DemoError {}
+fn words(command: &str) -> Vec<&str> {
+    command.split(' ').collect()
+}
 
 /// The available demonstrations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,17 +83,15 @@ pub enum Demonstration {
 ///
 /// # Errors
 ///
-/// At the first result that differs from the expected one.
-pub fn demo(show: Demonstration, executable: &Path) -> Result<(), DemoError> {
+/// At the first result that differs from the expected one. The processes are stopped and their files removed.
+pub fn demo(show: Demonstration, executable: &Path) -> Result {
     let stop = Arc::new(AtomicBool::new(false));
-    stop_on_signals(&stop).map_err(|error| DemoError::System("handle signals".into(), error))?;
-    let directory = Directory::make()
-        .map_err(|error| DemoError::System("create a temporary directory".into(), error))?;
+    stop_on_signals(&stop).map_err(cannot("handle signals"))?;
+    let directory = Directory::make().map_err(cannot("create a temporary directory"))?;
     let cluster = |protocol: Protocol, place: PathBuf| {
-        fs::create_dir_all(&place)
-            .map_err(|error| DemoError::System("create a directory".into(), error))?;
-        Ok(DemoCluster {
-            executable,
+        fs::create_dir_all(&place).map_err(cannot("create a directory"))?;
+        Result::<_>::Ok(DemoCluster {
+            executable: executable.into(),
             configuration: configuration(protocol, members_of(protocol), &place)?,
             directory: place,
             listen: BTreeMap::new(),
@@ -183,10 +128,10 @@ pub fn demo(show: Demonstration, executable: &Path) -> Result<(), DemoError> {
     };
     // An interrupt at the terminal also reaches the members, which then causes other errors.
     if outcome.is_err() && stop.load(Ordering::Relaxed) {
-        return Err(DemoError::Interrupted);
+        return Err("the demo was interrupted; its processes and files are removed".into());
     }
-    outcome?;
-    print_line("\nAll guarantees held. See `quorate serve --help` to run your own cluster.");
+    outcome.map_err(|why| format!("the demo failed: {why}"))?;
+    say!("\nAll guarantees held. See `quorate serve --help` to run your own cluster.");
     Ok(())
 }
 
@@ -212,8 +157,8 @@ fn members_of(protocol: Protocol) -> usize {
     }
 }
 
-struct DemoCluster<'a> {
-    executable: &'a Path,
+struct DemoCluster {
+    executable: PathBuf,
     configuration: Cluster,
     directory: PathBuf,
     /// The members' listening addresses, if they differ from the configured ones.
@@ -222,7 +167,7 @@ struct DemoCluster<'a> {
     stop: Arc<AtomicBool>,
 }
 
-impl DemoCluster<'_> {
+impl DemoCluster {
     /// The file of a member's secret key.
     fn key(&self, node: NodeId) -> PathBuf {
         self.directory.join(format!("{node}.key"))
@@ -232,17 +177,17 @@ impl DemoCluster<'_> {
         self.configuration.members.keys().copied().collect()
     }
 
-    fn start_all(&mut self) -> Result<(), DemoError> {
+    fn start_all(&mut self) -> Result {
         let nodes = self.nodes();
         nodes
             .into_iter()
             .try_for_each(|node| self.start(node, Some("--bootstrap")))
     }
 
-    fn start(&mut self, node: NodeId, bootstrap: Option<&str>) -> Result<(), DemoError> {
+    fn start(&mut self, node: NodeId, bootstrap: Option<&str>) -> Result {
         self.check()?;
         let started = Instant::now();
-        let mut command = Command::new(self.executable);
+        let mut command = Command::new(&self.executable);
         command.args(["serve", "--until-input-ends", "--chaos"]);
         command.args(["--protocol", self.configuration.protocol.name()]);
         command.args(["--cluster", &self.configuration.id.to_string()]);
@@ -273,128 +218,133 @@ impl DemoCluster<'_> {
         let (process, ready) = Process::spawn(node, &mut command, &log)?;
         self.members.insert(node, process);
         let directory = format!("{}/", self.directory.display());
-        report(started, &ready.replace(&directory, ""));
+        report!(started, "{}", ready.replace(&directory, ""));
         Ok(())
     }
 
-    fn kill(&mut self, node: NodeId) -> Result<(), DemoError> {
+    fn kill(&mut self, node: NodeId) -> Result {
         self.check()?;
         let started = Instant::now();
         // Dropping the process kills it.
         self.members.remove(&node);
-        report(started, &format!("{node} is killed"));
+        report!(started, "{node} is killed");
         Ok(())
     }
 
-    fn terminate_all(&mut self) -> Result<(), DemoError> {
-        print_line("\nAll members are asked to stop (SIGTERM).");
+    fn terminate_all(&mut self) -> Result {
+        say!("\nAll members are asked to stop (SIGTERM).");
         for (node, process) in std::mem::take(&mut self.members) {
             let started = Instant::now();
             let status = process.terminate(TIMEOUT)?;
             if !status.success() {
-                return Err(DemoError::Process(node, format!("stopped with {status}")));
+                return Err(format!("{node} stopped with {status}"));
             }
-            report(started, &format!("{node} stopped, with {status}"));
+            report!(started, "{node} stopped, with {status}");
         }
         Ok(())
     }
 
     /// Sends a command to a member, on a new connection.
-    fn ask(&self, node: NodeId, words: &[&str]) -> Result<Value, DemoError> {
+    fn ask(&self, node: NodeId, command: &str) -> Result<Value> {
         self.check()?;
         Remote::operator(&self.configuration, node, TIMEOUT)
-            .and_then(|mut remote| remote.ask(words))
-            .map_err(|error| DemoError::NoReply(format!("ask {node} {}", words.join(" ")), error))
+            .and_then(|mut remote| remote.ask(&words(command)))
+            .map_err(cannot(&format!("ask {node} {command}")))
     }
 
     /// Sends a command, prints the reply, and expects `expected`: all of a value, or the beginning of an
     /// error.
-    fn expect(&self, node: NodeId, words: &[&str], expected: &str) -> Result<(), DemoError> {
+    fn expect(&self, node: NodeId, command: &str, expected: &str) -> Result {
         let started = Instant::now();
-        let value = self.ask(node, words)?;
-        check_reply(started, node, words, &value, expected)
+        let value = self.ask(node, command)?;
+        check_reply(started, node, command, &value, expected)
     }
 
-    /// Repeats a command until the reply is this error.
-    fn await_error(&self, node: NodeId, words: &[&str], error: &str) -> Result<(), DemoError> {
-        let started = Instant::now();
-        let request = format!("{node}: {}", words.join(" "));
-        let reply = eventually(&request, error, || {
-            let value = self.ask(node, words)?;
-            let reply = display(&value);
-            let is_it = matches!(value, Value::Error(_)) && reply.starts_with(error);
-            Ok(if is_it { Ok(reply) } else { Err(reply) })
-        })?;
-        report(started, &format!("{request} -> {reply}"));
-        Ok(())
+    /// The reply to a command, as text.
+    fn text(&self, node: NodeId, command: &str) -> Result<String> {
+        self.ask(node, command).map(|reply| display(&reply))
     }
 
-    /// Partitions the members of `side` from the others.
-    fn cut(&self, side: NodeSet) -> Result<(), DemoError> {
+    /// As [`Self::expect`], without printing.
+    fn require(&self, node: NodeId, command: &str, expected: &str) -> Result {
+        verify(node, command, &self.ask(node, command)?, expected)
+    }
+
+    /// Repeats a command until it has the expected reply, and returns that.
+    fn poll(&self, node: NodeId, command: &str, expected: &str) -> Result<Value> {
+        eventually(&format!("{node}: {command}"), expected, || {
+            let value = self.ask(node, command)?;
+            let verified = verify(node, command, &value, expected);
+            Ok(verified.map_err(|_| display(&value)).map(|()| value))
+        })
+    }
+
+    /// As [`Self::poll`], and prints the reply.
+    fn await_reply(&self, node: NodeId, command: &str, expected: &str) -> Result {
         let started = Instant::now();
-        for node in self.nodes() {
-            let far = (self.nodes().into_iter())
-                .filter(|other| side.contains(*other) != side.contains(node));
-            let far: Vec<String> = far.map(|other| other.0.to_string()).collect();
-            let mut words = std::vec!["CHAOS", "CUT"];
-            words.extend(far.iter().map(String::as_str));
-            self.ask(node, &words)?;
-        }
-        report(started, &format!("{side} is partitioned from the others"));
-        Ok(())
+        let value = self.poll(node, command, expected)?;
+        check_reply(started, node, command, &value, expected)
+    }
+
+    /// Partitions a member from the others.
+    fn cut(&self, node: NodeId) -> Result {
+        self.cut_between(
+            node.into(),
+            self.nodes()
+                .into_iter()
+                .filter(|other| *other != node)
+                .collect(),
+        )
     }
 
     /// Cuts the links between two sets of nodes, and no others.
-    fn cut_between(&self, one: NodeSet, other: NodeSet) -> Result<(), DemoError> {
+    fn cut_between(&self, one: NodeSet, other: NodeSet) -> Result {
         let started = Instant::now();
         for (side, far) in [(one, other), (other, one)] {
-            let far: Vec<String> = far.iter().map(|node| node.0.to_string()).collect();
-            let mut words = std::vec!["CHAOS", "CUT"];
-            words.extend(far.iter().map(String::as_str));
+            let far: String = far.iter().map(|node| format!(" {}", node.0)).collect();
             for node in side {
-                self.ask(node, &words)?;
+                self.ask(node, &format!("CHAOS CUT{far}"))?;
             }
         }
-        report(
-            started,
-            &format!("the links between {one} and {other} are cut"),
-        );
+        report!(started, "the links between {one} and {other} are cut");
         Ok(())
     }
 
-    /// The lines of a member's INFO, by name.
-    fn status(&self, node: NodeId) -> Result<BTreeMap<String, String>, DemoError> {
-        let status = display(&self.ask(node, &["INFO"])?);
-        let lines = status.lines().filter_map(|line| line.split_once(':'));
-        Ok(lines
-            .map(|(what, value)| (what.into(), value.trim_end().into()))
-            .collect())
+    /// One line of a member's INFO; empty if there is none.
+    fn status_line(&self, node: NodeId, name: &str) -> Result<String> {
+        let info = self.text(node, "INFO")?;
+        let mut lines = info.lines();
+        let found = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        Ok(found.unwrap_or_default().trim_end().into())
     }
 
-    /// One line of a member's INFO; empty if there is none.
-    fn status_line(&self, node: NodeId, what: &str) -> Result<String, DemoError> {
-        Ok(self.status(node)?.remove(what).unwrap_or_default())
+    /// Waits until a line of a member's INFO has this value.
+    fn await_status(&self, limit: Duration, node: NodeId, name: &str, value: &str) -> Result {
+        within(limit, &format!("{node}: INFO, {name}"), value, || {
+            let found = self.status_line(node, name)?;
+            Ok(if found == value { Ok(()) } else { Err(found) })
+        })
     }
 
     /// Sends a signal to a member's process.
-    fn signal(&self, node: NodeId, name: &str) -> Result<(), DemoError> {
+    fn signal(&self, node: NodeId, name: &str) -> Result {
         let process = self.members.get(&node);
         process.map_or(Ok(()), |process| process.signal(name))
     }
 
     /// Restores all links.
-    fn heal(&self) -> Result<(), DemoError> {
+    fn heal(&self) -> Result {
         let started = Instant::now();
         for node in self.nodes() {
-            self.ask(node, &["CHAOS", "HEAL"])?;
+            self.ask(node, "CHAOS HEAL")?;
         }
-        report(started, "all links are restored");
+        report!(started, "all links are restored");
         Ok(())
     }
 
-    fn check(&self) -> Result<(), DemoError> {
+    fn check(&self) -> Result {
         if self.stop.load(Ordering::Relaxed) {
-            return Err(DemoError::Interrupted);
+            return Err("interrupted".into());
         }
         Ok(())
     }
@@ -409,10 +359,10 @@ struct Process {
 
 impl Process {
     /// Starts a member, and waits for the line that reports that it is ready. Its log goes to a file.
-    fn spawn(node: NodeId, command: &mut Command, log: &Path) -> Result<(Self, String), DemoError> {
+    fn spawn(node: NodeId, command: &mut Command, log: &Path) -> Result<(Self, String)> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let child = fs::File::create(log).and_then(|log| command.stderr(log).spawn());
-        let child = child.map_err(|error| DemoError::System(format!("start {node}"), error))?;
+        let child = child.map_err(cannot(&format!("start {node}")))?;
         let mut process = Self { node, child };
         let output = process.child.stdout.take();
         let (sender, receiver) = mpsc::channel();
@@ -427,24 +377,21 @@ impl Process {
         }
         let log = fs::read_to_string(log).unwrap_or_default();
         let why = log.lines().next_back().unwrap_or("it logged nothing");
-        Err(DemoError::Process(
-            node,
-            format!("did not become ready: {why}"),
-        ))
+        Err(format!("{node} did not become ready: {why}"))
     }
 
-    fn signal(&self, name: &str) -> Result<(), DemoError> {
+    fn signal(&self, name: &str) -> Result {
         // The standard library cannot send signals, but every shell can.
         let mut shell = Command::new("sh");
         shell.args(["-c", "kill -$0 $1", name, &self.child.id().to_string()]);
         let sent = shell.status();
-        sent.map_err(|error| DemoError::System(format!("send SIG{name}"), error))?;
+        sent.map_err(cannot(&format!("send SIG{name}")))?;
         Ok(())
     }
 
     /// Asks the process to stop, and waits until it does.
-    fn terminate(mut self, timeout: Duration) -> Result<ExitStatus, DemoError> {
-        let failed = |error| DemoError::System("wait for a process".into(), error);
+    fn terminate(mut self, timeout: Duration) -> Result<ExitStatus> {
+        let failed = &cannot("wait for a process");
         self.signal("TERM")?;
         let started = Instant::now();
         while started.elapsed() < timeout {
@@ -453,8 +400,7 @@ impl Process {
             }
             thread::sleep(Duration::from_millis(2));
         }
-        let what = "did not stop in time after SIGTERM".into();
-        Err(DemoError::Process(self.node, what))
+        Err(format!("{} did not stop in time after SIGTERM", self.node))
     }
 }
 
@@ -485,11 +431,9 @@ impl Drop for Directory {
     }
 }
 
-fn settings(protocol: Protocol, count: usize) -> Result<Settings, DemoError> {
-    let cluster =
-        random().map_err(|error| DemoError::System("generate a random number".into(), error))?;
-    let addresses = free_addresses(count)
-        .map_err(|error| DemoError::System("find free addresses of this machine".into(), error))?;
+fn settings(protocol: Protocol, count: usize) -> Result<Settings> {
+    let cluster = random().map_err(cannot("generate a random number"))?;
+    let addresses = free_addresses(count).map_err(cannot("find free addresses of this machine"))?;
     let members = (0..).zip(addresses).map(|(id, (address, clients))| Member {
         id,
         address: address.to_string(),
@@ -507,10 +451,10 @@ fn settings(protocol: Protocol, count: usize) -> Result<Settings, DemoError> {
 }
 
 /// The configuration of `count` members, whose secret keys are created in `directory`.
-fn configuration(protocol: Protocol, count: usize, directory: &Path) -> Result<Cluster, DemoError> {
+fn configuration(protocol: Protocol, count: usize, directory: &Path) -> Result<Cluster> {
     let settings = settings(protocol, count)?;
-    let mut cluster = settings.cluster().map_err(DemoError::Configuration)?;
-    let failed = |error| DemoError::System("create keys".into(), io::Error::other(error));
+    let mut cluster = settings.cluster().map_err(cannot("configure"))?;
+    let failed = &cannot("create keys");
     for node in cluster.members.keys() {
         let secret = SecretKey::create(&directory.join(format!("{node}.key"))).map_err(failed)?;
         cluster.public_keys.insert(*node, secret.public());
@@ -525,8 +469,8 @@ fn configuration(protocol: Protocol, count: usize, directory: &Path) -> Result<C
 fn eventually<T>(
     request: &str,
     expected: &str,
-    attempt: impl FnMut() -> Result<Result<T, String>, DemoError>,
-) -> Result<T, DemoError> {
+    attempt: impl FnMut() -> Result<Result<T, String>>,
+) -> Result<T> {
     within(READY_MAX, request, expected, attempt)
 }
 
@@ -535,47 +479,34 @@ fn within<T>(
     limit: Duration,
     request: &str,
     expected: &str,
-    mut attempt: impl FnMut() -> Result<Result<T, String>, DemoError>,
-) -> Result<T, DemoError> {
+    mut attempt: impl FnMut() -> Result<Result<T, String>>,
+) -> Result<T> {
     let started = Instant::now();
     loop {
         match attempt()? {
             Ok(given) => return Ok(given),
             Err(reply) if started.elapsed() > limit => {
-                return Err(DemoError::UnexpectedReply {
-                    request: request.into(),
-                    expected: expected.into(),
-                    reply,
-                });
+                return Err(wrong(request, expected, &reply));
             }
             Err(_) => thread::sleep(Duration::from_millis(5)),
         }
     }
 }
 
-/// Prints the reply to a command, if it is the expected one: see [`DemoCluster::expect`].
-fn check_reply(
-    started: Instant,
-    node: NodeId,
-    words: &[&str],
-    value: &Value,
-    expected: &str,
-) -> Result<(), DemoError> {
+/// Compares a reply with the expected one: see [`DemoCluster::expect`].
+fn verify(node: NodeId, command: &str, value: &Value, expected: &str) -> Result {
     let reply = display(value);
-    let request = format!("{node}: {}", words.join(" "));
-    if !(reply == expected || matches!(value, Value::Error(_)) && reply.starts_with(expected)) {
-        return Err(DemoError::UnexpectedReply {
-            request,
-            expected: expected.into(),
-            reply,
-        });
+    if reply == expected || matches!(value, Value::Error(_)) && reply.starts_with(expected) {
+        return Ok(());
     }
-    report(started, &format!("{request} -> {reply}"));
-    Ok(())
+    Err(wrong(&format!("{node}: {command}"), expected, &reply))
 }
 
-fn report(started: Instant, what: &str) {
-    print_line(&format!("  {:>8}  {what}", time(started.elapsed())));
+/// Prints the reply to a command, if it is the expected one.
+fn check_reply(started: Instant, node: NodeId, command: &str, value: &Value, due: &str) -> Result {
+    verify(node, command, value, due)?;
+    report!(started, "{node}: {command} -> {}", display(value));
+    Ok(())
 }
 
 fn time(duration: Duration) -> String {

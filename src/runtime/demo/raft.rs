@@ -1,91 +1,80 @@
 //! Raft: the leader is killed and partitioned during writes. No acknowledged write is lost.
 
-use super::{DemoCluster, DemoError, TIMEOUT, check_reply, eventually, report};
-use crate::remote::{Remote, display};
+use super::{DemoCluster, Result, TIMEOUT, cannot, check_reply, eventually, verify, words};
+use crate::remote::Remote;
 use crate::resp::Value;
-use crate::serve::print_line;
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::NodeId;
 use std::time::Instant;
 
 const INCREMENTS: i64 = 100;
 
-pub(super) fn show(cluster: &mut DemoCluster<'_>) -> Result<(), DemoError> {
-    print_line(&format!(
+pub(super) fn show(cluster: &mut DemoCluster) -> Result {
+    say!(
         "Three processes, each with its own journal in {}. Any two of them can elect a leader and commit.",
         cluster.directory.display()
-    ));
+    );
     cluster.start_all()?;
 
-    print_line(
-        "\nThe members elect a leader, which executes commands. The others return its address.",
-    );
+    say!("\nThe members elect a leader, which executes commands. The others return its address.");
     let mut first = leader(cluster)?;
-    expect(cluster, &mut first, &["SET", "colour", "green"], "OK")?;
-    expect(
-        cluster,
-        &mut first,
-        &["CAS", "colour", "green", "blue"],
-        "1",
-    )?;
+    expect(cluster, &mut first, "SET colour green", "OK")?;
+    expect(cluster, &mut first, "CAS colour green blue", "1")?;
     redirect(cluster)?;
     count(cluster, &mut first, 0)?;
 
-    print_line("\nThe leader is killed (SIGKILL). The other two elect a new one, which continues.");
+    say!("\nThe leader is killed (SIGKILL). The other two elect a new one, which continues.");
     cluster.kill(first)?;
     let mut second = leader(cluster)?;
-    expect(cluster, &mut second, &["GET", "colour"], "blue")?;
+    expect(cluster, &mut second, "GET colour", "blue")?;
     count(cluster, &mut second, INCREMENTS)?;
 
-    print_line(
-        "\nThe first leader restarts, recovers its journal, and receives the entries that it missed.",
+    say!(
+        "\nThe first leader restarts, recovers its journal, and receives the entries that it missed."
     );
     cluster.start(first, None)?;
 
-    print_line(
-        "\nThe second leader is partitioned. Without a majority it steps down, and the others continue.",
+    say!(
+        "\nThe second leader is partitioned. Without a majority it steps down, and the others continue."
     );
-    cluster.cut([second].into_iter().collect::<NodeSet>())?;
+    cluster.cut(second)?;
     let mut third = leader_but(cluster, Some(second))?;
     count(cluster, &mut third, 2 * INCREMENTS)?;
-    cluster.await_error(second, &["GET", "n"], "NOTLEADER")?;
+    cluster.await_reply(second, "GET n", "NOTLEADER")?;
 
-    print_line("\nThe partition is healed. All three apply the same entries.");
+    say!("\nThe partition is healed. All three apply the same entries.");
     cluster.heal()?;
     let mut fourth = leader(cluster)?;
     count(cluster, &mut fourth, 3 * INCREMENTS)?;
-    expect(cluster, &mut fourth, &["GET", "colour"], "blue")?;
+    expect(cluster, &mut fourth, "GET colour", "blue")?;
     cluster.terminate_all()
 }
 
 /// Waits for a leader.
-pub(super) fn leader(cluster: &DemoCluster<'_>) -> Result<NodeId, DemoError> {
+pub(super) fn leader(cluster: &DemoCluster) -> Result<NodeId> {
     leader_but(cluster, None)
 }
 
 /// Waits for a leader other than `not`, which answers a read and so has a majority.
-pub(super) fn leader_but(
-    cluster: &DemoCluster<'_>,
-    not: Option<NodeId>,
-) -> Result<NodeId, DemoError> {
+pub(super) fn leader_but(cluster: &DemoCluster, not: Option<NodeId>) -> Result<NodeId> {
     let started = Instant::now();
     let leader = eventually("every member", "a leader", || {
         for node in cluster.members.keys().filter(|node| Some(**node) != not) {
-            if !matches!(cluster.ask(*node, &["GET", "n"])?, Value::Error(_)) {
+            if !matches!(cluster.ask(*node, "GET n")?, Value::Error(_)) {
                 return Ok(Ok(*node));
             }
         }
         Ok(Err("none".into()))
     })?;
-    report(started, &format!("{leader} leads"));
+    report!(started, "{leader} leads");
     Ok(leader)
 }
 
 /// Shows that a follower refuses a command.
-pub(super) fn redirect(cluster: &DemoCluster<'_>) -> Result<(), DemoError> {
-    let (started, get) = (Instant::now(), ["GET", "colour"]);
+pub(super) fn redirect(cluster: &DemoCluster) -> Result {
+    let (started, get) = (Instant::now(), "GET colour");
     eventually("every member", "NOTLEADER", || {
         for node in cluster.nodes() {
-            if check_reply(started, node, &get, &cluster.ask(node, &get)?, "NOTLEADER").is_ok() {
+            if check_reply(started, node, get, &cluster.ask(node, get)?, "NOTLEADER").is_ok() {
                 return Ok(Ok(()));
             }
         }
@@ -95,33 +84,29 @@ pub(super) fn redirect(cluster: &DemoCluster<'_>) -> Result<(), DemoError> {
 
 /// Executes a command at the leader, prints the reply, and expects `expected`.
 pub(super) fn expect(
-    cluster: &DemoCluster<'_>,
+    cluster: &DemoCluster,
     leader: &mut NodeId,
-    words: &[&str],
+    command: &str,
     expected: &str,
-) -> Result<(), DemoError> {
+) -> Result {
     let started = Instant::now();
-    let reply = execute(cluster, leader, words)?;
-    check_reply(started, *leader, words, &reply, expected)
+    let reply = execute(cluster, leader, command)?;
+    check_reply(started, *leader, command, &reply, expected)
 }
 
 /// Executes a command once. A busy machine causes elections at any time: the command is then repeated at the
 /// new leader, with the same request id.
-fn execute(
-    cluster: &DemoCluster<'_>,
-    node: &mut NodeId,
-    words: &[&str],
-) -> Result<Value, DemoError> {
-    let request = words.join(" ");
-    let failed = |error| DemoError::NoReply(format!("ask {request}"), error);
-    let token = display(&cluster.ask(*node, &["SESSION", "KEY", words[1]])?);
-    eventually(&request, "a result", || {
+fn execute(cluster: &DemoCluster, node: &mut NodeId, command: &str) -> Result<Value> {
+    let asking = format!("ask {command}");
+    let failed = &cannot(&asking);
+    let token = cluster.text(*node, &format!("SESSION KEY {}", words(command)[1]))?;
+    eventually(command, "a result", || {
         let mut remote =
             Remote::operator(&cluster.configuration, *node, TIMEOUT).map_err(failed)?;
         if let Value::Error(why) = remote.ask(&["SESSION", &token]).map_err(failed)? {
             return Ok(Err(why));
         }
-        let reply = remote.ask(words).map_err(failed)?;
+        let reply = remote.ask(&words(command)).map_err(failed)?;
         if let Value::Error(why) = reply {
             *node = leader(cluster)?;
             return Ok(Err(why));
@@ -131,22 +116,16 @@ fn execute(
 }
 
 /// Continues counting: each increment takes effect once.
-fn count(cluster: &DemoCluster<'_>, leader: &mut NodeId, from: i64) -> Result<(), DemoError> {
+fn count(cluster: &DemoCluster, leader: &mut NodeId, from: i64) -> Result {
     let started = Instant::now();
     for number in from + 1..=from + INCREMENTS {
-        let reply = execute(cluster, leader, &["INCR", "n"])?;
-        if reply != Value::Number(number) {
-            return Err(DemoError::UnexpectedReply {
-                request: format!("{leader}: INCR n"),
-                expected: number.to_string(),
-                reply: display(&reply),
-            });
-        }
+        let reply = execute(cluster, leader, "INCR n")?;
+        verify(*leader, "INCR n", &reply, &number.to_string())?;
     }
-    let what = format!(
+    report!(
+        started,
         "{leader}: INCR n, {INCREMENTS} times -> {}",
         from + INCREMENTS
     );
-    report(started, &what);
     Ok(())
 }

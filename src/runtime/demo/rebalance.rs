@@ -3,9 +3,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{DemoCluster, DemoError, TIMEOUT, report, within};
+use super::database::{all_read, write};
+use super::{DemoCluster, Result, TIMEOUT, wrong};
 use crate::remote::{Remote, display};
-use crate::serve::print_line;
 use quorate_machine::NodeId;
 use std::net::SocketAddr;
 use std::thread;
@@ -16,29 +16,21 @@ const KEYS: usize = 1_000;
 /// The time that a change may take.
 const CHANGE: Duration = Duration::from_secs(20);
 
-pub(super) fn show(cluster: &mut DemoCluster<'_>) -> Result<(), DemoError> {
-    print_line("\nNow the ring changes while the database serves.");
+pub(super) fn show(cluster: &mut DemoCluster) -> Result {
+    say!("\nNow the ring changes while the database serves.");
     let nodes = cluster.nodes();
     let (ring, joins) = (&nodes[..5], nodes[5]);
-    let started = Instant::now();
-    let mut written: Vec<String> = Vec::new();
-    for (number, node) in (0..KEYS).zip(ring.iter().cycle()) {
-        let key = format!("key-{number}");
-        let reply = display(&cluster.ask(*node, &["SET", &key, &key])?);
-        check(*node, &key, "OK", reply)?;
-        written.push(key);
-    }
-    report(started, &format!("{KEYS} writes, all acknowledged"));
+    let mut written = write(cluster, ring, "key", KEYS)?;
 
-    print_line(&format!(
+    say!(
         "\n{joins} joins during writes. Every member goes through the same steps: the change is announced, \
          {joins} copies its keys from a quorum of their replicas, reads switch to the new ring, and the old \
          one is dropped."
-    ));
+    );
     let before = cluster.status_line(joins, "keys")?;
     let meanwhile = writing(cluster, ring, || {
         let id = joins.0.to_string();
-        cluster.expect(ring[0], &["MEMBERS", "ADD", &id], "OK")?;
+        cluster.expect(ring[0], &format!("MEMBERS ADD {id}"), "OK")?;
         settled(cluster, &nodes, 1)
     })?;
     written.extend(meanwhile);
@@ -46,15 +38,15 @@ pub(super) fn show(cluster: &mut DemoCluster<'_>) -> Result<(), DemoError> {
     all_read(cluster, &nodes, &written)?;
 
     let leaves = ring[1];
-    print_line(&format!(
+    say!(
         "\n{leaves} leaves, and {} is killed (SIGKILL) and restarts meanwhile. The change waits for the \
          members that receive keys; reads and writes do not.",
         ring[2]
-    ));
+    );
     cluster.kill(ring[2])?;
     let up: Vec<NodeId> = [ring[0], ring[3], ring[4], joins].to_vec();
     let id = leaves.0.to_string();
-    cluster.expect(ring[0], &["MEMBERS", "REMOVE", &id], "OK")?;
+    cluster.expect(ring[0], &format!("MEMBERS REMOVE {id}"), "OK")?;
     let meanwhile = writing(cluster, &up, || {
         thread::sleep(Duration::from_secs(1));
         Ok(())
@@ -68,35 +60,21 @@ pub(super) fn show(cluster: &mut DemoCluster<'_>) -> Result<(), DemoError> {
         .filter(|node| *node != leaves)
         .collect();
     let started = Instant::now();
-    within(CHANGE, &format!("{leaves}: INFO, keys"), "0", || {
-        let keys = cluster.status_line(leaves, "keys")?;
-        Ok(if keys == "0" { Ok(()) } else { Err(keys) })
-    })?;
-    report(
+    cluster.await_status(CHANGE, leaves, "keys", "0")?;
+    report!(
         started,
-        &format!("{leaves} has transferred its keys, and has none left"),
+        "{leaves} has transferred its keys, and has none left"
     );
     all_read(cluster, &rest, &written)?;
     cluster.terminate_all()
 }
 
-fn check(node: NodeId, key: &str, expected: &str, reply: String) -> Result<(), DemoError> {
-    if reply == expected {
-        return Ok(());
-    }
-    Err(DemoError::UnexpectedReply {
-        request: format!("{node}: {key}"),
-        expected: expected.into(),
-        reply,
-    })
-}
-
 /// Writes at these members while `action` runs, and returns the keys of all acknowledged writes.
 fn writing(
-    cluster: &DemoCluster<'_>,
+    cluster: &DemoCluster,
     nodes: &[NodeId],
-    action: impl FnOnce() -> Result<(), DemoError>,
-) -> Result<Vec<String>, DemoError> {
+    action: impl FnOnce() -> Result,
+) -> Result<Vec<String>> {
     let contacts: Vec<(NodeId, SocketAddr)> = nodes
         .iter()
         .filter_map(|node| Some((*node, *cluster.configuration.clients.get(node)?)))
@@ -123,61 +101,37 @@ fn writing(
         (done, writer.join().unwrap_or_default())
     });
     done?;
-    report(
+    report!(
         started,
-        &format!("{} writes acknowledged meanwhile", acknowledged.len()),
+        "{} writes acknowledged meanwhile",
+        acknowledged.len()
     );
     Ok(acknowledged)
 }
 
 /// Waits until these nodes know that `changes` changes are finished.
-fn settled(cluster: &DemoCluster<'_>, nodes: &[NodeId], changes: u64) -> Result<(), DemoError> {
+fn settled(cluster: &DemoCluster, nodes: &[NodeId], changes: u64) -> Result {
     let started = Instant::now();
     // The first ring has epoch 1.
     let epoch = changes + 1;
     let expected = format!("e{epoch} settled");
     for node in nodes {
-        within(CHANGE, &format!("{node}: INFO"), &expected, || {
-            let ring = cluster.status_line(*node, "ring")?;
-            Ok(if ring == expected { Ok(()) } else { Err(ring) })
-        })?;
+        cluster.await_status(CHANGE, *node, "ring", &expected)?;
     }
     let members = cluster.status_line(nodes[0], "members")?;
-    report(
+    report!(
         started,
-        &format!("all members use the ring of epoch {epoch}: {members}"),
+        "all members use the ring of epoch {epoch}: {members}"
     );
     Ok(())
 }
 
-fn report_keys(cluster: &DemoCluster<'_>, node: NodeId, before: String) -> Result<(), DemoError> {
+fn report_keys(cluster: &DemoCluster, node: NodeId, before: String) -> Result {
     let started = Instant::now();
     let now = cluster.status_line(node, "keys")?;
     if now == before {
-        return Err(DemoError::UnexpectedReply {
-            request: format!("{node}: INFO, keys"),
-            expected: "more".into(),
-            reply: now,
-        });
+        return Err(wrong(&format!("{node}: INFO, keys"), "more", &now));
     }
-    report(started, &format!("{node} had {before} keys, and has {now}"));
-    Ok(())
-}
-
-fn all_read(
-    cluster: &DemoCluster<'_>,
-    nodes: &[NodeId],
-    written: &[String],
-) -> Result<(), DemoError> {
-    let started = Instant::now();
-    for (key, node) in written.iter().zip(nodes.iter().cycle()) {
-        let reply = display(&cluster.ask(*node, &["GET", key])?);
-        check(*node, &format!("GET {key}"), key, reply)?;
-    }
-    let count = written.len();
-    report(
-        started,
-        &format!("{count} writes acknowledged, {count} read at every member in turn, 0 lost"),
-    );
+    report!(started, "{node} had {before} keys, and has {now}");
     Ok(())
 }
