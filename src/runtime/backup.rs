@@ -5,8 +5,6 @@
 //! restored journal gets a new number, so the [`Roster`]s of the others reject a member that was restored alone.
 //! [`super::export`] backs up a cluster that runs.
 
-use std::fmt;
-
 use super::configuration::{Cluster, ConfigurationError, Settings};
 use super::journal::{Journal, JournalError, Problem, Recovered};
 use super::roster::Roster;
@@ -15,31 +13,21 @@ use quorate_machine::NodeId;
 use std::path::{Path, PathBuf};
 
 /// The reason why a journal was not copied.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// The settings are invalid.
+    #[error("{0}")]
     Configuration(ConfigurationError),
     /// The journal cannot be used, and was left unchanged; or the copy cannot be written.
+    #[error("{0}")]
     Journal(JournalError),
     /// The target has a journal already, which was left unchanged.
+    #[error(
+        "there is something in {path}, and it was left as it is: name a new directory, or move that away",
+        path = .0.display()
+    )]
     Exists(PathBuf),
 }
-
-impl fmt::Display for BackupError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Configuration(error) => error.fmt(f),
-            Self::Journal(error) => error.fmt(f),
-            Self::Exists(path) => write!(
-                f,
-                "there is something in {}, and it was left as it is: name a new directory, or move that away",
-                path.display()
-            ),
-        }
-    }
-}
-
-impl std::error::Error for BackupError {}
 
 /// The direction of the copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,6 @@
 //! metrics and log lines.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -162,56 +161,32 @@ impl Policy {
 }
 
 /// The reason for a call without a reply.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The outcome is unknown: the command may have taken effect, or may do so later.
+    #[error("unknown outcome: no reply in time; it may or may not take effect, now or later")]
     Unknown,
     /// The command did not take effect: the store discarded its request id because of many other commands.
+    #[error("not done: too many other clients changed the same key; try again")]
     Forgotten,
     /// The call was not attempted: its tenant has used up its share.
+    #[error("not tried: too many calls of this tenant are in progress")]
     Shed,
     /// The call was not attempted: the breaker is open.
+    #[error("not tried: the last calls failed, and the breaker is open; try again in a moment")]
     BreakerOpen,
     /// An attempt failed, and the retry budget is empty.
+    #[error(
+        "not retried: too many calls fail, and the retry budget is empty; try again in a moment"
+    )]
     NoRetryBudget,
     /// The command did not take effect: no member could execute it in time. This is the last error.
+    #[error("no member executed it in time; the last error: {0}")]
     NotDone(String),
     /// The caller has stopped. Calls in progress may have taken effect.
+    #[error("the caller has stopped")]
     Stopped,
 }
-
-impl fmt::Display for CallError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unknown => write!(
-                f,
-                "unknown outcome: no reply in time; it may or may not take effect, now or later"
-            ),
-            Self::Forgotten => write!(
-                f,
-                "not done: too many other clients changed the same key; try again"
-            ),
-            Self::Shed => write!(
-                f,
-                "not tried: too many calls of this tenant are in progress"
-            ),
-            Self::BreakerOpen => write!(
-                f,
-                "not tried: the last calls failed, and the breaker is open; try again in a moment"
-            ),
-            Self::NoRetryBudget => write!(
-                f,
-                "not retried: too many calls fail, and the retry budget is empty; try again in a moment"
-            ),
-            Self::NotDone(last) => {
-                write!(f, "no member executed it in time; the last error: {last}")
-            }
-            Self::Stopped => write!(f, "the caller has stopped"),
-        }
-    }
-}
-
-impl std::error::Error for CallError {}
 
 /// An input of the event loop.
 enum Command {

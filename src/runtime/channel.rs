@@ -61,10 +61,12 @@ use snow::{Builder, HandshakeState, StatelessTransportState};
 use zeroize::Zeroizing;
 
 use super::configuration::Cluster;
+use super::datagram::{MEMBERS_MAX, take};
 use super::keys::SecretKey;
 use super::roster::{Admission, Roster, SILENCE_MAX};
-use super::transport::MEMBERS_MAX;
-use super::wire::{self, DATAGRAM_BYTES_MAX, Form, Refusal, take};
+use super::wire::{
+    self, DATAGRAM_BYTES_MAX, Form, MAGIC_OF_HANDSHAKES, MAGIC_OF_SESSIONS, Refusal,
+};
 use super::{Identity, random};
 use quorate_machine::NodeId;
 
@@ -87,8 +89,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(3200);
 /// Age at which a session is replaced.
 const AGE_MAX: Duration = Duration::from_secs(3600);
 
-const MAGIC_OF_HANDSHAKES: [u8; 4] = *b"qrth";
-const MAGIC: [u8; 4] = *b"qrts";
 const VERSION: u8 = 1;
 const INITIATOR: u8 = 1;
 const RESPONDER: u8 = 2;
@@ -98,11 +98,6 @@ const CONTEXT: &[u8; 16] = b"quorate/noise/1\n";
 
 // Protected and unprotected frames have the same overhead.
 const _: () = assert!(HEADER_BYTES + TAG_BYTES == wire::FRAME_BYTES);
-
-/// True if the datagram begins like one of this module.
-pub fn is_protected(datagram: &[u8]) -> bool {
-    datagram.starts_with(&MAGIC) || datagram.starts_with(&MAGIC_OF_HANDSHAKES)
-}
 
 /// The payload of a datagram in a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,7 +205,7 @@ impl Session {
     fn seal(&mut self, kind: PayloadKind, payload: &[u8]) -> Vec<u8> {
         let mut datagram = std::vec![0; HEADER_BYTES + payload.len() + TAG_BYTES];
         let (header, rest) = datagram.split_at_mut(HEADER_BYTES);
-        header[..4].copy_from_slice(&MAGIC);
+        header[..4].copy_from_slice(&MAGIC_OF_SESSIONS);
         header[4..6].copy_from_slice(&[VERSION, kind.byte()]);
         header[6..14].copy_from_slice(&self.theirs.to_le_bytes());
         header[14..].copy_from_slice(&self.sent.to_le_bytes());
@@ -431,14 +426,14 @@ impl Channels {
         }
         let mut rest = datagram;
         let magic: [u8; 4] = take(&mut rest)?;
-        if magic != MAGIC && magic != MAGIC_OF_HANDSHAKES {
+        if magic != MAGIC_OF_SESSIONS && magic != MAGIC_OF_HANDSHAKES {
             return Err(Refusal::WrongMagic);
         }
         let [version, _] = take(&mut rest)?;
         if version != VERSION {
             return Err(Refusal::WrongVersion);
         }
-        if magic == MAGIC {
+        if magic == MAGIC_OF_SESSIONS {
             return Ok(peer_of(u64::from_le_bytes(take(&mut rest)?)));
         }
         if u64::from_le_bytes(take(&mut rest)?) != self.identity.cluster {

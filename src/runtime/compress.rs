@@ -3,7 +3,7 @@
 //! The frame says whether its payload is compressed ([`super::wire`]). LZ4 expands by up to 255, so a
 //! datagram could become 300 kB: expansion stops at [`MESSAGE_BYTES_MAX`] bytes, the size of its buffer.
 
-use super::wire::Refusal;
+use super::datagram::Refusal;
 
 /// The longest message that is compressed, in bytes before compression.
 pub const MESSAGE_BYTES_MAX: usize = 4096;

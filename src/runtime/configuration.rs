@@ -36,13 +36,12 @@
 //! [`super::init`].
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::datagram::MEMBERS_MAX;
 use super::keys::{KeyError, Password, PublicKey, SecretKey};
 pub use super::registry::Protocol;
-use super::transport::MEMBERS_MAX;
 use quorate_machine::{NodeId, NodeSet, QuorumError, Quorums};
 use quorate_protocols::consensus::raft::ELECTION_MIN_MS;
 use quorate_protocols::storage::register::Reads;
@@ -236,11 +235,13 @@ impl LocalMember {
 }
 
 /// An error in the settings. Nothing was started.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ConfigurationError {
     /// The file cannot be read.
+    #[error("cannot read the configuration file {path}: {1}", path = .0.display())]
     Unreadable(PathBuf, io::Error),
     /// The file is not valid.
+    #[error("{}, line {line}: {why}", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,
@@ -250,6 +251,10 @@ pub enum ConfigurationError {
         why: String,
     },
     /// A required setting is missing.
+    #[error(
+        "`{setting}` is not set: give {give}, in the configuration file or with --{}",
+        setting.strip_suffix('s').unwrap_or(setting).replace('_', "-")
+    )]
     Missing {
         /// The setting's name in the file.
         setting: &'static str,
@@ -257,10 +262,19 @@ pub enum ConfigurationError {
         give: &'static str,
     },
     /// The protocol does not exist; the text names those that do.
+    #[error("{0}")]
     UnknownProtocol(String),
     /// `reads` is neither `atomic` nor `regular`.
+    #[error(
+        "`reads` is `{0}`: choose `atomic`, or `regular` for reads that may return an \
+         older value after a newer one"
+    )]
     UnknownReads(String),
     /// An address is not valid, or cannot receive datagrams.
+    #[error(
+        "the address of {whose} is `{address}`: give a host and a port, such as \
+         10.0.0.1:7000"
+    )]
     BadAddress {
         /// The setting or member.
         whose: String,
@@ -268,14 +282,24 @@ pub enum ConfigurationError {
         address: String,
     },
     /// A member's id is too large.
+    #[error("a member has the id {0}: number the members from 0 to {last}", last = MEMBERS_MAX - 1)]
     IdTooLarge(u64),
     /// Two members have the same id.
+    #[error("two members have the id {0}: give each its own")]
     DuplicateId(u64),
     /// Two members have the same address.
+    #[error("{0} and {1} both have the address {2}: give each its own")]
     DuplicateAddress(NodeId, NodeId, SocketAddr),
     /// The id is not among the members.
+    #[error("the id {0} is not among the members: list it, or set `id` to one of them")]
     NotAMember(u64),
     /// Too few members are left without the spares.
+    #[error(
+        "only {count} members are not spares, and {} needs at least {}: remove some from \
+         `spares`",
+        protocol.name(),
+        protocol.members().start()
+    )]
     TooManySpares {
         /// The protocol.
         protocol: Protocol,
@@ -283,20 +307,39 @@ pub enum ConfigurationError {
         count: usize,
     },
     /// A spare is not among the members.
+    #[error("the spare {0} is not among the members: list it there, with its address")]
     UnknownSpare(u64),
     /// The protocol has no spares: its members never change.
+    #[error(
+        "the members of {0} never change: leave out `spares`, which only raft and database \
+         support"
+    )]
     NoSpares(&'static str),
     /// In this protocol, this part of the settings never changes.
+    #[error("{0} cannot change its {1}: move to a new cluster with `quorate export` and `import`")]
     Unchangeable(&'static str, &'static str),
     /// A host name that this node is to listen on has no address.
+    #[error("a host name of {0} has no address: correct it, or the name service")]
     Unresolved(NodeId),
     /// The clock drift leaves no time for a lease.
+    #[error(
+        "`lease_drift_ms` is {0}: give less than {ELECTION_MIN_MS}, the shortest election \
+         timeout, or leave it out for reads that do not depend on clocks"
+    )]
     LeaseDrift(u32),
     /// The protocol has no lease reads.
+    #[error("{0} has no lease reads: leave out `lease_drift_ms`, which only raft supports")]
     NoLease(&'static str),
     /// IPv4 and IPv6 addresses are mixed, which one socket cannot serve.
+    #[error("some addresses are IPv4 and some IPv6: use one kind for all")]
     MixedFamilies,
     /// The protocol does not support this number of members.
+    #[error(
+        "there are {count} members, and {} supports {} to {}: change `members`",
+        protocol.name(),
+        protocol.members().start(),
+        protocol.members().end()
+    )]
     MemberCount {
         /// The protocol.
         protocol: Protocol,
@@ -304,16 +347,34 @@ pub enum ConfigurationError {
         count: usize,
     },
     /// The quorum sizes are not valid.
+    #[error("{0} (set `members`, `read_quorum` and `write_quorum`)")]
     Quorum(QuorumError),
     /// A key is missing or not valid.
+    #[error("{0}")]
     Key(KeyError),
     /// There are no keys, and `insecure` is not set.
+    #[error(
+        "members need keys, and none are configured: create a cluster with `quorate init`, or set `key` \
+         and `public_keys` to keys made by `quorate keygen`; use --insecure only on a network where \
+         anyone who can reach it may act as any member"
+    )]
     NoKeys,
     /// A member has no public key.
+    #[error(
+        "{0} has no public key: give the one that `quorate keygen` printed for it, in \
+         `public_keys` or with --public-key {id}=...",
+        id = .0.0
+    )]
     MissingPublicKey(NodeId),
     /// Two members have the same public key.
+    #[error("{0} and {1} have the same public key: give each its own")]
     DuplicatePublicKey(NodeId, NodeId),
     /// This node's secret key does not match its configured public key.
+    #[error(
+        "the secret key in {} is not that of {node}: its public key is {public}; correct `key` \
+         or `public_keys`",
+        path.display()
+    )]
     WrongKey {
         /// The node.
         node: NodeId,
@@ -323,138 +384,9 @@ pub enum ConfigurationError {
         public: Box<PublicKey>,
     },
     /// The protocol needs consecutive ids from 0, and this one is missing.
+    #[error("no member has the id {id}: number the members from 0 without a gap", id = .0.0)]
     NotConsecutive(NodeId),
 }
-
-impl fmt::Display for ConfigurationError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(path, error) => {
-                write!(
-                    f,
-                    "cannot read the configuration file {}: {error}",
-                    path.display()
-                )
-            }
-            Self::Malformed { path, line, why } => {
-                write!(f, "{}, line {line}: {why}", path.display())
-            }
-            Self::Missing { setting, give } => {
-                let flag = setting.replace('_', "-");
-                let flag = flag.strip_suffix('s').unwrap_or(&flag);
-                write!(
-                    f,
-                    "`{setting}` is not set: give {give}, in the configuration file or with --{flag}"
-                )
-            }
-            Self::UnknownProtocol(why) => f.write_str(why),
-            Self::UnknownReads(reads) => write!(
-                f,
-                "`reads` is `{reads}`: choose `atomic`, or `regular` for reads that may return an \
-                 older value after a newer one"
-            ),
-            Self::BadAddress { whose, address } => write!(
-                f,
-                "the address of {whose} is `{address}`: give a host and a port, such as \
-                 10.0.0.1:7000"
-            ),
-            Self::IdTooLarge(id) => write!(
-                f,
-                "a member has the id {id}: number the members from 0 to {}",
-                MEMBERS_MAX - 1
-            ),
-            Self::DuplicateId(id) => {
-                write!(f, "two members have the id {id}: give each its own")
-            }
-            Self::DuplicateAddress(one, other, address) => write!(
-                f,
-                "{one} and {other} both have the address {address}: give each its own"
-            ),
-            Self::NotAMember(id) => write!(
-                f,
-                "the id {id} is not among the members: list it, or set `id` to one of them"
-            ),
-            Self::UnknownSpare(id) => write!(
-                f,
-                "the spare {id} is not among the members: list it there, with its address"
-            ),
-            Self::NoSpares(protocol) => write!(
-                f,
-                "the members of {protocol} never change: leave out `spares`, which only raft and database \
-                 support"
-            ),
-            Self::Unchangeable(protocol, what) => write!(
-                f,
-                "{protocol} cannot change its {what}: move to a new cluster with `quorate export` and `import`"
-            ),
-            Self::Unresolved(node) => write!(
-                f,
-                "a host name of {node} has no address: correct it, or the name service"
-            ),
-            Self::TooManySpares { protocol, count } => write!(
-                f,
-                "only {count} members are not spares, and {} needs at least {}: remove some from \
-                 `spares`",
-                protocol.name(),
-                protocol.members().start()
-            ),
-            Self::LeaseDrift(drift) => write!(
-                f,
-                "`lease_drift_ms` is {drift}: give less than {ELECTION_MIN_MS}, the shortest election \
-                 timeout, or leave it out for reads that do not depend on clocks"
-            ),
-            Self::NoLease(protocol) => write!(
-                f,
-                "{protocol} has no lease reads: leave out `lease_drift_ms`, which only raft supports"
-            ),
-            Self::MixedFamilies => write!(
-                f,
-                "some addresses are IPv4 and some IPv6: use one kind for all"
-            ),
-            Self::MemberCount { protocol, count } => write!(
-                f,
-                "there are {count} members, and {} supports {} to {}: change `members`",
-                protocol.name(),
-                protocol.members().start(),
-                protocol.members().end()
-            ),
-            Self::Quorum(error) => write!(
-                f,
-                "{error} (set `members`, `read_quorum` and `write_quorum`)"
-            ),
-            Self::Key(error) => error.fmt(f),
-            Self::NoKeys => write!(
-                f,
-                "members need keys, and none are configured: create a cluster with `quorate init`, or set `key` \
-                 and `public_keys` to keys made by `quorate keygen`; use --insecure only on a network where \
-                 anyone who can reach it may act as any member"
-            ),
-            Self::MissingPublicKey(node) => write!(
-                f,
-                "{node} has no public key: give the one that `quorate keygen` printed for it, in \
-                 `public_keys` or with --public-key {}=...",
-                node.0
-            ),
-            Self::DuplicatePublicKey(one, other) => write!(
-                f,
-                "{one} and {other} have the same public key: give each its own"
-            ),
-            Self::WrongKey { node, path, public } => write!(
-                f,
-                "the secret key in {} is not that of {node}: its public key is {public}; correct `key` \
-                 or `public_keys`",
-                path.display()
-            ),
-            Self::NotConsecutive(node) => write!(
-                f,
-                "no member has the id {}: number the members from 0 without a gap",
-                node.0
-            ),
-        }
-    }
-}
-
-impl std::error::Error for ConfigurationError {}
 
 impl Settings {
     /// Reads settings from a TOML file.

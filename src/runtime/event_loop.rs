@@ -8,7 +8,6 @@
 //! before its changes are persisted. Only [`EventLoop::release`] sends messages, and only those of batches
 //! that [`Flush::finished`] returned as durable.
 
-use std::fmt;
 use std::time::Duration;
 
 use super::flush::{BATCHES_IN_FLIGHT_MAX, Flush};
@@ -29,50 +28,20 @@ const _: () = assert!(DATAGRAMS_PER_BATCH_MAX < CLIENTS_MAX);
 
 /// The reason why a node stopped by itself. Everything sent before rests on durable state. After a restart the node goes
 /// on from its disk.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Stop {
     /// A write or flush of the journal failed.
-    Disk(JournalError),
+    #[error("{0}")]
+    Disk(#[from] JournalError),
     /// The machine violated its own invariant. Nothing of that batch was persisted.
-    Invariant(InvariantViolation),
+    #[error("{0}")]
+    Invariant(#[from] InvariantViolation),
     /// The socket failed.
-    Socket(io::Error),
+    #[error("the socket failed: {0}")]
+    Socket(#[from] io::Error),
     /// The requested recording could not be written.
+    #[error("the recording could not be written ({0}): make room, or start without --record")]
     Recording(io::Error),
-}
-
-impl fmt::Display for Stop {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Disk(error) => error.fmt(f),
-            Self::Invariant(violation) => violation.fmt(f),
-            Self::Socket(error) => write!(f, "the socket failed: {error}"),
-            Self::Recording(error) => write!(
-                f,
-                "the recording could not be written ({error}): make room, or start without --record"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for Stop {}
-
-impl From<JournalError> for Stop {
-    fn from(error: JournalError) -> Self {
-        Self::Disk(error)
-    }
-}
-
-impl From<InvariantViolation> for Stop {
-    fn from(violation: InvariantViolation) -> Self {
-        Self::Invariant(violation)
-    }
-}
-
-impl From<io::Error> for Stop {
-    fn from(error: io::Error) -> Self {
-        Self::Socket(error)
-    }
 }
 
 /// A node's connections to the outside.

@@ -53,69 +53,46 @@ struct KeyFile {
 pub struct PublicKey(VerifyingKey);
 
 /// The reason why a key cannot be used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum KeyError {
     /// The file cannot be read.
+    #[error(
+        "cannot read the key or password {path}: {1} (`quorate keygen` makes keys)",
+        path = .0.display()
+    )]
     Unreadable(PathBuf, io::Error),
     /// The file cannot be written. Nothing was changed.
+    #[error("cannot write the key {path}: {1}", path = .0.display())]
     Unwritable(PathBuf, io::Error),
     /// The file exists already, and was left unchanged.
+    #[error(
+        "{path} exists, and a key that is in use must not be replaced: name another file",
+        path = .0.display()
+    )]
     Exists(PathBuf),
     /// Others than its owner can access the file, which has these permissions.
+    #[error(
+        "others can read {path} (its permissions are {1:o}): chmod 600 it, and if someone may have \
+         read it, make another",
+        path = .0.display()
+    )]
     Exposed(PathBuf, u32),
     /// The file was not written by `quorate keygen`.
+    #[error("{path} is no key: give a file that `quorate keygen` wrote", path = .0.display())]
     Malformed(PathBuf),
     /// The file has no password.
+    #[error("{path} has no password: write it on the first line", path = .0.display())]
     Empty(PathBuf),
     /// The operating system gives no random numbers.
+    #[error("no random numbers: {0}")]
     Random(io::Error),
     /// The text is not a public key.
+    #[error(
+        "`{0}` is no public key: give the 64 hexadecimal digits that `quorate keygen` \
+         printed"
+    )]
     NotPublic(String),
 }
-
-impl fmt::Display for KeyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(path, error) => write!(
-                f,
-                "cannot read the key or password {}: {error} (`quorate keygen` makes keys)",
-                path.display()
-            ),
-            Self::Unwritable(path, error) => {
-                write!(f, "cannot write the key {}: {error}", path.display())
-            }
-            Self::Exists(path) => write!(
-                f,
-                "{} exists, and a key that is in use must not be replaced: name another file",
-                path.display()
-            ),
-            Self::Exposed(path, mode) => write!(
-                f,
-                "others can read {} (its permissions are {mode:o}): chmod 600 it, and if someone may have \
-                 read it, make another",
-                path.display()
-            ),
-            Self::Malformed(path) => write!(
-                f,
-                "{} is no key: give a file that `quorate keygen` wrote",
-                path.display()
-            ),
-            Self::Empty(path) => write!(
-                f,
-                "{} has no password: write it on the first line",
-                path.display()
-            ),
-            Self::Random(error) => write!(f, "no random numbers: {error}"),
-            Self::NotPublic(text) => write!(
-                f,
-                "`{text}` is no public key: give the 64 hexadecimal digits that `quorate keygen` \
-                 printed"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for KeyError {}
 
 /// Prints the public key alone.
 impl fmt::Debug for SecretKey {

@@ -20,6 +20,7 @@ pub mod clock;
 pub mod compress;
 pub mod configuration;
 pub mod connections;
+mod datagram;
 #[cfg(feature = "built-in")]
 pub mod demo;
 pub mod event_loop;

@@ -46,7 +46,6 @@
 //!   `--latency 100`, Raft elected a leader within two seconds. With 150 it elected none, because election
 //!   timeouts are 150 to 300 ms and a vote takes a round trip.
 
-use std::fmt;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -163,32 +162,17 @@ impl Workload {
 }
 
 /// The reason why a node ended before its input.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum MaelstromError {
     /// The operating system refused a resource. Nothing was started.
+    #[error("cannot start: {0}")]
     System(io::Error),
     /// Standard output failed.
+    #[error("cannot write to standard output: {0}")]
     Output(io::Error),
     /// The node had to stop. Its earlier messages remain valid.
-    Stopped(Stop),
-}
-
-impl fmt::Display for MaelstromError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::System(error) => write!(f, "cannot start: {error}"),
-            Self::Output(error) => write!(f, "cannot write to standard output: {error}"),
-            Self::Stopped(stop) => write!(f, "the node stopped: {stop}"),
-        }
-    }
-}
-
-impl std::error::Error for MaelstromError {}
-
-impl From<Stop> for MaelstromError {
-    fn from(stop: Stop) -> Self {
-        Self::Stopped(stop)
-    }
+    #[error("the node stopped: {0}")]
+    Stopped(#[from] Stop),
 }
 
 /// A node after its `init` message. Times never decrease.

@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 
-use super::wire::{DATAGRAM_BYTES_MAX, FRAME_BYTES, Refusal, take};
+use super::datagram::{DATAGRAM_BYTES_MAX, FRAME_BYTES, Refusal, take};
 use quorate_machine::NodeId;
 
 /// The longest message in parts, in bytes.

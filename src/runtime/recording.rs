@@ -323,15 +323,28 @@ fn fill(from: &mut Box<dyn Read>, buffer: &mut [u8]) -> Result<bool, RecordingEr
 }
 
 /// The reason why a recording cannot be used, or how a replay differs from it.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum RecordingError {
     /// The recording cannot be read.
+    #[error("the recording cannot be read: {0}")]
     Unreadable(io::Error),
     /// The file has another format, or another version of it.
+    #[error(
+        "this is no recording of this version of quorate: give a file that `quorate serve \
+         --record` wrote"
+    )]
     NotARecording,
     /// This version does not understand its settings.
+    #[error(
+        "the settings in the recording are not understood ({0}): use the quorate that \
+         made it"
+    )]
     Settings(String),
     /// The recording is damaged.
+    #[error(
+        "frame {number} of the recording is damaged: {how}; if another version of quorate \
+         made it, use that one"
+    )]
     Damaged {
         /// Index of the frame, from 0.
         number: usize,
@@ -339,6 +352,10 @@ pub enum RecordingError {
         how: &'static str,
     },
     /// The machine's output differs from the recorded one.
+    #[error(
+        "after {steps} steps, at frame {number}, the node sent\n  {recorded}\nand the \
+         machine computes\n  {computed}"
+    )]
     Differs {
         /// Index of the frame, from 0.
         number: usize,
@@ -350,41 +367,6 @@ pub enum RecordingError {
         recorded: String,
     },
 }
-
-impl fmt::Display for RecordingError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(error) => write!(f, "the recording cannot be read: {error}"),
-            Self::NotARecording => write!(
-                f,
-                "this is no recording of this version of quorate: give a file that `quorate serve \
-                 --record` wrote"
-            ),
-            Self::Settings(why) => write!(
-                f,
-                "the settings in the recording are not understood ({why}): use the quorate that \
-                 made it"
-            ),
-            Self::Damaged { number, how } => write!(
-                f,
-                "frame {number} of the recording is damaged: {how}; if another version of quorate \
-                 made it, use that one"
-            ),
-            Self::Differs {
-                number,
-                steps,
-                computed,
-                recorded,
-            } => write!(
-                f,
-                "after {steps} steps, at frame {number}, the node sent\n  {recorded}\nand the \
-                 machine computes\n  {computed}"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for RecordingError {}
 
 /// The result of a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]

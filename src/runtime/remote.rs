@@ -1,6 +1,5 @@
 //! A client connection to one member, over TCP and RESP.
 
-use std::fmt;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -18,33 +17,21 @@ pub struct Remote {
 }
 
 /// The reason for a missing reply. Unless the member was unreachable, the command may have taken effect.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum RemoteError {
     /// The connection failed. Nothing was sent.
+    #[error("cannot reach {0}: {1}")]
     Unreachable(SocketAddr, io::Error),
     /// The connection ended, or the reply did not come in time.
+    #[error("unknown outcome: the connection was lost before the reply ({0})")]
     Lost(io::Error),
     /// The reply is not valid RESP.
+    #[error("unknown outcome: {0}")]
     Malformed(Malformed),
     /// The member rejected the connection, for this reason. The command was not sent.
+    #[error("the member refused the connection: {0}")]
     Refused(String),
 }
-
-impl fmt::Display for RemoteError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreachable(address, error) => write!(f, "cannot reach {address}: {error}"),
-            Self::Lost(error) => write!(
-                f,
-                "unknown outcome: the connection was lost before the reply ({error})"
-            ),
-            Self::Malformed(malformed) => write!(f, "unknown outcome: {malformed}"),
-            Self::Refused(why) => write!(f, "the member refused the connection: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for RemoteError {}
 
 impl Remote {
     /// Connects to the member that serves clients at `address`. `timeout` also applies to each reply.

@@ -7,8 +7,6 @@
 //! This is not a library because those available parse nested arrays recursively, and 64 KiB of `*1` from an
 //! untrusted client would overflow the stack. Requests here do not nest.
 
-use std::fmt;
-
 /// The maximum number of words in a request.
 pub const WORDS_MAX: usize = 128;
 /// The maximum length of a word in bytes.
@@ -47,39 +45,30 @@ pub enum Value {
 }
 
 /// Invalid RESP. The connection cannot be used any more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// A length is not a number, or too large.
+    #[error("a length is not a number, or too large")]
     Length,
     /// A word does not begin with `$`, or a reply with a known type character.
+    #[error("an item has an unknown type character")]
     Sign,
     /// A line does not end in CRLF.
+    #[error("a line does not end in CRLF")]
     End,
     /// A request or reply exceeds the maximum length.
+    #[error("the request is too long")]
     TooLong,
     /// The text is not UTF-8.
+    #[error("keys and values must be UTF-8")]
     NotText,
     /// A reply nests too deeply.
+    #[error("a reply nests too deeply")]
     Nested,
     /// A line belongs to an HTTP request. Any web page can send one, with commands as its body.
+    #[error("this port speaks the protocol of Redis, not HTTP")]
     Http,
 }
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Length => "a length is not a number, or too large",
-            Self::Sign => "an item has an unknown type character",
-            Self::End => "a line does not end in CRLF",
-            Self::TooLong => "the request is too long",
-            Self::NotText => "keys and values must be UTF-8",
-            Self::Http => "this port speaks the protocol of Redis, not HTTP",
-            Self::Nested => "a reply nests too deeply",
-        })
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 /// A parsed value and its length in bytes, or `None` if it is still incomplete.
 pub type Read<T> = Result<Option<(T, usize)>, Malformed>;

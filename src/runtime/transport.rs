@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use super::Identity;
 use super::channel::Channels;
 use super::configuration::Cluster;
+pub use super::datagram::MEMBERS_MAX;
 use super::metrics::{Page, TypeCounts};
 use super::parts::{Joiner, Sender};
 use super::random;
@@ -34,9 +35,6 @@ const WOKEN: Token = Token(1);
 /// Client addresses that a node remembers. The least recently active is evicted first, and known again with
 /// its next message.
 pub const CLIENTS_MAX: usize = 1024;
-
-/// Members have ids below this, clients from here on.
-pub const MEMBERS_MAX: u64 = 64;
 
 /// Counters of a node since it started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -16,76 +16,24 @@
 //! not attacks.
 
 use std::borrow::Cow;
-use std::fmt;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Identity;
-use super::channel;
 use super::compress;
+use super::datagram::{CHECKSUM_BYTES, take};
+pub use super::datagram::{DATAGRAM_BYTES_MAX, FRAME_BYTES, Refusal};
 use super::parts::{self, cut};
 use quorate_machine::NodeId;
 
-/// The longest datagram, in bytes.
-pub const DATAGRAM_BYTES_MAX: usize = 1200;
-/// Bytes of a frame around its payload.
-pub const FRAME_BYTES: usize = HEADER_BYTES + CHECKSUM_BYTES;
-
 const MAGIC: [u8; 4] = *b"qrtm";
 const MAGIC_OF_PARTS: [u8; 4] = *b"qrtp";
+pub(super) const MAGIC_OF_HANDSHAKES: [u8; 4] = *b"qrth";
+pub(super) const MAGIC_OF_SESSIONS: [u8; 4] = *b"qrts";
 const VERSION: u16 = 1;
 const COMPRESSED: u16 = 2;
 const SEVERAL: u16 = 3;
-const HEADER_BYTES: usize = 34;
-const CHECKSUM_BYTES: usize = 4;
-
-/// The reason why a datagram was dropped. It changed nothing but a counter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Refusal {
-    /// Shorter than an empty frame.
-    TooShort,
-    /// Longer than any frame, or expanding to more than any message.
-    TooLong,
-    /// Not a datagram of quorate.
-    WrongMagic,
-    /// Another version of the frame.
-    WrongVersion,
-    /// Wrong checksum.
-    Damaged,
-    /// Sent to another cluster.
-    WrongCluster,
-    /// Sent by a node with another protocol, other members or other quorum sizes.
-    WrongParameters,
-    /// Sent to another node.
-    NotForUs,
-    /// Not a message of the protocol.
-    Undecodable,
-    /// Bytes after the message.
-    Trailing,
-    /// Not the canonical encoding of its message.
-    NotCanonical,
-    /// Sent by neither a member nor a client that is served here.
-    UnknownSender,
-    /// Sent in a member's name, from an address that is not that member's.
-    WrongAddress,
-    /// Not a part of a message, or in conflict with another part.
-    WrongPart,
-    /// Not protected, while this node takes protected datagrams alone.
-    Unprotected,
-    /// Protected by keys, while this node has none.
-    Protected,
-    /// Of a session that is over or never began. Its sender will open another.
-    NoSession,
-    /// Not authentic: sent by someone else, or changed on the way.
-    Forged,
-    /// Received before.
-    Repeated,
-    /// One of too many new sessions.
-    TooMany,
-    /// Of a member whose journal the [`super::roster`] has not admitted.
-    NotAdmitted,
-}
 
 /// The content of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -172,61 +120,6 @@ pub fn pack_parts<T: Serialize>(number: u64, message: &T) -> Result<Vec<Vec<u8>>
     let mut payload = std::vec![0; parts::MESSAGE_BYTES_MAX];
     let payload = postcard::to_slice(message, &mut payload).map_err(unsendable)?;
     Ok(cut(number, payload).collect())
-}
-
-impl Refusal {
-    /// All reasons, in the order of their discriminants.
-    pub const ALL: [Self; 21] = [
-        Self::TooShort,
-        Self::TooLong,
-        Self::WrongMagic,
-        Self::WrongVersion,
-        Self::Damaged,
-        Self::WrongCluster,
-        Self::WrongParameters,
-        Self::NotForUs,
-        Self::Undecodable,
-        Self::Trailing,
-        Self::NotCanonical,
-        Self::UnknownSender,
-        Self::WrongAddress,
-        Self::WrongPart,
-        Self::Unprotected,
-        Self::Protected,
-        Self::NoSession,
-        Self::Forged,
-        Self::Repeated,
-        Self::TooMany,
-        Self::NotAdmitted,
-    ];
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::TooShort => "too short",
-            Self::TooLong => "too long",
-            Self::WrongMagic => "no frame of ours",
-            Self::WrongVersion => "another version",
-            Self::Damaged => "damaged",
-            Self::WrongCluster => "another cluster",
-            Self::WrongParameters => "another protocol, other members or other quorum sizes",
-            Self::NotForUs => "for another node",
-            Self::Undecodable => "undecodable",
-            Self::Trailing => "trailing bytes",
-            Self::NotCanonical => "not canonical",
-            Self::UnknownSender => "an unknown sender",
-            Self::WrongAddress => "a member's number from another address",
-            Self::WrongPart => "an invalid part",
-            Self::Unprotected => "not protected, as of a member that is --insecure",
-            Self::Protected => "protected by keys, and this node is --insecure",
-            Self::NoSession => "an unknown session",
-            Self::Forged => "not authentic",
-            Self::Repeated => "repeated",
-            Self::TooMany => "too many new sessions",
-            Self::NotAdmitted => "a journal that is not admitted",
-        })
-    }
 }
 
 /// The reason why a message was not sent. A machine that bounds its messages never causes either.
@@ -319,7 +212,7 @@ impl Wire {
             .ok_or(Refusal::TooShort)?;
         let mut rest = framed;
         let magic = take(&mut rest)?;
-        if channel::is_protected(datagram) {
+        if magic == MAGIC_OF_SESSIONS || magic == MAGIC_OF_HANDSHAKES {
             return Err(Refusal::Protected);
         }
         if magic != MAGIC && magic != MAGIC_OF_PARTS {
@@ -369,12 +262,6 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(payload: &[u8]) -> Result<
         Ok(encoded) if *encoded == *payload => Ok(message),
         Ok(_) | Err(_) => Err(Refusal::NotCanonical),
     }
-}
-
-pub(super) fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], Refusal> {
-    let (chunk, rest) = bytes.split_first_chunk().ok_or(Refusal::TooShort)?;
-    *bytes = rest;
-    Ok(*chunk)
 }
 
 fn unsendable(error: postcard::Error) -> Unsendable {

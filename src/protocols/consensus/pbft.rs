@@ -52,13 +52,11 @@ mod statements;
 mod view_change;
 
 pub use crate::values::kv::{Operation, Reply, RequestId};
-pub use durable::{
-    Change, Client, Durable, Entry, Page, Service, Slot, Snapshot, Stage, Start, client,
-};
+pub use durable::{Change, Durable, Service, Slot, Snapshot, Stage, Start, client};
 pub use keys::{Digest, Keys, Kind, Proof, Signature, Signed, Statement};
 pub use statements::{
-    Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Message, NewView, PrePrepare,
-    Prepare, Reading, Request, Sequence, Stable, View, ViewChange, ViewStatus,
+    Answer, Assignment, Batch, Certificate, Checkpoint, Client, Commit, Entry, Message, NewView,
+    Page, PrePrepare, Prepare, Reading, Request, Sequence, Stable, View, ViewChange, ViewStatus,
 };
 
 /// The number of calls in progress at which a node refuses more.

@@ -54,7 +54,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::storage::rebalance::{self, View, Writers};
+use self::view::{View, WriteQuorum, Writers};
 use crate::values::clock::HybridTime;
 use crate::values::kv;
 use crate::values::merkle::keyed::{KeyedTree, Shape};
@@ -71,6 +71,7 @@ mod session;
 mod sweep;
 mod table;
 mod transaction;
+pub(super) mod view;
 
 pub use hints::{Cleanup, Hint};
 pub use level::{Level, UnknownLevel};
@@ -133,12 +134,12 @@ pub enum Placement {
     Full(NodeSet),
     /// Placement by the ring. During a ring change the old and the new replicas are written, and acknowledge
     /// by this rule.
-    Ring(View, rebalance::WriteQuorum),
+    Ring(View, WriteQuorum),
 }
 
 impl From<Ring> for Placement {
     fn from(ring: Ring) -> Self {
-        Self::Ring(View::Settled(ring), rebalance::WriteQuorum::BothRings)
+        Self::Ring(View::Settled(ring), WriteQuorum::BothRings)
     }
 }
 
@@ -171,7 +172,7 @@ impl Placement {
     /// coordinator's data centre.
     pub fn is_written(&self, key: &str, level: Level, stored: NodeSet, nearby: NodeSet) -> bool {
         let write_quorum = match self {
-            Self::Full(_) => rebalance::WriteQuorum::BothRings,
+            Self::Full(_) => WriteQuorum::BothRings,
             Self::Ring(_, write_quorum) => *write_quorum,
         };
         (self.writers(key)).is_enough(write_quorum, level, stored, nearby)
@@ -184,7 +185,7 @@ impl Placement {
 
     /// True if these are a majority of the key's replicas by the old ring and by the new one.
     pub fn is_agreed(&self, key: &str, nodes: NodeSet) -> bool {
-        let (both, level) = (rebalance::WriteQuorum::BothRings, Level::Quorum);
+        let (both, level) = (WriteQuorum::BothRings, Level::Quorum);
         (self.writers(key)).is_enough(both, level, nodes, NodeSet::EMPTY)
     }
 

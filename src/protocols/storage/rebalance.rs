@@ -63,22 +63,19 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::storage::database::{
-    self, Cell, Cleanup, Database, DiskChange, Key, Level, Placement, Promise,
+    self, Cell, Cleanup, Database, DiskChange, Key, Placement, Promise,
 };
-use crate::values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token, moves};
+use crate::values::ring::{Epoch, Move, Ring, Token};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 
 mod log;
 mod steps;
 mod streaming;
-mod view;
 
+pub use database::view::{Proposal, Stage, Step, VIRTUAL_NODES_MAX, View, WriteQuorum, Writers};
 pub use log::{Ballot, Log, PendingChange, Round, Vote};
 pub use streaming::Stream;
-pub use view::{Proposal, Stage, Step, View, WriteQuorum, Writers};
 
-/// Most tokens of a node.
-pub const VIRTUAL_NODES_MAX: u32 = 256;
 /// Most bytes of keys and values in one chunk of a stream. A larger item has a chunk of its own.
 pub const CHUNK_BYTES_MAX: usize = 896;
 /// Most keys that a replica examines for one chunk.

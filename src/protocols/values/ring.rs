@@ -149,11 +149,15 @@ struct SerializedRing {
 }
 
 /// Reason why a ring is invalid. Nothing was changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RingError {
     /// The replication factor is 0.
+    #[error("0 replicas keep nothing: make it at least 1")]
     NoReplicas,
     /// The ring has fewer members than a key has replicas.
+    #[error(
+        "{members} members cannot keep {factor} replicas of a key: have at least {factor} members"
+    )]
     TooFewMembers {
         /// Number of members.
         members: usize,
@@ -161,10 +165,16 @@ pub enum RingError {
         factor: u32,
     },
     /// The id is not in 0..=63.
+    #[error("{0} cannot be a member: number them from 0 to 63")]
     IdOutOfRange(NodeId),
     /// The member has no token.
+    #[error("{0} has no place on the ring: give it at least one token")]
     NoTokens(NodeId),
     /// A token appears twice, for two nodes or for one.
+    #[error(
+        "{claimant} cannot have the token {}, which is a place of {owner}: give it another",
+        token.0
+    )]
     TokenTaken {
         /// Token.
         token: Token,
@@ -174,51 +184,15 @@ pub enum RingError {
         claimant: NodeId,
     },
     /// The node is a member already.
+    #[error("{0} is a member already: list and join it once")]
     AlreadyMember(NodeId),
     /// The node is not a member, so it cannot leave.
+    #[error("{0} is no member: only members can leave")]
     NotMember(NodeId),
     /// No larger epoch exists.
+    #[error("there is no epoch after this one: begin a new ring")]
     EpochsExhausted,
 }
-
-impl fmt::Display for RingError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoReplicas => write!(f, "0 replicas keep nothing: make it at least 1"),
-            Self::TooFewMembers { members, factor } => write!(
-                f,
-                "{members} members cannot keep {factor} replicas of a key: have at least {factor} members"
-            ),
-            Self::IdOutOfRange(node) => {
-                write!(f, "{node} cannot be a member: number them from 0 to 63")
-            }
-            Self::NoTokens(node) => {
-                write!(
-                    f,
-                    "{node} has no place on the ring: give it at least one token"
-                )
-            }
-            Self::TokenTaken {
-                token,
-                owner,
-                claimant,
-            } => write!(
-                f,
-                "{claimant} cannot have the token {}, which is a place of {owner}: give it another",
-                token.0
-            ),
-            Self::AlreadyMember(node) => {
-                write!(f, "{node} is a member already: list and join it once")
-            }
-            Self::NotMember(node) => write!(f, "{node} is no member: only members can leave"),
-            Self::EpochsExhausted => {
-                write!(f, "there is no epoch after this one: begin a new ring")
-            }
-        }
-    }
-}
-
-impl core::error::Error for RingError {}
 
 impl Ring {
     /// Creates the ring of epoch 1, in which each key has `factor` replicas.

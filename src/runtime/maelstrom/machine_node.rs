@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::message::{Code, Failure, Message, Reply, Requester};
 use super::socket::{MaelstromSocket, NodeNames};
-use super::workloads::{MachineWorkload, Started};
 use super::{Node, Output};
 use crate::event_loop::{Io, Stop};
 use crate::flush::Inline;
@@ -16,9 +15,48 @@ use crate::requests::{self, CALL_TIMEOUT, Request};
 use crate::served::{Answer, Command, Served};
 use crate::transport::Transport;
 use crate::{Identity, random};
-use quorate_machine::{Durable, Machine, NodeId};
+use quorate_machine::{Durable, Machine, NodeId, State};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
+
+/// A workload that a machine executes.
+pub(super) trait MachineWorkload {
+    /// The machine.
+    type Machine: Served;
+    /// The data of a request that its reply needs.
+    type RequestKind;
+
+    /// Translates a request, for a machine in this state.
+    ///
+    /// # Errors
+    ///
+    /// If the request is not valid. Nothing was executed.
+    fn begin(
+        &self,
+        request: &Message,
+        state: &State<Self::Machine>,
+    ) -> Result<Started<Self::RequestKind>, Failure>;
+
+    /// Translates the machine's answer into a reply.
+    ///
+    /// # Errors
+    ///
+    /// If the command was not executed, or the outcome is unknown.
+    fn reply(
+        &self,
+        request_kind: &Self::RequestKind,
+        answer: Answer,
+        state: &State<Self::Machine>,
+    ) -> Result<Reply, Failure>;
+}
+
+/// A translated request.
+pub(super) enum Started<A> {
+    /// A reply from the node's own state.
+    Done(Reply),
+    /// A command for the machine.
+    Command(Command, A),
+}
 
 /// The maximum number of requests in progress. Further ones are refused.
 const WAITING_MAX: usize = 1024;

@@ -4,57 +4,18 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::machine_node::{done, failure, unexpected};
+use super::machine_node::{MachineWorkload, Started, done, failure, unexpected};
 use super::message::{Code, Failure, Message, Reply, Requester};
 use super::{Node, Output};
 use crate::clock::now;
 use crate::event_loop::Stop;
-use crate::served::{Answer, Command, Served};
+use crate::served::{Answer, Command};
 use crate::wire::decode;
 use quorate_machine::{NodeId, State};
 use quorate_protocols::consensus::raft::Raft;
 use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::values::clock::{Exhausted, Hybrid};
 use quorate_protocols::values::crdt::{Join, PnCounter};
-
-/// A workload that a machine executes.
-pub(super) trait MachineWorkload {
-    /// The machine.
-    type Machine: Served;
-    /// The data of a request that its reply needs.
-    type RequestKind;
-
-    /// Translates a request, for a machine in this state.
-    ///
-    /// # Errors
-    ///
-    /// If the request is not valid. Nothing was executed.
-    fn begin(
-        &self,
-        request: &Message,
-        state: &State<Self::Machine>,
-    ) -> Result<Started<Self::RequestKind>, Failure>;
-
-    /// Translates the machine's answer into a reply.
-    ///
-    /// # Errors
-    ///
-    /// If the command was not executed, or the outcome is unknown.
-    fn reply(
-        &self,
-        request_kind: &Self::RequestKind,
-        answer: Answer,
-        state: &State<Self::Machine>,
-    ) -> Result<Reply, Failure>;
-}
-
-/// A translated request.
-pub(super) enum Started<A> {
-    /// A reply from the node's own state.
-    Done(Reply),
-    /// A command for the machine.
-    Command(Command, A),
-}
 
 /// `lin-kv`, on Raft.
 pub(super) struct LinKv;

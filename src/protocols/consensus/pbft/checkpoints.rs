@@ -17,9 +17,9 @@
 
 use alloc::vec::Vec;
 
-use super::durable::{Durable, Page, Service, Snapshot};
+use super::durable::{Durable, Service, Snapshot};
 use super::keys::{Keys, Signed};
-use super::statements::{Checkpoint, Message, Sequence, Stable};
+use super::statements::{Checkpoint, Message, Page, Sequence, Stable};
 use super::{Event, Fetching, Pbft};
 use quorate_machine::{Map, NodeId, Outbox, State};
 

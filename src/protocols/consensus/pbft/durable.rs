@@ -3,20 +3,17 @@
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::PAGE_BYTES_MAX;
 use super::keys::{Digest, Keys, Signature, Signed};
 use super::statements::{
-    Batch, Certificate, Checkpoint, NewView, Request, Sequence, Stable, View, ViewStatus,
+    Batch, Certificate, Checkpoint, Client, Entry, NewView, Page, Request, Sequence, Stable, View,
+    ViewStatus,
 };
 use crate::values::kv::{Record, Records, Reply, Seen};
-use quorate_machine::{Element, Map, NodeId};
-
-/// A client: its node, and the client id that the node uses.
-pub type Client = (NodeId, u64);
+use quorate_machine::{Element, Map};
 
 /// The replicated state machine: a key-value store with client sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -88,15 +85,6 @@ impl Service {
     }
 }
 
-/// An element of a state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Entry {
-    /// A key and its value.
-    Value(String, String),
-    /// A client and its last request.
-    Session(Client, Record),
-}
-
 impl Entry {
     /// An upper bound of its encoded size, in bytes.
     fn bytes(&self) -> usize {
@@ -117,30 +105,6 @@ pub enum Start {
     Value(String),
     /// The first session at or after this client.
     Session(Client),
-}
-
-/// A part of a state that fits into a message. Each page contains the digest of the next, so the digest of
-/// the first one authenticates the whole state.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Page {
-    /// The last sequence number that the state includes.
-    pub executed: Sequence,
-    /// The sequence number up to which sessions may be forgotten: [`Records::forgotten`].
-    pub forgotten: u64,
-    /// The elements on this page.
-    pub entries: Vec<Entry>,
-    /// The digest of the next page; none on the last.
-    pub rest: Option<Digest>,
-}
-
-impl fmt::Debug for Page {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.entries)?;
-        match &self.rest {
-            None => Ok(()),
-            Some(rest) => write!(f, ", then {rest:?}"),
-        }
-    }
 }
 
 /// The state at a checkpoint, divided into pages.

@@ -1,13 +1,13 @@
 //! Signed statements, certificates, and the messages that carry them.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::durable::Page;
 use super::keys::{Digest, Kind, Proof, Signature, Signed, Statement};
-use crate::values::kv::{self, Operation, Reply, RequestId};
+use crate::values::kv::{self, Operation, Record, Reply, RequestId};
 use quorate_machine::{Map, NodeId};
 
 /// A view, which has one primary (§4.1).
@@ -285,6 +285,42 @@ impl Statement for ViewChange {
 }
 impl Statement for NewView {
     const KIND: Kind = Kind::NewView;
+}
+
+/// A client: its node, and the client id that the node uses.
+pub type Client = (NodeId, u64);
+
+/// An element of a state.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Entry {
+    /// A key and its value.
+    Value(String, String),
+    /// A client and its last request.
+    Session(Client, Record),
+}
+
+/// A part of a state that fits into a message. Each page contains the digest of the next, so the digest of
+/// the first one authenticates the whole state.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Page {
+    /// The last sequence number that the state includes.
+    pub executed: Sequence,
+    /// The sequence number up to which sessions may be forgotten: [`kv::Records::forgotten`].
+    pub forgotten: u64,
+    /// The elements on this page.
+    pub entries: Vec<Entry>,
+    /// The digest of the next page; none on the last.
+    pub rest: Option<Digest>,
+}
+
+impl fmt::Debug for Page {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.entries)?;
+        match &self.rest {
+            None => Ok(()),
+            Some(rest) => write!(f, ", then {rest:?}"),
+        }
+    }
 }
 
 /// A message between nodes. The author of a signed statement counts, not the sender of the message.

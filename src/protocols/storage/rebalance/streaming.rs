@@ -97,6 +97,17 @@ impl Stream {
     }
 }
 
+impl View {
+    /// True if a node has done its part of the stage, and the log waits for it.
+    pub(super) fn is_ready(&self, node: NodeId, stream: &Stream) -> bool {
+        match self {
+            Self::Settled(_) => false,
+            Self::Announced { .. } => *stream == Stream::Done,
+            Self::Switched { old, .. } => old.members().contains(node),
+        }
+    }
+}
+
 /// Collects as many items of the `given` ranges as one message carries, and the key up to which they are
 /// complete, `None` if nothing follows. Each entry comes with its size in bytes.
 pub(super) fn chunk<'a, T>(

@@ -46,31 +46,31 @@ impl fmt::Debug for HybridTime {
 }
 
 /// Reason to reject a message. The clock did not change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    thiserror::Error,
+)]
 pub enum Refusal {
     /// The sender's clock is further ahead of this node's physical time than allowed. Accepting it would
     /// advance this clock, and through it all others.
+    #[error("the sender's clock is {ahead} ahead of physical time: set one of the two right")]
     Drift {
         /// Distance in units of physical time.
         ahead: u64,
     },
     /// The counter overflows until physical time passes the latest timestamp.
+    #[error("{Exhausted}")]
     Exhausted,
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Drift { ahead } => write!(
-                f,
-                "the sender's clock is {ahead} ahead of physical time: set one of the two right"
-            ),
-            Self::Exhausted => fmt::Display::fmt(&Exhausted, f),
-        }
-    }
-}
-
-impl core::error::Error for Refusal {}
 
 /// Restores a clock after a restart, from the time of its last event or any later time.
 impl From<HybridTime> for Hybrid {

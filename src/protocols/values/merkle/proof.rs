@@ -54,9 +54,10 @@ impl<D: fmt::Debug> fmt::Debug for Consistency<D> {
 
 /// Reason why a proof is rejected. The claim may still be true, except after [`Refusal::NoSuchEntry`],
 /// [`Refusal::Shrunk`] and [`Refusal::Forked`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 pub enum Refusal {
     /// The log has no entry at this index.
+    #[error("a log of {size} entries has none of index {index}")]
     NoSuchEntry {
         /// Index.
         index: u64,
@@ -64,8 +65,10 @@ pub enum Refusal {
         size: u64,
     },
     /// The older log is empty, and so a prefix of every log: there is nothing to prove.
+    #[error("of an empty log there is nothing to prove")]
     NothingOlder,
     /// The log said to be older has more entries.
+    #[error("a log of {older} entries cannot come before one of {newer}")]
     Shrunk {
         /// Size of the log said to be older.
         older: u64,
@@ -73,8 +76,10 @@ pub enum Refusal {
         newer: u64,
     },
     /// Two logs of one size have different roots: neither is a prefix of the other.
+    #[error("two logs of one size have different roots")]
     Forked,
     /// The proof has too few digests for this index or these sizes.
+    #[error("the proof has {found} digests, {expected} are needed")]
     TooShort {
         /// Number needed.
         expected: u64,
@@ -82,6 +87,7 @@ pub enum Refusal {
         found: u64,
     },
     /// The proof has too many digests for this index or these sizes.
+    #[error("the proof has {found} digests, only {expected} are used")]
     TooLong {
         /// Number needed.
         expected: u64,
@@ -89,41 +95,15 @@ pub enum Refusal {
         found: u64,
     },
     /// The proof leads to another root than the head's: entry, index, head or a digest is wrong.
+    #[error("the proof leads to another root")]
     WrongRoot,
     /// The proof leads to another root than the older head's.
+    #[error("the proof begins with another root than the older")]
     WrongOlderRoot,
     /// The proof leads to another root than the newer head's.
+    #[error("the proof leads to another root than the newer")]
     WrongNewerRoot,
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoSuchEntry { index, size } => {
-                write!(f, "a log of {size} entries has none of index {index}")
-            }
-            Self::NothingOlder => write!(f, "of an empty log there is nothing to prove"),
-            Self::Shrunk { older, newer } => {
-                write!(
-                    f,
-                    "a log of {older} entries cannot come before one of {newer}"
-                )
-            }
-            Self::Forked => write!(f, "two logs of one size have different roots"),
-            Self::TooShort { expected, found } => {
-                write!(f, "the proof has {found} digests, {expected} are needed")
-            }
-            Self::TooLong { expected, found } => {
-                write!(f, "the proof has {found} digests, only {expected} are used")
-            }
-            Self::WrongRoot => write!(f, "the proof leads to another root"),
-            Self::WrongOlderRoot => write!(f, "the proof begins with another root than the older"),
-            Self::WrongNewerRoot => write!(f, "the proof leads to another root than the newer"),
-        }
-    }
-}
-
-impl core::error::Error for Refusal {}
 
 /// Number of digests on the path from an entry to the root.
 struct PathLength {

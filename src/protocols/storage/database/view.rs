@@ -1,11 +1,16 @@
 //! Views of the ring, and the replicas that they read and write.
 
+use alloc::vec::Vec;
 use core::fmt;
 
-use super::{
-    Deserialize, Epoch, Level, Member, Move, NodeId, NodeSet, Rack, Ring, RingError, Serialize,
-    Stream, Token, VIRTUAL_NODES_MAX, Vec, moves,
-};
+use serde::{Deserialize, Serialize};
+
+use super::level::Level;
+use crate::values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token, moves};
+use quorate_machine::{NodeId, NodeSet};
+
+/// Most tokens of a node.
+pub const VIRTUAL_NODES_MAX: u32 = 256;
 
 /// Step of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -227,7 +232,7 @@ impl View {
     }
 
     /// Ranges that an old replica sends to a pending one.
-    pub(super) fn given(&self, from: NodeId, to: NodeId) -> Vec<Move> {
+    pub(crate) fn given(&self, from: NodeId, to: NodeId) -> Vec<Move> {
         if !matches!(self, Self::Announced { .. }) {
             return Vec::new(); // Keys are streamed only after the announcement.
         }
@@ -236,22 +241,13 @@ impl View {
         given
     }
 
-    /// True if a node has done its part of the stage, and the log waits for it.
-    pub(super) fn is_ready(&self, node: NodeId, stream: &Stream) -> bool {
-        match self {
-            Self::Settled(_) => false,
-            Self::Announced { .. } => *stream == Stream::Done,
-            Self::Switched { old, .. } => old.members().contains(node),
-        }
-    }
-
     /// Nodes that gain keys.
-    pub(super) fn pending(&self) -> NodeSet {
+    pub(crate) fn pending(&self) -> NodeSet {
         self.moves().into_iter().flat_map(Move::gains).collect()
     }
 
     /// True if the change may go on, now that these nodes have done their part of the stage.
-    pub(super) fn may_advance(&self, ready: NodeSet) -> bool {
+    pub(crate) fn may_advance(&self, ready: NodeSet) -> bool {
         match self {
             Self::Settled(_) => false,
             Self::Announced { .. } => self.pending().is_subset(ready),
