@@ -11,12 +11,17 @@ measure() { # label, command...
     # shellcheck disable=SC2086
     row "$label" $spent
 }
-measure "the checker and its example, to the first counterexample" bash -c 'cargo run -q --example mirror || true'
+measure "the checker and its example, to the first counterexample" bash -c 'cargo run -q --example mirror | grep violated'
 measure "the rest of what cargo model check needs, to the first verdict" cargo model check register --world two-gets
-measure "all tests, compiled" cargo test --workspace --no-run
 file=src/protocols/consensus/raft/election.rs
 kept=$(mktemp)
-cp -p "$file" "$kept"
-trap 'cp -p "$kept" "$file"; rm -f "$kept"' EXIT
+cp "$file" "$kept"
+trap 'cp "$kept" "$file"; rm -f "$kept"' EXIT
 printf '\n/// Changed by build_cost.sh.\npub(super) const fn changed() -> u32 {\n    7\n}\n' >>"$file"
 measure "one line changed in one protocol, until its checks run again" cargo model check raft --world two-members-read
+cp "$kept" "$file"
+trap 'rm -f "$kept"' EXIT
+cargo build -q --bin model
+measure "all tests, compiled" cargo test --workspace --no-run
+# Nothing, unless a dev-dependency has changed a feature: see tests/Cargo.toml.
+measure "the commands again, after the tests" cargo build --bin model --bin simulator --bin quorate
