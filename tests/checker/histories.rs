@@ -73,7 +73,7 @@ fn is_regular(history: &RegisterHistory) -> bool {
 #[test]
 fn the_empty_history_is_linearizable() {
     let empty = RegisterHistory::default();
-    assert!(empty.is_empty() && empty.is_empty());
+    assert!(empty.is_empty());
     assert_eq!(linearizable(&Register(0), &empty), Ok(Vec::new()));
     assert_eq!(regular(&Register(0), &empty), Ok(()));
 }

@@ -14,7 +14,7 @@ use quorate_checker::state::{WorldState, nobody_waits};
 use quorate_checker::trace::{self, Source, replay};
 use quorate_checker::value::fingerprint;
 use quorate_checker::world::World;
-use quorate_machine::{CallId, Durable, Machine, NodeId, NodeSet, Outbox, State};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
 /// One of two nodes whose behaviour is a hash of its seed, its state and its input.
@@ -22,19 +22,6 @@ use serde::{Deserialize, Serialize};
 struct RandomMachine {
     seed: u64,
     me: u64,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-struct EmptyDisk;
-
-impl Durable for EmptyDisk {
-    type Change = ();
-
-    fn changes_since(&self, _: &Self) -> Vec<()> {
-        Vec::new()
-    }
-
-    fn apply(&mut self, (): ()) {}
 }
 
 impl RandomMachine {
@@ -64,10 +51,10 @@ impl Machine for RandomMachine {
     type Message = u64;
     type Timer = u64;
     type Event = CallId;
-    type Durable = EmptyDisk;
+    type Durable = ();
     type Volatile = u64;
 
-    fn boot(&self, _: &mut EmptyDisk, out: &mut Outbox<Self>) -> u64 {
+    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> u64 {
         let mut memory = 0;
         out.set_timer(0);
         self.react(&mut memory, 0, out);
@@ -319,11 +306,11 @@ impl Machine for Walker {
     type Message = Side;
     type Timer = ();
     type Event = u64;
-    type Durable = EmptyDisk;
+    type Durable = ();
     /// The own side, and the last known side of the other.
     type Volatile = (Side, Side);
 
-    fn boot(&self, _: &mut EmptyDisk, out: &mut Outbox<Self>) -> (Side, Side) {
+    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> (Side, Side) {
         out.set_timer(());
         (Side::Left, Side::Left)
     }

@@ -9,7 +9,7 @@ use quorate_checker::ghost::Ghost;
 use quorate_checker::state::{Envelope, nobody_waits};
 use quorate_checker::value::fingerprint;
 use quorate_checker::world::{Byzantine, Disk, World};
-use quorate_machine::{CallId, Durable, Machine, NodeId, NodeSet, Outbox, State};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
 /// A machine whose behaviour is a hash of its seed, its state and its input.
@@ -29,17 +29,7 @@ pub(crate) struct Memory {
     pending: Vec<CallId>,
 }
 
-impl Durable for Stored {
-    type Change = u64;
-
-    fn changes_since(&self, older: &Self) -> Vec<u64> {
-        (self != older).then_some(self.0).into_iter().collect()
-    }
-
-    fn apply(&mut self, change: u64) {
-        self.0 = change;
-    }
-}
+impl quorate_machine::Data for Stored {}
 
 impl RandomMachine {
     /// A number below `below`. The label is part of the hash: another label is another world for every seed.

@@ -13,7 +13,7 @@ use quorate_checker::state::{Bug, Envelope, WorldState};
 use quorate_checker::trace::{Source, page, replay};
 use quorate_checker::value::{AnyValue, fingerprint};
 use quorate_checker::world::{AnyWorld, Byzantine, Disk, NO_PANIC, World};
-use quorate_machine::{Durable, Machine, NodeId, NodeSet, Outbox, State};
+use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_models::reference_models::{self, Stage, TwoPhase, two_phase};
 use serde::{Deserialize, Serialize};
 use stateright::{Checker as _, Model as _};
@@ -150,17 +150,7 @@ struct Counter {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Count(u8);
 
-impl Durable for Count {
-    type Change = u8;
-
-    fn changes_since(&self, older: &Self) -> Vec<u8> {
-        (self != older).then_some(self.0).into_iter().collect()
-    }
-
-    fn apply(&mut self, change: u8) {
-        self.0 = change;
-    }
-}
+impl quorate_machine::Data for Count {}
 
 impl Machine for Counter {
     type Call = ();

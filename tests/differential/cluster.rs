@@ -7,8 +7,9 @@ use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::{Flow, Message};
 
 use crate::history::{History, Property, Violation};
-use crate::member::{Effects, Kind, Member, Settings, command};
-use crate::ours::Mutant;
+use crate::member::{Effects, Kind, Member, MemberState, Settings, command};
+use crate::ours::{Mutant, Ours};
+use crate::theirs::Theirs;
 use crate::translation::{AnyMessage, HEARTBEAT, round_trips};
 
 /// The length of the fault phase.
@@ -17,6 +18,22 @@ const STEPS: usize = 300;
 const IN_FLIGHT_MAX: usize = 40;
 /// The limit on deliveries until the network is quiet, in the recovery.
 const RECOVERY_DELIVERIES_MAX: usize = 10_000;
+
+impl Kind {
+    /// A follower in this state, as it is after a restart. The mutant applies only to ours.
+    pub fn member(
+        self,
+        me: NodeId,
+        settings: Settings,
+        mutant: Option<Mutant>,
+        seen: &MemberState,
+    ) -> Box<dyn Member> {
+        match self {
+            Self::Ours => Box::new(Ours::at(me, settings, mutant, seen)),
+            Self::Theirs => Box::new(Theirs::at(me, settings, seen)),
+        }
+    }
+}
 
 /// The parameters of a run, drawn from its seed.
 #[derive(Clone, Debug)]
@@ -140,7 +157,7 @@ struct Envelope {
 }
 
 struct Cluster {
-    members: Vec<Member>,
+    members: Vec<Box<dyn Member>>,
     in_flight: Vec<Envelope>,
     history: History,
     counts: Counts,
@@ -168,7 +185,12 @@ impl Cluster {
         let member = |(place, kind): (usize, &Kind)| {
             let mutant = plan.mutant.filter(|(_, who)| *who == place);
             let mutant = mutant.map(|(mutant, _)| mutant);
-            Member::new(*kind, node_id(place), plan.settings, mutant)
+            kind.member(
+                node_id(place),
+                plan.settings,
+                mutant,
+                &MemberState::default(),
+            )
         };
         Self {
             members: plan.kinds.iter().enumerate().map(member).collect(),
@@ -338,7 +360,7 @@ impl Cluster {
         let last = command(self.serial);
         let committed: Vec<_> = self.history.committed().cloned().collect();
         let all =
-            self.members.iter().map(Member::seen).all(|seen| {
+            self.members.iter().map(|member| member.seen()).all(|seen| {
                 seen.commit == committed.len() as u64 && seen.log.starts_with(&committed)
             });
         all && committed.iter().any(|entry| entry.command == last)

@@ -3,8 +3,6 @@
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::{Command, Entry, Flow, Operation, RequestId, Term};
 
-use crate::ours::{Mutant, Ours};
-use crate::theirs::Theirs;
 use crate::translation::AnyMessage;
 
 /// The implementation of a member.
@@ -25,7 +23,7 @@ pub struct Settings {
 }
 
 /// The state that both implementations have.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberState {
     pub term: Term,
     pub vote: Option<NodeId>,
@@ -44,90 +42,17 @@ pub struct Effects {
     pub elected: Option<Term>,
 }
 
-#[derive(Debug)]
-pub enum Member {
-    Ours(Box<Ours>),
-    Theirs(Box<Theirs>),
-}
-
-impl Member {
-    /// A member with an empty log. The mutant applies only to ours.
-    pub fn new(kind: Kind, me: NodeId, settings: Settings, mutant: Option<Mutant>) -> Self {
-        let seen = MemberState {
-            term: Term(0),
-            vote: None,
-            log: Vec::new(),
-            commit: 0,
-            leads: false,
-        };
-        Self::at(kind, me, settings, mutant, &seen)
-    }
-
-    /// A follower in this state, as it is after a restart.
-    pub fn at(
-        kind: Kind,
-        me: NodeId,
-        settings: Settings,
-        mutant: Option<Mutant>,
-        seen: &MemberState,
-    ) -> Self {
-        match kind {
-            Kind::Ours => Self::Ours(Box::new(Ours::at(me, settings, mutant, seen))),
-            Kind::Theirs => Self::Theirs(Box::new(Theirs::at(me, settings, seen))),
-        }
-    }
-
-    pub fn kind(&self) -> Kind {
-        match self {
-            Self::Ours(_) => Kind::Ours,
-            Self::Theirs(_) => Kind::Theirs,
-        }
-    }
-
-    pub fn receive(&mut self, from: NodeId, message: AnyMessage) -> Effects {
-        match self {
-            Self::Ours(ours) => ours.receive(from, message.into_ours()),
-            Self::Theirs(theirs) => theirs.receive(from, message),
-        }
-    }
-
+pub trait Member {
+    fn kind(&self) -> Kind;
+    fn receive(&mut self, from: NodeId, message: AnyMessage) -> Effects;
     /// Fires the election timer, if it is set.
-    pub fn campaign(&mut self) -> Effects {
-        match self {
-            Self::Ours(ours) => ours.campaign(),
-            Self::Theirs(theirs) => theirs.campaign(),
-        }
-    }
-
+    fn campaign(&mut self) -> Effects;
     /// Sends heartbeats, if the member leads.
-    pub fn heartbeat(&mut self) -> Effects {
-        match self {
-            Self::Ours(ours) => ours.heartbeat(),
-            Self::Theirs(theirs) => theirs.heartbeat(),
-        }
-    }
-
-    pub fn propose(&mut self, command: &Command) -> Effects {
-        match self {
-            Self::Ours(ours) => ours.propose(command),
-            Self::Theirs(theirs) => theirs.propose(command),
-        }
-    }
-
+    fn heartbeat(&mut self) -> Effects;
+    fn propose(&mut self, command: &Command) -> Effects;
     /// Crashes, and restarts from the disk.
-    pub fn restart(&mut self) -> Effects {
-        match self {
-            Self::Ours(ours) => ours.restart(),
-            Self::Theirs(theirs) => theirs.restart(),
-        }
-    }
-
-    pub fn seen(&self) -> MemberState {
-        match self {
-            Self::Ours(ours) => ours.seen(),
-            Self::Theirs(theirs) => theirs.seen(),
-        }
-    }
+    fn restart(&mut self) -> Effects;
+    fn seen(&self) -> MemberState;
 }
 
 pub fn command(serial: u64) -> Command {

@@ -11,7 +11,7 @@ use quorate_protocols::consensus::raft::{
     MemberChanges, Message, Position, Raft, Reads, Role, Snapshots, Timer,
 };
 
-use crate::member::{Effects, MemberState, Settings};
+use crate::member::{Effects, Kind, Member, MemberState, Settings};
 use crate::translation::AnyMessage;
 
 /// A seeded bug. Each changes the inputs, the outputs or the disk of the correct machine.
@@ -64,6 +64,64 @@ fn machine(me: NodeId, settings: Settings) -> Raft {
     }
 }
 
+impl Member for Ours {
+    fn kind(&self) -> Kind {
+        Kind::Ours
+    }
+
+    fn receive(&mut self, from: NodeId, message: AnyMessage) -> Effects {
+        let message = message.into_ours();
+        match self.mutant {
+            None => self.step(Input::Message { from, message }),
+            Some(mutant) => self.mutate_input(mutant, from, message),
+        }
+    }
+
+    fn campaign(&mut self) -> Effects {
+        self.fire(Timer::Election)
+    }
+
+    fn heartbeat(&mut self) -> Effects {
+        self.fire(Timer::Heartbeat)
+    }
+
+    fn propose(&mut self, command: &Command) -> Effects {
+        let Command::Apply {
+            request_id,
+            operation,
+        } = command
+        else {
+            unreachable!("no client asks for {command:?}");
+        };
+        self.step(Input::Call(Call::Command {
+            call_id: request_id.serial,
+            request_id: *request_id,
+            operation: operation.clone(),
+        }))
+    }
+
+    fn restart(&mut self) -> Effects {
+        if self.mutant == Some(Mutant::NothingPersisted) {
+            self.disk = Durable::default();
+        }
+        let Step { state, sealed } = quorate_machine::boot(&self.machine, self.disk.clone());
+        self.state = state;
+        self.timers.clear();
+        self.persist(sealed)
+    }
+
+    fn seen(&self) -> MemberState {
+        let durable = &self.state.durable;
+        MemberState {
+            term: durable.term,
+            vote: durable.vote,
+            log: durable.log.after(Index(0), u32::MAX),
+            commit: self.state.volatile.commit.0,
+            leads: matches!(self.state.volatile.role, Role::Leader(_)),
+        }
+    }
+}
+
 impl Ours {
     /// A follower in this state.
     pub fn at(me: NodeId, settings: Settings, mutant: Option<Mutant>, seen: &MemberState) -> Self {
@@ -91,62 +149,11 @@ impl Ours {
         ours
     }
 
-    pub(crate) fn receive(&mut self, from: NodeId, message: Message) -> Effects {
-        match self.mutant {
-            None => self.step(Input::Message { from, message }),
-            Some(mutant) => self.mutate_input(mutant, from, message),
-        }
-    }
-
-    pub(crate) fn campaign(&mut self) -> Effects {
-        self.fire(Timer::Election)
-    }
-
-    pub(crate) fn heartbeat(&mut self) -> Effects {
-        self.fire(Timer::Heartbeat)
-    }
-
     fn fire(&mut self, timer: Timer) -> Effects {
         if self.timers.remove(&timer) {
             self.step(Input::Timer(timer))
         } else {
             Effects::default()
-        }
-    }
-
-    pub(crate) fn propose(&mut self, command: &Command) -> Effects {
-        let Command::Apply {
-            request_id,
-            operation,
-        } = command
-        else {
-            unreachable!("no client asks for {command:?}");
-        };
-        self.step(Input::Call(Call::Command {
-            call_id: request_id.serial,
-            request_id: *request_id,
-            operation: operation.clone(),
-        }))
-    }
-
-    pub(crate) fn restart(&mut self) -> Effects {
-        if self.mutant == Some(Mutant::NothingPersisted) {
-            self.disk = Durable::default();
-        }
-        let Step { state, sealed } = quorate_machine::boot(&self.machine, self.disk.clone());
-        self.state = state;
-        self.timers.clear();
-        self.persist(sealed)
-    }
-
-    pub(crate) fn seen(&self) -> MemberState {
-        let durable = &self.state.durable;
-        MemberState {
-            term: durable.term,
-            vote: durable.vote,
-            log: durable.log.after(Index(0), u32::MAX),
-            commit: self.state.volatile.commit.0,
-            leads: matches!(self.state.volatile.role, Role::Leader(_)),
         }
     }
 

@@ -101,13 +101,13 @@ enum Role {
 }
 
 struct Pair {
-    members: [Member; 2],
+    members: [Box<dyn Member>; 2],
 }
 
 impl Pair {
     fn at(settings: Settings, seen: &MemberState, mutant: Option<Mutant>) -> Self {
         let members = [Kind::Ours, Kind::Theirs];
-        let members = members.map(|kind| Member::at(kind, ME, settings, mutant, seen));
+        let members = members.map(|kind| kind.member(ME, settings, mutant, seen));
         Self { members }
     }
 
@@ -156,7 +156,7 @@ impl Pair {
 
     /// The state of both, which must be equal.
     fn seen(&self) -> Result<MemberState, String> {
-        let [ours, theirs] = self.members.each_ref().map(Member::seen);
+        let [ours, theirs] = self.members.each_ref().map(|member| member.seen());
         same(&ours, &theirs)?;
         Ok(ours)
     }

@@ -1,14 +1,12 @@
 //! A member that runs the crate `raft`.
 
-use std::fmt;
-
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Command, Flow, Term};
 use raft::eraftpb::{self, HardState};
 use raft::storage::MemStorage;
 use raft::{Config, RawNode, StateRole};
 
-use crate::member::{Effects, MemberState, Settings};
+use crate::member::{Effects, Kind, Member, MemberState, Settings};
 use crate::tikv::Host;
 use crate::translation::{
     AnyMessage, add_commit_term, encoded, node, our_entry, their_entry, their_id,
@@ -17,12 +15,6 @@ use crate::translation::{
 pub struct Theirs {
     me: NodeId,
     host: Host,
-}
-
-impl fmt::Debug for Theirs {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of theirs: {:?}", self.me, self.seen())
-    }
 }
 
 fn boot(me: NodeId, settings: Settings, disk: MemStorage) -> Host {
@@ -43,6 +35,55 @@ fn boot(me: NodeId, settings: Settings, disk: MemStorage) -> Host {
     Host::new(config, disk)
 }
 
+impl Member for Theirs {
+    fn kind(&self) -> Kind {
+        Kind::Theirs
+    }
+
+    fn receive(&mut self, from: NodeId, message: AnyMessage) -> Effects {
+        let message = message.into_theirs(from, self.me);
+        self.act(|node| node.step(message).expect("it knows who sent it"))
+    }
+
+    fn campaign(&mut self) -> Effects {
+        self.act(|node| {
+            if node.raft.state != StateRole::Leader {
+                node.campaign().expect("a member may campaign");
+            }
+        })
+    }
+
+    fn heartbeat(&mut self) -> Effects {
+        self.act(RawNode::ping)
+    }
+
+    /// Proposes at a leader only: a follower would forward the command, and ours have no message for that.
+    fn propose(&mut self, command: &Command) -> Effects {
+        self.act(|node| {
+            if node.raft.state == StateRole::Leader {
+                let proposed = node.propose(Vec::new(), encoded(command));
+                proposed.expect("a leader takes what it is asked");
+            }
+        })
+    }
+
+    fn restart(&mut self) -> Effects {
+        self.host.restart();
+        self.act(|_| {})
+    }
+
+    fn seen(&self) -> MemberState {
+        let raft = &self.host.node.raft;
+        MemberState {
+            term: Term(raft.term),
+            vote: node(raft.vote),
+            log: raft.raft_log.all_entries().iter().map(our_entry).collect(),
+            commit: raft.raft_log.committed,
+            leads: raft.state == StateRole::Leader,
+        }
+    }
+}
+
 impl Theirs {
     pub fn at(me: NodeId, settings: Settings, seen: &MemberState) -> Self {
         let ids = NodeSet::first(settings.members).iter().map(their_id);
@@ -61,49 +102,6 @@ impl Theirs {
         let mut theirs = Self { me, host };
         theirs.act(|_| {});
         theirs
-    }
-
-    pub(crate) fn receive(&mut self, from: NodeId, message: AnyMessage) -> Effects {
-        let message = message.into_theirs(from, self.me);
-        self.act(|node| node.step(message).expect("it knows who sent it"))
-    }
-
-    pub(crate) fn campaign(&mut self) -> Effects {
-        self.act(|node| {
-            if node.raft.state != StateRole::Leader {
-                node.campaign().expect("a member may campaign");
-            }
-        })
-    }
-
-    pub(crate) fn heartbeat(&mut self) -> Effects {
-        self.act(RawNode::ping)
-    }
-
-    /// Proposes at a leader only: a follower would forward the command, and ours have no message for that.
-    pub(crate) fn propose(&mut self, command: &Command) -> Effects {
-        self.act(|node| {
-            if node.raft.state == StateRole::Leader {
-                let proposed = node.propose(Vec::new(), encoded(command));
-                proposed.expect("a leader takes what it is asked");
-            }
-        })
-    }
-
-    pub(crate) fn restart(&mut self) -> Effects {
-        self.host.restart();
-        self.act(|_| {})
-    }
-
-    pub(crate) fn seen(&self) -> MemberState {
-        let raft = &self.host.node.raft;
-        MemberState {
-            term: Term(raft.term),
-            vote: node(raft.vote),
-            log: raft.raft_log.all_entries().iter().map(our_entry).collect(),
-            commit: raft.raft_log.committed,
-            leads: raft.state == StateRole::Leader,
-        }
     }
 
     /// Takes a step, persists its changes, and then releases its messages.

@@ -1,7 +1,5 @@
 //! Refusals and locks, which two-phase commit and Paxos Commit share, and random calls for both.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
 use quorate_machine::{CallId, Input, Map, NodeId, NodeSet, Quorums};
 use quorate_protocols::commit::paxos_commit::PaxosCommit;
 use quorate_protocols::commit::two_phase_commit::{
@@ -9,7 +7,7 @@ use quorate_protocols::commit::two_phase_commit::{
     VOTING_MAX, Writes,
 };
 
-use crate::harness::{events_in, node, outputs_of};
+use crate::prelude::*;
 
 fn writes(key: &str, value: &str) -> Writes {
     Writes::from_iter([(key.to_owned(), value.to_owned())])
@@ -117,11 +115,7 @@ fn locks_are_per_key() {
 }
 
 pub(crate) fn transaction() -> impl Strategy<Value = Transaction> {
-    (node(), 0..3_u64, 0..3_u64).prop_map(|(coordinator, incarnation, number)| Transaction {
-        coordinator,
-        incarnation,
-        number,
-    })
+    any_of! { Transaction { coordinator: node(), incarnation: 0..3_u64, number: 0..3_u64 } }
 }
 
 pub(crate) fn some_writes() -> impl Strategy<Value = Writes> {
@@ -131,5 +125,5 @@ pub(crate) fn some_writes() -> impl Strategy<Value = Writes> {
 
 pub(crate) fn call() -> impl Strategy<Value = Call> {
     let branches = vec((node(), some_writes()), 0..4).prop_map(Map::from_iter);
-    (any::<u64>(), branches).prop_map(|(call_id, branches)| Call::Begin { call_id, branches })
+    any_of! { Call::Begin { call_id, branches: branches } }
 }

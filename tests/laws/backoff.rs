@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{Input, Machine as _, NodeId, Output, State, Step, boot, step};
 use quorate_protocols::clients::backoff::{Backoff, Call, Durable, Event, Message, Timer};
+
+use crate::prelude::*;
 
 /// The server is node 0. A slot is 10 ms.
 fn node(me: u64) -> Backoff {
@@ -49,7 +48,7 @@ impl<D: FnMut(&Timer, Range<Duration>) -> Duration> Simulation<D> {
         let machine = node(u64::try_from(at).expect("few nodes"));
         let Step { state, sealed } = step(&machine, self.states[at].clone(), input);
         self.states[at] = state;
-        for output in sealed.persist(|_| Ok::<(), ()>(())).expect("a disk") {
+        for output in released(sealed) {
             match output {
                 Output::Send { to, message } => {
                     let from = machine.me;
@@ -152,27 +151,17 @@ fn random(seed: u64) -> impl FnMut() -> f64 {
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    prop_oneof![
-        (0_u64..3).prop_map(|call_id| Message::Try { call_id }),
-        (0_u64..3).prop_map(|call_id| Message::Done { call_id }),
-        (0_u64..3).prop_map(|call_id| Message::Overlapped { call_id }),
-    ]
+    any_of! {
+        Message::Try { call_id: 0_u64..3 },
+        Message::Done { call_id: 0_u64..3 },
+        Message::Overlapped { call_id: 0_u64..3 },
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Backoff>> {
-    let timer = prop_oneof![
-        Just(Timer::Slot),
-        (0_u64..3, 0_u32..7).prop_map(|(call_id, doublings)| Timer::Retry(call_id, doublings)),
-        (0_u64..3).prop_map(Timer::Lost),
-    ];
-    prop_oneof![
-        3 => (0_u64..3).prop_map(|call_id| Move::Input(Input::Call(Call { call_id }))),
-        4 => (0_u64..3, message()).prop_map(|(from, message)| {
-            Move::Input(Input::Message { from: NodeId(from), message })
-        }),
-        4 => timer.prop_map(|timer| Move::Input(Input::Timer(timer))),
-        1 => Just(Move::Restart),
-    ]
+    let timer = any_of! { Timer::Slot, Timer::Retry(0_u64..3, 0_u32..7), Timer::Lost(0_u64..3) };
+    let call = any_of! { Call { call_id: 0_u64..3 } };
+    any_move([3, 4, 4], call, node_below(3), message(), timer)
 }
 
 proptest! {

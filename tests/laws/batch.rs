@@ -1,12 +1,9 @@
 //! Batching: the laws of every machine, and when a batch is sent.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{CallId, Input, Machine as _, NodeId, Output};
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Outcome, Refusal, Timer};
 
-use crate::harness::{any_move, outputs_of};
+use crate::prelude::*;
 
 /// The server is node 0.
 fn node(me: u64) -> Batch {
@@ -48,13 +45,7 @@ fn taken(first: u64, count: u64) -> Input<Batch> {
 
 /// The serial of the first item and the number of items of each batch.
 fn batches(outputs: &[Output<Batch>]) -> Vec<(u64, u32)> {
-    let sent = |output: &Output<Batch>| match output {
-        Output::Event(Event::Sent { first, items, .. }) => Some((*first, *items)),
-        Output::Event(_) | Output::Send { .. } | Output::SetTimer(_) | Output::CancelTimer(_) => {
-            None
-        }
-    };
-    outputs.iter().filter_map(sent).collect()
+    pick!(outputs, Output::Event(Event::Sent { first, items, .. }) => (*first, *items))
 }
 
 fn lingers(outputs: &[Output<Batch>]) -> usize {
@@ -111,62 +102,33 @@ fn items_that_were_not_appended_are_sent_again_after_a_linger() {
 
 #[test]
 fn an_item_that_fits_no_batch_is_refused() {
-    let refused = |outputs: Vec<Output<Batch>>| {
-        let refusal = |output: Output<Batch>| match output {
-            Output::Event(Event::Refused { refusal, .. }) => Some(refusal),
-            Output::Event(_)
-            | Output::Send { .. }
-            | Output::SetTimer(_)
-            | Output::CancelTimer(_) => None,
-        };
-        outputs.into_iter().find_map(refusal)
-    };
-    assert_eq!(refused(run([call(0, "aaaaaaaaaa")])), None);
-    assert_eq!(
-        refused(run([call(0, "aaaaaaaaaaa")])),
-        Some(Refusal::TooLong)
-    );
+    let refused = |all| pick!(events_in(all), Event::Refused { refusal, .. } => refusal);
+    assert_eq!(refused(run([call(0, "aaaaaaaaaa")])), []);
+    assert_eq!(refused(run([call(0, "aaaaaaaaaaa")])), [Refusal::TooLong]);
 }
 
 fn message() -> impl Strategy<Value = Message> {
     let first = prop_oneof![8 => 0_u64..6, 1 => any::<u64>()];
-    let outcome = prop_oneof![
-        (0_u64..4).prop_map(Outcome::Appended),
-        Just(Outcome::TooLong)
-    ];
-    prop_oneof![
-        (0_u64..3, first.clone(), vec("[ab]{0,9}", 0..5)).prop_map(
-            |(incarnation, first, values)| Message::Items {
-                incarnation,
-                first,
-                values
-            }
-        ),
-        (0_u64..3, first, vec(outcome, 0..5)).prop_map(|(incarnation, first, outcomes)| {
-            Message::Taken {
-                incarnation,
-                first,
-                outcomes,
-            }
-        }),
-    ]
+    let outcome = any_of! { Outcome::Appended(0_u64..4), Outcome::TooLong };
+    any_of! {
+        Message::Items {
+            incarnation: 0_u64..3,
+            first: first.clone(),
+            values: vec("[ab]{0,9}", 0..5),
+        },
+        Message::Taken { incarnation: 0_u64..3, first: first, outcomes: vec(outcome, 0..5) },
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Batch>> {
     let call = prop_oneof![
-        4 => (0_u64..9, "[ab]{0,11}").prop_map(|(call_id, value)| Call::Append { call_id, value }),
+        4 => any_of! { Call::Append { call_id: 0_u64..9, value: "[ab]{0,11}" } },
         1 => (0_u64..9, any::<u64>(), any::<u32>()).prop_map(|(call_id, first, count)| {
             Call::Read { call_id, first: first >> (count % 64), count }
         }),
     ];
-    let timer = prop_oneof![Just(Timer::Linger), Just(Timer::Retry), Just(Timer::Drain)];
-    any_move(
-        [4, 4, 4],
-        call,
-        (0_u64..3).prop_map(NodeId),
-        message(),
-        timer,
-    )
+    let timer = any_of! { Timer::Linger, Timer::Retry, Timer::Drain };
+    any_move([4, 4, 4], call, node_below(3), message(), timer)
 }
 
 proptest! {

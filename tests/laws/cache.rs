@@ -1,14 +1,11 @@
 //! The cache: the laws of every machine, and the values that it answers from memory.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{CallId, Input, NodeId, NodeSet, Output};
 use quorate_protocols::clients::cache::{
     Age, Cache, Call, Event, Fallback, Message, Need, Reach, RequestId, Timer, Version,
 };
 
-use crate::harness::{any_move, outputs_of};
+use crate::prelude::*;
 
 /// The store is node 0.
 fn node(me: u64) -> Cache {
@@ -136,70 +133,40 @@ fn some_key() -> impl Strategy<Value = String> {
 }
 
 fn some_request() -> impl Strategy<Value = RequestId> {
-    (0..3_u64, 0..5_u64).prop_map(|(incarnation, number)| RequestId {
-        incarnation,
-        number,
-    })
+    any_of! { RequestId { incarnation: 0..3_u64, number: 0..5_u64 } }
 }
 
 fn message() -> impl Strategy<Value = Message> {
     let version = || prop_oneof![8 => 0..4_u64, 1 => any::<u64>()].prop_map(Version);
-    let reach = prop_oneof![Just(Reach::Everywhere), Just(Reach::Store)];
-    prop_oneof![
-        (some_request(), some_key()).prop_map(|(request, key)| Message::Fetch { request, key }),
-        (
-            some_request(),
-            some_key(),
-            version(),
-            proptest::option::of("[ab]")
-        )
-            .prop_map(|(request, key, version, value)| Message::Fetched {
-                request,
-                key,
-                version,
-                value
-            }),
-        (some_request(), some_key(), "[ab]").prop_map(|(request, key, value)| Message::Write {
-            request,
-            key,
-            value
-        }),
-        (some_request(), reach).prop_map(|(request, reach)| Message::Written { request, reach }),
-        (some_key(), version()).prop_map(|(key, version)| Message::Invalidate { key, version }),
-        (some_key(), version()).prop_map(|(key, version)| Message::Invalidated { key, version }),
-    ]
+    let reach = any_of! { Reach::Everywhere, Reach::Store };
+    any_of! {
+        Message::Fetch { request: some_request(), key: some_key() },
+        Message::Fetched {
+            request: some_request(),
+            key: some_key(),
+            version,
+            value: option::of("[ab]"),
+        },
+        Message::Write { request: some_request(), key: some_key(), value: "[ab]" },
+        Message::Written { request: some_request(), reach: reach },
+        Message::Invalidate { key: some_key(), version },
+        Message::Invalidated { key: some_key(), version },
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Cache>> {
-    let need = prop_oneof![Just(Need::Current), Just(Need::Cached)];
-    let fallback = prop_oneof![Just(Fallback::Never), (0_u32..5).prop_map(Fallback::Within)];
-    let calls = prop_oneof![
-        (0_u64..5, some_key(), need, fallback).prop_map(|(call_id, key, need, fallback)| {
-            Call::Get {
-                call_id,
-                key,
-                need,
-                fallback,
-            }
-        }),
-        (0_u64..5, some_key(), "[ab]").prop_map(|(call_id, key, value)| Call::Put {
-            call_id,
-            key,
-            value
-        }),
-    ];
-    let timer = prop_oneof![
-        Just(Timer::Tick),
-        (0_u64..5).prop_map(Timer::Timeout),
-        (some_key(), 0_u64..4).prop_map(|(key, version)| Timer::Settle(key, Version(version))),
-    ];
-    any_move(
-        [4, 6, 4],
-        calls,
-        (0_u64..3).prop_map(NodeId),
-        message(),
-        timer,
-    )
+    let need = any_of! { Need::Current, Need::Cached };
+    let fallback = any_of! { Fallback::Never, Fallback::Within(0_u32..5) };
+    let calls = any_of! {
+        Call::Get { call_id: 0_u64..5, key: some_key(), need: need, fallback: fallback },
+        Call::Put { call_id: 0_u64..5, key: some_key(), value: "[ab]" },
+    };
+    let timer = any_of! {
+        Timer::Tick,
+        Timer::Timeout(0_u64..5),
+        Timer::Settle(some_key(), (0_u64..4).prop_map(Version)),
+    };
+    any_move([4, 6, 4], calls, node_below(3), message(), timer)
 }
 
 proptest! {

@@ -1,9 +1,6 @@
 //! The CAP store: the laws of every machine, refusals, anti-entropy, and sequential consistency.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
 use quorate_checker::histories::{OperationId, RegisterCall, RegisterReply};
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{CallId, Durable as _, Input, Map, NodeId, NodeSet, Output, State, boot};
 use quorate_models::cap::{Calls, is_sequential};
 use quorate_protocols::storage::cap::{
@@ -14,7 +11,7 @@ use quorate_protocols::values::clock::Stamp;
 use quorate_protocols::values::kv::Records;
 
 use super::kv::strategies::{self, records, request_id};
-use crate::harness::{any_move, give, node};
+use crate::prelude::*;
 
 struct Node {
     machine: Cap,
@@ -38,12 +35,7 @@ impl Node {
 
     /// Gives an input, and returns the events alone.
     fn events(&mut self, input: Input<Cap>) -> Vec<Event> {
-        let outputs = self.give(input).into_iter();
-        let events = outputs.filter_map(|output| match output {
-            Output::Event(event) => Some(event),
-            Output::Send { .. } | Output::SetTimer(_) | Output::CancelTimer(_) => None,
-        });
-        events.collect()
+        events_in(self.give(input))
     }
 }
 
@@ -182,12 +174,6 @@ fn anti_entropy_sends_everything_in_batches_that_fit_a_datagram() {
     assert_eq!(times[0], times[1], "the receiver's next write is later");
 }
 
-/// A datagram has 1,200 bytes, of which a frame takes less than a tenth.
-fn assert_fits(message: &Message) {
-    let bytes = postcard::to_stdvec(message).expect("it can be encoded");
-    assert!(bytes.len() <= 1_100, "{} bytes", bytes.len());
-}
-
 #[test]
 fn the_longest_messages_fit_a_datagram() {
     let node = NodeId(63);
@@ -244,27 +230,20 @@ fn time() -> impl Strategy<Value = u64> {
 }
 
 fn epoch() -> impl Strategy<Value = Epoch> {
-    let epoch = (time(), proptest::option::of(node()));
+    let epoch = (time(), option::of(node()));
     let epoch = epoch.prop_map(|(number, leader)| Epoch { number, leader });
     prop_oneof![1 => Just(Epoch::default()), 3 => epoch]
 }
 
 fn version() -> impl Strategy<Value = Version> {
     let value = prop_oneof![8 => "[AB]", 1 => "v{769}"];
-    let stamp = (time(), node()).prop_map(|(time, node)| Stamp { time, node });
-    let (stamp, value) = (proptest::option::of(stamp), proptest::option::of(value));
-    (epoch(), stamp, value, records()).prop_map(|(epoch, stamp, value, sessions)| Version {
-        tag: Tag { epoch, stamp },
-        value,
-        sessions,
-    })
+    let stamp = any_of! { Stamp { time, node } };
+    let tag = any_of! { Tag { epoch, stamp: option::of(stamp) } };
+    any_of! { Version { tag: tag, value: option::of(value), sessions: records() } }
 }
 
 fn operation() -> impl Strategy<Value = Operation> {
-    (0..3_u64, 0..6_u64).prop_map(|(incarnation, number)| Operation {
-        incarnation,
-        number,
-    })
+    any_of! { Operation { incarnation: 0..3_u64, number: 0..6_u64 } }
 }
 
 fn key() -> impl Strategy<Value = String> {
@@ -272,55 +251,31 @@ fn key() -> impl Strategy<Value = String> {
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    prop_oneof![
-        2 => (operation(), epoch(), key()).prop_map(|(operation, epoch, key)| Message::Query {
-            operation,
-            epoch,
-            key
-        }),
-        4 => (operation(), version())
-            .prop_map(|(operation, version)| Message::Answer { operation, version }),
-        2 => (operation(), key(), version()).prop_map(|(operation, key, version)| Message::Store {
-            operation,
-            key,
-            version
-        }),
-        3 => operation().prop_map(|operation| Message::Stored { operation }),
-        1 => (operation(), epoch())
-            .prop_map(|(operation, epoch)| Message::Behind { operation, epoch }),
-        1 => vec((key(), version()), 0..3).prop_map(|versions| Message::Spread { versions }),
-    ]
+    any_of! {
+        2 => Message::Query { operation, epoch, key },
+        4 => Message::Answer { operation, version },
+        2 => Message::Store { operation, key, version },
+        3 => Message::Stored { operation },
+        1 => Message::Behind { operation, epoch },
+        1 => Message::Spread { versions: vec((key(), version()), 0..3) },
+    }
 }
 
 fn call() -> impl Strategy<Value = Call> {
-    let plain = (any::<u64>(), key(), 0..3_u8).prop_map(|(call_id, key, kind)| match kind {
-        0 => Call::Get { call_id, key },
+    any_of! {
+        1 => Call::Get { call_id, key },
         1 => Call::Delete { call_id, key },
-        _ => Call::Put {
+        1 => Call::Put { call_id, key, value: "A" },
+        2 => Call::Command {
             call_id,
-            key,
-            value: "A".to_owned(),
+            request_id,
+            operation: strategies::operation(key, || "[AB]"),
         },
-    });
-    let command = (
-        any::<u64>(),
-        request_id(),
-        strategies::operation(key, || "[AB]"),
-    );
-    let command = command.prop_map(|(call_id, request_id, operation)| Call::Command {
-        call_id,
-        request_id,
-        operation,
-    });
-    prop_oneof![3 => plain, 2 => command]
+    }
 }
 
 fn timer() -> impl Strategy<Value = Timer> {
-    prop_oneof![
-        (0..6_u64).prop_map(Timer::Retry),
-        (0..6_u64).prop_map(Timer::GiveUp),
-        node().prop_map(Timer::Spread),
-    ]
+    any_of! { Timer::Retry(0..6_u64), Timer::GiveUp(0..6_u64), Timer::Spread(node()) }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Cap>> {
@@ -328,14 +283,11 @@ fn one_move() -> impl Strategy<Value = Move<Cap>> {
 }
 
 fn setting() -> impl Strategy<Value = Setting> {
-    let level = || prop_oneof![Just(Level::Local), Just(Level::Quorum), Just(Level::All)];
-    prop_oneof![
-        (0..3_u32, 0..3_u32).prop_map(|(claims_max, clients_max)| Setting::Leader {
-            claims_max,
-            clients_max,
-        }),
-        (level(), level()).prop_map(|(reads, writes)| Setting::Leaderless { reads, writes }),
-    ]
+    let level = || any_of! { Level::Local, Level::Quorum, Level::All };
+    any_of! {
+        Setting::Leader { claims_max: 0..3_u32, clients_max: 0..3_u32 },
+        Setting::Leaderless { reads: level(), writes: level() },
+    }
 }
 
 proptest! {

@@ -2,10 +2,7 @@
 
 use std::collections::VecDeque;
 
-use proptest::collection::vec;
-use proptest::prelude::*;
 use quorate_checker::engine::{Options, ignore_progress, search};
-use quorate_checker::laws::{self, Move};
 use quorate_checker::world::AnyWorld;
 use quorate_machine::{
     CallId, Input, Machine as _, NodeId, NodeSet, Output, State, Step, boot, step,
@@ -17,7 +14,7 @@ use quorate_protocols::storage::causal::{
 };
 use quorate_protocols::values::clock::{Relation, Vector};
 
-use crate::harness::{any_move, outputs_of};
+use crate::prelude::*;
 
 #[test]
 fn causal_broadcast_has_the_published_counts_of_states() {
@@ -81,29 +78,12 @@ fn from(node: u64, update: Update) -> Input<Causal> {
     Input::Message { from, message }
 }
 
-/// The outputs of a node for these inputs.
-fn outputs(inputs: impl IntoIterator<Item = Input<Causal>>) -> Vec<Output<Causal>> {
-    outputs_of(&machine(0), inputs)
-}
-
 fn events_of(inputs: impl IntoIterator<Item = Input<Causal>>) -> Vec<Event> {
-    let events = outputs(inputs)
-        .into_iter()
-        .filter_map(|output| match output {
-            Output::Event(event) => Some(event),
-            Output::Send { .. } | Output::SetTimer(_) | Output::CancelTimer(_) => None,
-        });
-    events.collect()
+    events_in(outputs_of(&machine(0), inputs))
 }
 
 fn refusals(inputs: impl IntoIterator<Item = Input<Causal>>) -> Vec<Refusal> {
-    let events = events_of(inputs)
-        .into_iter()
-        .filter_map(|event| match event {
-            Event::Refused { refusal, .. } => Some(refusal),
-            Event::Sent(_) | Event::Delivered(_) | Event::Done { .. } | Event::Got { .. } => None,
-        });
-    events.collect()
+    pick!(events_of(inputs), Event::Refused { refusal, .. } => refusal)
 }
 
 #[test]
@@ -216,8 +196,7 @@ fn the_longest_messages_fit_a_datagram() {
     };
     assert!(update.is_sound(members));
     for message in [Message::Update(update), Message::Acknowledge(longest)] {
-        let bytes = postcard::to_stdvec(&message).expect("it can be encoded");
-        assert!(bytes.len() <= 1_100, "{} bytes", bytes.len());
+        assert_fits(&message);
     }
 }
 
@@ -251,7 +230,7 @@ impl Cluster {
         let Step { state, sealed } = step(machine, self.states[node].clone(), input);
         assert!(machine.holds(&state));
         self.states[node] = state;
-        for output in sealed.persist(|_| Ok::<(), ()>(())).expect("a disk") {
+        for output in released(sealed) {
             match output {
                 Output::Send { to, message } => self.messages.push_back((machine.me, to, message)),
                 Output::Event(event) => self.events[node].push(event),
@@ -291,13 +270,13 @@ enum Action {
 }
 
 fn action() -> impl Strategy<Value = Action> {
-    prop_oneof![
-        3 => (0..3_usize).prop_map(Action::Put),
-        1 => (0..3_usize).prop_map(Action::Push),
-        6 => any::<prop::sample::Index>().prop_map(Action::Receive),
-        3 => any::<prop::sample::Index>().prop_map(Action::Lose),
-        1 => (0..3_usize).prop_map(Action::Crash),
-    ]
+    any_of! {
+        3 => Action::Put(0..3_usize),
+        1 => Action::Push(0..3_usize),
+        6 => Action::Receive(any::<prop::sample::Index>()),
+        3 => Action::Lose(any::<prop::sample::Index>()),
+        1 => Action::Crash(0..3_usize),
+    }
 }
 
 proptest! {
@@ -362,15 +341,11 @@ fn some_vector() -> impl Strategy<Value = Vector> {
 
 fn some_version() -> impl Strategy<Value = Version> {
     let value = prop_oneof![8 => "[AB]", 1 => "v{513}"];
-    (node(), some_vector(), value).prop_map(|(origin, stamp, value)| Version {
-        origin,
-        stamp,
-        value,
-    })
+    any_of! { Version { origin: node(), stamp: some_vector(), value: value } }
 }
 
 fn some_update() -> impl Strategy<Value = Update> {
-    ("[xy]", some_version()).prop_map(|(key, version)| Update { key, version })
+    any_of! { Update { key: "[xy]", version: some_version() } }
 }
 
 /// Messages with plausible stamps, and with any.
@@ -382,36 +357,23 @@ fn message() -> impl Strategy<Value = Message> {
         }
         update(origin, counts, &value)
     });
-    prop_oneof![
-        8 => early.prop_map(Message::Update),
-        4 => some_update().prop_map(Message::Update),
-        3 => some_vector().prop_map(Message::Acknowledge),
-    ]
+    any_of! {
+        8 => Message::Update(early),
+        4 => Message::Update(some_update()),
+        3 => Message::Acknowledge(some_vector()),
+    }
 }
 
 fn call() -> impl Strategy<Value = Call> {
     let value = prop_oneof![8 => "[AB]", 1 => "v{513}"];
-    let word = (any::<bool>(), 0..8_u64, some_vector(), "[xy]", value);
-    word.prop_map(|(puts, call_id, token, key, value)| {
-        if puts {
-            Call::Put {
-                call_id,
-                token,
-                key,
-                value,
-            }
-        } else {
-            Call::Get {
-                call_id,
-                token,
-                key,
-            }
-        }
-    })
+    any_of! {
+        Call::Put { call_id: 0..8_u64, token: some_vector(), key: "[xy]", value: value },
+        Call::Get { call_id: 0..8_u64, token: some_vector(), key: "[xy]" },
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Causal>> {
-    let timer = prop_oneof![Just(Timer::Push), (0..8_u64).prop_map(Timer::GiveUp)];
+    let timer = any_of! { Timer::Push, Timer::GiveUp(0..8_u64) };
     any_move([4, 12, 2], call(), node(), message(), timer)
 }
 

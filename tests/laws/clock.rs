@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proptest::collection::vec;
-use proptest::prelude::*;
 use quorate_machine::NodeId;
 use quorate_protocols::values::clock::{
     Dot, Exhausted, Hybrid, HybridTime, Lamport, Refusal, Relation, Siblings, Stamp, Vector,
     Version,
 };
+
+use crate::prelude::*;
 
 #[test]
 fn an_exhausted_clock_refuses_and_does_not_change() {
@@ -160,11 +160,11 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    prop_oneof![
-        (0..3_usize).prop_map(Step::Read),
-        (0..3_usize, 0..8_usize).prop_map(|(at, read)| Step::Write(at, read)),
-        (0..3_usize, 0..3_usize).prop_map(|(to, from)| Step::Merge(to, from)),
-    ]
+    any_of! {
+        Step::Read(0..3_usize),
+        Step::Write(0..3_usize, 0..8_usize),
+        Step::Merge(0..3_usize, 0..3_usize),
+    }
 }
 
 /// A replica, and the writes that have reached it.

@@ -1,9 +1,6 @@
 //! The database: the laws of every machine, and its consistency levels.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
-use quorate_machine::{Input, NodeId, NodeSet};
+use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
     Conflicts, Database, Hints, Level, Placement, QuorumMode, ReadRepair, Tombstones,
 };
@@ -11,7 +8,9 @@ use quorate_protocols::values::merkle::keyed::Shape;
 
 pub(crate) mod strategies;
 
-use strategies::{ballot_message, call, node, replica_message, timer};
+use strategies::{ballot_message, call, replica_message, timer};
+
+use crate::prelude::*;
 
 #[test]
 fn an_unknown_level_is_an_error() {
@@ -51,15 +50,8 @@ fn a_local_quorum_is_one_of_the_coordinators_data_centre() {
 }
 
 fn one_move() -> impl Strategy<Value = Move<Database>> {
-    prop_oneof![
-        3 => call().prop_map(|call| Move::Input(Input::Call(call))),
-        6 => (node(), replica_message())
-            .prop_map(|(from, message)| Move::Input(Input::Message { from, message })),
-        6 => (node(), ballot_message())
-            .prop_map(|(from, message)| Move::Input(Input::Message { from, message })),
-        3 => timer().prop_map(|timer| Move::Input(Input::Timer(timer))),
-        1 => Just(Move::Restart),
-    ]
+    let message = prop_oneof![replica_message(), ballot_message()];
+    any_move([3, 12, 3], call(), node(), message, timer())
 }
 
 proptest! {
@@ -71,7 +63,7 @@ proptest! {
         quorum_mode in prop_oneof![Just(QuorumMode::Strict), Just(QuorumMode::Sloppy)],
         read_repair in prop_oneof![Just(ReadRepair::Blocking), Just(ReadRepair::Off)],
         hints in 0..3_u32,
-        retries_max in proptest::option::of(0..2_u32),
+        retries_max in option::of(0..2_u32),
         clients_max in 0..3_u32,
         moves in vec(one_move(), 0..60),
     ) {

@@ -1,15 +1,12 @@
 //! Failure detectors: the laws of every machine, and φ against the published values.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::membership::detector::phi::{Arrivals, SAMPLES_MAX, phi};
 use quorate_protocols::membership::detector::{
     Call, Detector, Durable, Event, Message, Timer, Verdict,
 };
 
-use crate::harness::give;
+use crate::prelude::*;
 
 fn node() -> Detector {
     Detector {
@@ -159,31 +156,15 @@ fn phi_by_floats(silence: u64, mean: u64, deviation: u64) -> f64 {
     (x.max(0.0) + (-x.abs()).exp().ln_1p()) / core::f64::consts::LN_10
 }
 
-fn message() -> impl Strategy<Value = (NodeId, Message)> {
-    let from = prop_oneof![8 => 0..4_u64, 1 => Just(64_u64), 1 => any::<u64>()].prop_map(NodeId);
-    let incarnation = prop_oneof![8 => 0..3_u64, 1 => any::<u64>()];
-    (from, incarnation).prop_map(|(from, incarnation)| (from, Message::Heartbeat { incarnation }))
-}
-
-fn timer() -> impl Strategy<Value = Timer> {
-    (0..4_u64, 0..4_u32, any::<bool>()).prop_map(|(peer, mistakes, is_heartbeat)| {
-        let peer = NodeId(peer);
-        if is_heartbeat {
-            Timer::Heartbeat
-        } else {
-            Timer::Silence { peer, mistakes }
-        }
-    })
-}
-
 fn one_move() -> impl Strategy<Value = Move<Detector>> {
-    prop_oneof![
-        1 => any::<u64>().prop_map(|call_id| Move::Input(Input::Call(Call::Suspects { call_id }))),
-        12 => message()
-            .prop_map(|(from, message)| Move::Input(Input::Message { from, message })),
-        12 => timer().prop_map(|timer| Move::Input(Input::Timer(timer))),
-        1 => Just(Move::Restart),
-    ]
+    let call = any_of! { Call::Suspects { call_id } };
+    let incarnation = || prop_oneof![8 => 0..3_u64, 1 => any::<u64>()];
+    let message = any_of! { Message::Heartbeat { incarnation } };
+    let timer = any_of! {
+        Timer::Heartbeat,
+        Timer::Silence { peer: node_below(4), mistakes: 0..4_u32 },
+    };
+    any_move([1, 12, 12], call, crate::harness::node(), message, timer)
 }
 
 proptest! {

@@ -4,7 +4,13 @@ use std::convert::Infallible;
 
 use proptest::prelude::*;
 use quorate_checker::laws::Move;
-use quorate_machine::{Input, Machine, NodeId, Output, State, boot, step};
+use quorate_machine::{Input, Machine, NodeId, Output, Sealed, State, boot, step};
+
+/// The outputs of a step, on a disk that never fails.
+pub(crate) fn released<M: Machine>(sealed: Sealed<M>) -> Vec<Output<M>> {
+    let Ok(outputs) = sealed.persist(|_| Ok::<(), Infallible>(()));
+    outputs
+}
 
 /// Gives an input to a node whose disk never fails.
 pub(crate) fn give<M: Machine>(
@@ -14,8 +20,7 @@ pub(crate) fn give<M: Machine>(
 ) -> Vec<Output<M>> {
     let taken = step(machine, state.clone(), input);
     *state = taken.state;
-    let Ok(outputs) = taken.sealed.persist(|_| Ok::<(), Infallible>(()));
-    outputs
+    released(taken.sealed)
 }
 
 /// The outputs of a new node for these inputs, without those of its boot.
@@ -29,11 +34,55 @@ pub(crate) fn outputs_of<M: Machine>(
 }
 
 pub(crate) fn events_in<M: Machine>(outputs: Vec<Output<M>>) -> Vec<M::Event> {
-    let events = outputs.into_iter().filter_map(|output| match output {
-        Output::Event(event) => Some(event),
-        Output::Send { .. } | Output::SetTimer(_) | Output::CancelTimer(_) => None,
-    });
-    events.collect()
+    pick!(outputs, Output::Event(event) => event)
+}
+
+/// A datagram has 1,200 bytes, of which a frame takes less than a tenth.
+pub(crate) fn assert_fits(message: &impl serde::Serialize) {
+    let bytes = postcard::to_stdvec(message).expect("it can be encoded");
+    assert!(bytes.len() <= 1_100, "{} bytes", bytes.len());
+}
+
+/// Collects a value for each item that matches a pattern.
+macro_rules! pick {
+    ($items:expr, $pattern:pat => $value:expr) => {
+        Vec::from_iter($items.into_iter().filter_map(|item| match item {
+            $pattern => Some($value),
+            _ => None,
+        }))
+    };
+}
+
+/// A strategy for one of several constructors, with optional weights. Their arguments are strategies; a field
+/// without one takes the function of its name, and `from(strategy)` stands for any other strategy.
+macro_rules! any_of {
+    (@case from($strategy:expr)) => { $strategy };
+    (@case $($path:ident)::+) => { Just($($path)::+) };
+    (@case $($path:ident)::+($one:expr)) => { $one.prop_map($($path)::+) };
+    (@case $($path:ident)::+($one:expr, $two:expr)) => {
+        ($one, $two).prop_map(|(one, two)| $($path)::+(one, two))
+    };
+    (@case $($path:ident)::+ { $($field:ident $(: $strategy:expr)?),+ $(,)? }) => {
+        ($(any_of!(@first $($strategy,)? $field()),)+).prop_map(|($($field,)+)| $($path)::+ { $($field),+ })
+    };
+    (@first $first:expr $(, $default:expr)?) => { $first };
+    ($($($weight:literal =>)? $($path:ident)::+ $(($($items:tt)*))? $({ $($fields:tt)* })?),+ $(,)?) => {
+        proptest::strategy::Union::new_weighted(vec![$((
+            any_of!(@first $($weight,)? 1),
+            any_of!(@case $($path)::+ $(($($items)*))? $({ $($fields)* })?).boxed(),
+        )),+])
+        .boxed()
+    };
+}
+
+pub(crate) use {any_of, pick};
+
+pub(crate) fn call_id() -> impl Strategy<Value = u64> {
+    any::<u64>()
+}
+
+pub(crate) fn node_below(end: u64) -> impl Strategy<Value = NodeId> {
+    (0..end).prop_map(NodeId)
 }
 
 /// Mostly a member, and sometimes an id that no `NodeSet` holds.

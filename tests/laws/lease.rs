@@ -1,20 +1,17 @@
 //! Leases and fencing: the laws of every machine, margins, and the replies of one node.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
-use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, Step, boot, step};
+use quorate_machine::{Input, Machine, NodeId, NodeSet, Output};
 use quorate_protocols::membership::lease::{
-    Call, Durable, Epoch, Event, Lease, Message, Outcome, RequestId, Timer, VALUE_BYTES_MAX,
+    Call, Epoch, Event, Lease, Message, Outcome, RequestId, Timer, VALUE_BYTES_MAX,
 };
 
-use crate::harness::any_move;
+use crate::prelude::*;
 
 const AUTHORITY: NodeId = NodeId(2);
 const RESOURCE: NodeId = NodeId(3);
 
 /// Two holders, an authority and a resource, with terms of ten seconds.
-fn node(me: u64) -> Lease {
+pub(crate) fn node(me: u64) -> Lease {
     Lease {
         me: NodeId(me),
         authority: AUTHORITY,
@@ -26,30 +23,8 @@ fn node(me: u64) -> Lease {
     }
 }
 
-/// The outputs of a node that gets these inputs, one after the other.
-fn outputs_of(
-    machine: &Lease,
-    inputs: impl IntoIterator<Item = Input<Lease>>,
-) -> Vec<Output<Lease>> {
-    let Step { mut state, sealed } = boot(machine, Durable::default());
-    let disk = |_: &[_]| Ok::<(), ()>(());
-    let mut outputs = sealed.persist(disk).expect("a disk");
-    for input in inputs {
-        let after = step(machine, state, input);
-        state = after.state;
-        outputs.extend(after.sealed.persist(disk).expect("a disk"));
-    }
-    outputs
-}
-
 fn outcomes(outputs: &[Output<Lease>]) -> Vec<Outcome> {
-    let outcome = |output: &Output<Lease>| match output {
-        Output::Event(Event::Done { outcome, .. }) => Some(*outcome),
-        Output::Event(_) | Output::Send { .. } | Output::SetTimer(_) | Output::CancelTimer(_) => {
-            None
-        }
-    };
-    outputs.iter().filter_map(outcome).collect()
+    pick!(outputs, Output::Event(Event::Done { outcome, .. }) => *outcome)
 }
 
 fn call(call: Call) -> Input<Lease> {
@@ -171,17 +146,7 @@ fn a_new_request_of_the_holder_ends_its_lease() {
     };
     let granted = |inputs: Vec<Input<Lease>>| {
         let outputs = outputs_of(&node(2), inputs);
-        let tokens = outputs.into_iter().filter_map(|output| match output {
-            Output::Send {
-                message: Message::Granted { epoch, .. },
-                ..
-            } => Some(epoch.0),
-            Output::Send { .. }
-            | Output::Event(_)
-            | Output::SetTimer(_)
-            | Output::CancelTimer(_) => None,
-        });
-        tokens.collect::<Vec<u64>>()
+        pick!(outputs, Output::Send { message: Message::Granted { epoch, .. }, .. } => epoch.0)
     };
     assert_eq!(granted(vec![ask(1, 1), ask(2, 1)]), [1, 2]);
     assert_eq!(granted(vec![ask(1, 1), ask(1, 1)]), [1, 1], "asked again");
@@ -210,12 +175,7 @@ fn a_repeated_write_has_no_effect() {
         write(2, 1),
         write(1, 3),
     ];
-    let events: Vec<_> = (outputs_of(&node(3), writes).into_iter())
-        .filter_map(|output| match output {
-            Output::Event(event) => Some(event),
-            Output::Send { .. } | Output::SetTimer(_) | Output::CancelTimer(_) => None,
-        })
-        .collect();
+    let events = events_in(outputs_of(&node(3), writes));
     let accepted = |epoch| Event::Accepted {
         from: NodeId(0),
         epoch: Epoch(epoch),
@@ -225,50 +185,31 @@ fn a_repeated_write_has_no_effect() {
 }
 
 fn some_request() -> impl Strategy<Value = RequestId> {
-    (0..3_u64, 0..4_u64).prop_map(|(incarnation, number)| RequestId {
-        incarnation,
-        number,
-    })
+    any_of! { RequestId { incarnation: 0..3_u64, number: 0..4_u64 } }
 }
 
-fn some_message() -> impl Strategy<Value = Message> {
+pub(crate) fn some_message() -> impl Strategy<Value = Message> {
     let epoch = || prop_oneof![8 => 0..4_u64, 1 => any::<u64>()].prop_map(Epoch);
     let value = prop_oneof![8 => "[ab]", 1 => "v{769}"];
-    prop_oneof![
-        (some_request(), proptest::option::of(epoch()))
-            .prop_map(|(request, renews)| Message::Request { request, renews }),
-        (some_request(), epoch()).prop_map(|(request, epoch)| Message::Granted { request, epoch }),
-        some_request().prop_map(|request| Message::Denied { request }),
-        (epoch(), any::<u64>(), value).prop_map(|(epoch, number, value)| Message::Write {
-            epoch,
-            number,
-            value
-        }),
-        (epoch(), 0..3_u64).prop_map(|(epoch, number)| Message::Written { epoch, number }),
-        epoch().prop_map(|epoch| Message::Fenced { epoch }),
-    ]
+    any_of! {
+        Message::Request { request: some_request(), renews: option::of(epoch()) },
+        Message::Granted { request: some_request(), epoch },
+        Message::Denied { request: some_request() },
+        Message::Write { epoch, number: any::<u64>(), value: value },
+        Message::Written { epoch, number: 0..3_u64 },
+        Message::Fenced { epoch },
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Lease>> {
     let value = prop_oneof![8 => "[ab]", 1 => "v{769}"];
-    let calls = prop_oneof![
-        2 => any::<u64>().prop_map(|call_id| Call::Acquire { call_id }),
-        1 => any::<u64>().prop_map(|call_id| Call::Renew { call_id }),
-        1 => (any::<u64>(), value).prop_map(|(call_id, value)| Call::Write { call_id, value }),
-    ];
-    let timers = prop_oneof![
-        Just(Timer::Expire),
-        (0..4_u64).prop_map(Timer::Stop),
-        Just(Timer::Retry),
-        Just(Timer::Reacquire),
-    ];
-    any_move(
-        [3, 9, 3],
-        calls,
-        (0..5_u64).prop_map(NodeId),
-        some_message(),
-        timers,
-    )
+    let calls = any_of! {
+        2 => Call::Acquire { call_id },
+        1 => Call::Renew { call_id },
+        1 => Call::Write { call_id, value: value },
+    };
+    let timers = any_of! { Timer::Expire, Timer::Stop(0..4_u64), Timer::Retry, Timer::Reacquire };
+    any_move([3, 9, 3], calls, node_below(5), some_message(), timers)
 }
 
 proptest! {

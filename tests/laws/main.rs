@@ -34,3 +34,11 @@ mod tidy;
 mod transaction_commit;
 mod two_phase_commit;
 mod vsr;
+
+/// The names that most laws need.
+mod prelude {
+    pub(crate) use proptest::{collection::vec, option, prelude::*};
+    pub(crate) use quorate_checker::laws::{self, Move};
+
+    pub(crate) use crate::harness::*;
+}

@@ -3,9 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{Input, NodeId, NodeSet, Seq};
 use quorate_models::merkle::follower::{self, Follower, FollowerRules, Role};
 use quorate_models::merkle::specification::{self, included_root, list, lists, roots};
@@ -13,6 +10,8 @@ use quorate_models::merkle::symbolic_hash::{SymbolicHash, Term, joined};
 use quorate_protocols::values::merkle::{
     Consistency, Hasher as _, Head, Inclusion, Log, Refusal, Sha256, Sha256Digest,
 };
+
+use crate::prelude::*;
 
 // Every small tree.
 
@@ -447,13 +446,13 @@ enum Damage {
 }
 
 fn damage() -> impl Strategy<Value = Damage> {
-    prop_oneof![
-        Just(Damage::None),
-        (0..20_usize).prop_map(Damage::Dropped),
-        (0..20_usize).prop_map(Damage::Doubled),
-        (0..20_usize).prop_map(Damage::Swapped),
-        (0..20_usize).prop_map(Damage::Changed),
-    ]
+    any_of! {
+        Damage::None,
+        Damage::Dropped(0..20_usize),
+        Damage::Doubled(0..20_usize),
+        Damage::Swapped(0..20_usize),
+        Damage::Changed(0..20_usize),
+    }
 }
 
 fn damaged(mut path: Vec<Sha256Digest>, damage: &Damage) -> Vec<Sha256Digest> {
@@ -494,11 +493,11 @@ fn one_move() -> impl Strategy<Value = Move<Follower>> {
             }
             follower::Message::Answer { .. } | follower::Message::Gossip(_) => answer,
         });
-    let timer = prop_oneof![
-        Just(follower::Timer::Append),
-        Just(follower::Timer::Publish),
-        Just(follower::Timer::Gossip),
-    ];
+    let timer = any_of! {
+        follower::Timer::Append,
+        follower::Timer::Publish,
+        follower::Timer::Gossip,
+    };
     prop_oneof![
         8 => (0..4_u64, message).prop_map(|(from, message)| {
             let from = NodeId(from);

@@ -2,9 +2,6 @@
 
 use std::collections::HashSet;
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{Input, Map, NodeId, NodeSet, Quorums, boot, step};
 use quorate_protocols::commit::paxos_commit::{
     Acceptance, Ballot, Durable, Leading, Message, PaxosCommit, Phase, Timer, Values,
@@ -12,7 +9,7 @@ use quorate_protocols::commit::paxos_commit::{
 use quorate_protocols::commit::two_phase_commit::{Outcome, Transaction, Vote};
 
 use crate::atomic_commit::{call, some_writes, transaction};
-use crate::harness::{any_move, node};
+use crate::prelude::*;
 
 fn led(round: u64, leader: u64, incarnation: u64) -> Ballot {
     Ballot::Led {
@@ -93,79 +90,29 @@ fn nodes() -> impl Strategy<Value = NodeSet> {
 
 fn ballot() -> impl Strategy<Value = Ballot> {
     let round = prop_oneof![8 => 1..4_u64, 1 => Just(u64::MAX)];
-    let led = (round, node(), 0..3_u64).prop_map(|(round, leader, incarnation)| Ballot::Led {
-        round,
-        leader,
-        incarnation,
-    });
+    let led = any_of! { Ballot::Led { round: round, leader: node(), incarnation: 0..3_u64 } };
     prop_oneof![2 => Just(Ballot::Zero), 5 => led]
 }
 
 fn values() -> impl Strategy<Value = Values> {
-    (nodes(), nodes()).prop_map(|(prepared, aborted)| Values { prepared, aborted })
+    any_of! { Values { prepared: nodes(), aborted: nodes() } }
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    let outcomes = prop_oneof![Just(Outcome::Commit), Just(Outcome::Abort)];
-    prop_oneof![
-        (transaction(), nodes(), some_writes()).prop_map(|(transaction, participants, writes)| {
-            Message::Prepare {
-                transaction,
-                participants,
-                writes,
-            }
-        }),
-        (transaction(), ballot()).prop_map(|(transaction, ballot)| Message::Phase1a {
-            transaction,
-            ballot
-        }),
-        (transaction(), ballot(), ballot(), values()).prop_map(
-            |(transaction, ballot, accepted, values)| Message::Phase1b {
-                transaction,
-                ballot,
-                accepted,
-                values
-            }
-        ),
-        (transaction(), nodes(), ballot(), values()).prop_map(
-            |(transaction, participants, ballot, values)| Message::Phase2a {
-                transaction,
-                participants,
-                ballot,
-                values
-            }
-        ),
-        (transaction(), ballot(), values()).prop_map(|(transaction, ballot, values)| {
-            Message::Phase2b {
-                transaction,
-                ballot,
-                values,
-            }
-        }),
-        (transaction(), ballot(), any::<u64>()).prop_map(|(transaction, ballot, round)| {
-            Message::Overtaken {
-                transaction,
-                ballot,
-                round,
-            }
-        }),
-        (transaction(), nodes(), outcomes).prop_map(|(transaction, participants, outcome)| {
-            Message::Decision {
-                transaction,
-                participants,
-                outcome,
-            }
-        }),
-    ]
+    let outcomes = any_of! { Outcome::Commit, Outcome::Abort };
+    any_of! {
+        Message::Prepare { transaction, participants: nodes(), writes: some_writes() },
+        Message::Phase1a { transaction, ballot },
+        Message::Phase1b { transaction, ballot, accepted: ballot(), values },
+        Message::Phase2a { transaction, participants: nodes(), ballot, values },
+        Message::Phase2b { transaction, ballot, values },
+        Message::Overtaken { transaction, ballot, round: any::<u64>() },
+        Message::Decision { transaction, participants: nodes(), outcome: outcomes },
+    }
 }
 
 fn timer() -> impl Strategy<Value = Timer> {
-    transaction().prop_flat_map(|transaction| {
-        prop_oneof![
-            Just(Timer::Retry(transaction)),
-            Just(Timer::Lead(transaction))
-        ]
-    })
+    any_of! { Timer::Retry(transaction()), Timer::Lead(transaction()) }
 }
 
 fn one_move() -> impl Strategy<Value = Move<PaxosCommit>> {

@@ -1,9 +1,6 @@
 //! Ring changes: the laws of every machine, each set of rules left out, steps, streams and cells that
 //! are handed over.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{Durable as _, Input, NodeId, NodeSet, Output, boot, step};
 use quorate_models::rebalance::ablation::{Ablation, Effect, Rule, effect, effects};
 use quorate_protocols::storage::database::{
@@ -20,6 +17,7 @@ use quorate_protocols::values::merkle::keyed::Shape;
 use quorate_protocols::values::ring::{Epoch, Member, Rack, Ring, Token};
 
 use super::database::strategies;
+use crate::prelude::*;
 
 /// Every set of rules that is left out violates a property, and so does each rule by itself.
 #[test]
@@ -111,52 +109,13 @@ fn learn(stage: Stage, proposal: Option<Proposal>) -> Input<Rebalance> {
     message(LOG, Message::Learn { stage, proposal })
 }
 
-type State = quorate_machine::State<Rebalance>;
-
-/// The state of a node after an input, and its outputs.
-fn give(
-    machine: &Rebalance,
-    state: State,
-    input: Input<Rebalance>,
-) -> (State, Vec<Output<Rebalance>>) {
-    let taken = step(machine, state, input);
-    let outputs = taken.sealed.persist(|_| Ok::<(), ()>(())).expect("a disk");
-    (taken.state, outputs)
-}
-
-/// The outputs of a new node for these inputs, without those of its boot.
-fn outputs(
-    machine: &Rebalance,
-    inputs: impl IntoIterator<Item = Input<Rebalance>>,
-) -> Vec<Output<Rebalance>> {
-    let mut state = boot(machine, Durable::default()).state;
-    let mut all = Vec::new();
-    for input in inputs {
-        let (next, outputs) = give(machine, state, input);
-        state = next;
-        all.extend(outputs);
-    }
-    all
-}
-
 fn sent(outputs: Vec<Output<Rebalance>>) -> Vec<(NodeId, Message)> {
-    let sent = |output| match output {
-        Output::Send { to, message } => Some((to, message)),
-        Output::SetTimer(_) | Output::CancelTimer(_) | Output::Event(_) => None,
-    };
-    outputs.into_iter().filter_map(sent).collect()
+    pick!(outputs, Output::Send { to, message } => (to, message))
 }
 
 /// The stages that a node learns.
 fn learned(machine: &Rebalance, inputs: Vec<Input<Rebalance>>) -> Vec<Stage> {
-    let learned = |output| match output {
-        Output::Event(Event::Learned { stage }) => Some(stage),
-        Output::Event(_) | Output::Send { .. } | Output::SetTimer(_) | Output::CancelTimer(_) => {
-            None
-        }
-    };
-    let outputs = outputs(machine, inputs).into_iter();
-    outputs.filter_map(learned).collect()
+    pick!(outputs_of(machine, inputs), Output::Event(Event::Learned { stage }) => stage)
 }
 
 #[test]
@@ -197,7 +156,7 @@ fn the_log_answers_a_poll_with_the_next_step() {
         poll(stage(1, Step::Settled)),
         poll(stage(1, Step::Announced)),
     ];
-    let sent = sent(outputs(&node(5), inputs));
+    let sent = sent(outputs_of(&node(5), inputs));
     let announced = Message::Learn {
         stage: stage(1, Step::Announced),
         proposal: Some(join(3)),
@@ -227,15 +186,8 @@ fn a_node_learns_the_next_step_alone() {
 #[test]
 fn a_change_that_cannot_be_proposed_is_refused_with_the_reason() {
     let refused = |inputs: Vec<Input<Rebalance>>| {
-        let refusals = outputs(&node(0), inputs).into_iter();
-        let refusals = refusals.filter_map(|output| match output {
-            Output::Event(Event::Refused { refusal, .. }) => Some(refusal),
-            Output::Event(_)
-            | Output::Send { .. }
-            | Output::SetTimer(_)
-            | Output::CancelTimer(_) => None,
-        });
-        refusals.collect::<Vec<Refusal>>()
+        let events = events_in(outputs_of(&node(0), inputs));
+        pick!(events, Event::Refused { refusal, .. } => refusal)
     };
     let change = |proposal| {
         Input::Call(Call::Change {
@@ -299,7 +251,7 @@ fn a_node_that_switched_is_not_told_that_an_aborted_change_has_settled() {
         learn(stage(2, Step::Settled), Some(remove)),
         message(NodeId(0), Message::Poll { stage: switched }),
     ];
-    assert_eq!(sent(outputs(&replicated(1), inputs)), []);
+    assert_eq!(sent(outputs_of(&replicated(1), inputs)), []);
 }
 
 #[test]
@@ -315,7 +267,7 @@ fn a_spare_learns_the_ring_from_a_member_without_the_old_steps() {
     let view = [Some(join(3)), None, None]
         .into_iter()
         .try_fold(first, |view, step| view.advanced(step));
-    let upgraded = boot(
+    let mut upgraded = boot(
         &member,
         Durable {
             view,
@@ -323,7 +275,7 @@ fn a_spare_learns_the_ring_from_a_member_without_the_old_steps() {
         },
     )
     .state;
-    let (_, answer) = sent(give(&member, upgraded, poll).1).remove(0);
+    let (_, answer) = sent(give(&member, &mut upgraded, poll)).remove(0);
     assert_eq!(
         learned(&spare, vec![message(NodeId(1), answer); 2]),
         [stage(2, Step::Settled)]
@@ -371,7 +323,7 @@ fn a_ballot_follows_the_latest_known_and_none_follows_the_last() {
             message(NodeId(1), Message::Voted { stage, vote }),
             Input::Call(change),
         ];
-        sent(outputs(&machine, inputs))
+        sent(outputs_of(&machine, inputs))
             .pop()
             .map(|(_, message)| message)
     };
@@ -399,7 +351,7 @@ fn a_node_ignores_databases_of_other_stages() {
         from_database(NodeId(1), stage, database::Message::Read { operation, key })
     };
     let answers = |inputs: Vec<Input<Rebalance>>| {
-        let sent = sent(outputs(&node(0), inputs)).into_iter();
+        let sent = sent(outputs_of(&node(0), inputs)).into_iter();
         let is_answer = |(_, message): &(NodeId, Message)| {
             matches!(
                 message,
@@ -471,16 +423,15 @@ fn a_stream_has_every_moving_key_once_in_chunks_that_fit_a_message() {
         moves.any(|one| one.gains().contains(NodeId(3)) && one.range.contains(token))
     };
     let (keys, durable) = forty_keys();
-    let state = boot(&source, durable.clone()).state;
-    let (mut state, _) = give(&source, state, learn(announced, Some(join(3))));
+    let mut state = boot(&source, durable.clone()).state;
+    give(&source, &mut state, learn(announced, Some(join(3))));
     let (mut after, mut streamed, mut chunks) = (None, Vec::new(), 0);
     loop {
         let pull = Message::Pull {
             stage: announced,
             after,
         };
-        let (next_state, outputs) = give(&source, state, message(NodeId(3), pull));
-        state = next_state;
+        let outputs = give(&source, &mut state, message(NodeId(3), pull));
         let Some((_, Message::Chunk { items, next, .. })) = sent(outputs).pop() else {
             panic!("a chunk")
         };
@@ -529,8 +480,7 @@ fn a_node_hands_over_the_cells_it_no_longer_replicates_and_then_drops_them() {
     while state.volatile.cleanup != Cleanup::Done || !state.durable.database.hints.is_empty() {
         rounds += 1;
         assert!(rounds < 100, "{handed} so far");
-        let (next, outputs) = give(&machine, state, Input::Timer(Timer::Poll));
-        state = next;
+        let outputs = give(&machine, &mut state, Input::Timer(Timer::Poll));
         for (to, message) in sent(outputs) {
             if let Message::Database {
                 stage,
@@ -575,11 +525,7 @@ fn acknowledgements_are_a_quorum_of_both_rings_under_either_rule() {
 }
 
 fn any_stage() -> impl Strategy<Value = Stage> {
-    let step = prop_oneof![
-        Just(Step::Settled),
-        Just(Step::Announced),
-        Just(Step::Switched)
-    ];
+    let step = any_of! { Step::Settled, Step::Announced, Step::Switched };
     (prop_oneof![8 => 1..3_u64, 1 => any::<u64>()], step)
         .prop_map(|(epoch, step)| stage(epoch, step))
 }
@@ -587,36 +533,29 @@ fn any_stage() -> impl Strategy<Value = Stage> {
 fn proposal() -> impl Strategy<Value = Proposal> {
     let virtual_nodes =
         prop_oneof![8 => 0..5_u32, 1 => Just(VIRTUAL_NODES_MAX + 1), 1 => any::<u32>()];
-    prop_oneof![
-        (0..7_u64, 0..2_u64, virtual_nodes).prop_map(|(node, rack, virtual_nodes)| {
-            Proposal::Join {
-                node: NodeId(node),
-                rack: Rack(rack),
-                virtual_nodes,
-            }
-        }),
-        (0..7_u64).prop_map(|node| Proposal::Leave { node: NodeId(node) }),
-    ]
+    any_of! {
+        Proposal::Join {
+            node: node_below(7),
+            rack: (0..2_u64).prop_map(Rack),
+            virtual_nodes: virtual_nodes,
+        },
+        Proposal::Leave { node: node_below(7) },
+    }
 }
 
 fn item() -> impl Strategy<Value = Item> {
-    let accepted = proptest::option::of(strategies::accepted());
-    let promise = (strategies::stamp(), accepted)
-        .prop_map(|(promised, accepted)| Promise { promised, accepted });
-    let promise = proptest::option::of(promise);
-    (strategies::key(), strategies::cell(), promise).prop_map(|(key, cell, promise)| Item {
-        key,
-        cell,
-        promise,
-    })
+    let accepted = option::of(strategies::accepted());
+    let promise = any_of! { Promise { promised: strategies::stamp(), accepted: accepted } };
+    let promise = option::of(promise);
+    any_of! { Item { key: strategies::key(), cell: strategies::cell(), promise: promise } }
 }
 
 fn ballot_message() -> impl Strategy<Value = Message> {
     let ballot = (
         prop_oneof![8 => 1..3_u64, 1 => Just(u64::MAX)],
-        (0..3_u64).prop_map(NodeId),
+        node_below(3),
     );
-    let parts = (0..4, any_stage(), ballot, proptest::option::of(proposal()));
+    let parts = (0..4, any_stage(), ballot, option::of(proposal()));
     parts.prop_map(|(kind, stage, ballot, proposal)| match kind {
         0 => Message::Prepare { stage, ballot },
         1 => Message::Accept {
@@ -635,38 +574,32 @@ fn ballot_message() -> impl Strategy<Value = Message> {
 }
 
 fn any_message() -> impl Strategy<Value = Message> {
-    let key = || proptest::option::of(strategies::key());
+    let key = || option::of(strategies::key());
     let epoch = (0..4_u64).prop_map(Epoch);
-    let chunk = (any_stage(), key(), vec(item(), 0..3), key());
     let database = prop_oneof![strategies::replica_message(), strategies::ballot_message()];
-    prop_oneof![
-        1 => (epoch, proposal()).prop_map(|(at, proposal)| Message::Propose { at, proposal }),
-        1 => (any_stage(), proptest::option::of(proposal()))
-            .prop_map(|(stage, proposal)| Message::Learn { stage, proposal }),
-        4 => ballot_message(), 1 => any_stage().prop_map(|stage| Message::Poll { stage }),
-        1 => any_stage().prop_map(|stage| Message::Ready { stage }),
-        4 => (any_stage(), database.boxed())
-            .prop_map(|(stage, message)| Message::Database { stage, message }),
-        1 => (any_stage(), key()).prop_map(|(stage, after)| Message::Pull { stage, after }),
-        1 => chunk.prop_map(|(stage, after, items, next)| Message::Chunk {
-            stage,
-            after,
-            items,
-            next
-        }),
-    ]
+    any_of! {
+        1 => Message::Propose { at: epoch, proposal },
+        1 => Message::Learn { stage: any_stage(), proposal: option::of(proposal()) },
+        4 => from(ballot_message()),
+        1 => Message::Poll { stage: any_stage() },
+        1 => Message::Ready { stage: any_stage() },
+        4 => Message::Database { stage: any_stage(), message: database.boxed() },
+        1 => Message::Pull { stage: any_stage(), after: key() },
+        1 => Message::Chunk {
+            stage: any_stage(),
+            after: key(),
+            items: vec(item(), 0..3),
+            next: key(),
+        },
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Rebalance>> {
-    let calls = prop_oneof![
-        3 => strategies::call().prop_map(Call::Database),
-        1 => (any::<u64>(), proposal())
-            .prop_map(|(call_id, proposal)| Call::Change { call_id, proposal }),
-    ];
-    let timers = prop_oneof![
-        strategies::timer().prop_map(Timer::Database),
-        Just(Timer::Poll)
-    ];
+    let calls = any_of! {
+        3 => Call::Database(strategies::call()),
+        1 => Call::Change { call_id, proposal },
+    };
+    let timers = any_of! { Timer::Database(strategies::timer()), Timer::Poll };
     // The steps of one change come often, so that runs get far.
     let steps = prop_oneof![
         Just((stage(1, Step::Announced), Some(join(3)))),

@@ -2,17 +2,14 @@
 
 use std::collections::HashSet;
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_checker::value::fingerprint;
-use quorate_machine::{Input, NodeId, NodeSet, QuorumError, Quorums};
+use quorate_machine::{NodeId, NodeSet, QuorumError, Quorums};
 use quorate_models::register::with_cuts;
 use quorate_protocols::storage::register::{
     Call, Message, Operation, Reads, Register, Tag, Timer, Version,
 };
 
-use crate::harness::node;
+use crate::prelude::*;
 
 /// The reachable states of nodes and clients, whatever the network.
 fn node_states(cuts: u32) -> HashSet<u64> {
@@ -64,10 +61,7 @@ fn quorums_that_do_not_intersect_are_refused() {
 }
 
 fn operation() -> impl Strategy<Value = Operation> {
-    (0..3_u64, 0..3_u64).prop_map(|(incarnation, number)| Operation {
-        incarnation,
-        number,
-    })
+    any_of! { Operation { incarnation: 0..3_u64, number: 0..3_u64 } }
 }
 
 fn key() -> impl Strategy<Value = String> {
@@ -76,48 +70,32 @@ fn key() -> impl Strategy<Value = String> {
 
 fn version() -> impl Strategy<Value = Version> {
     let number = prop_oneof![8 => 0..4_u64, 1 => Just(u64::MAX)];
-    let tag = (number, proptest::option::of(node()));
-    (tag, proptest::option::of("[AB]")).prop_map(|((number, writer), value)| Version {
+    let tag = (number, option::of(node()));
+    (tag, option::of("[AB]")).prop_map(|((number, writer), value)| Version {
         tag: Tag { number, writer },
         value,
     })
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    prop_oneof![
-        (operation(), key()).prop_map(|(operation, key)| Message::Query { operation, key }),
-        (operation(), version())
-            .prop_map(|(operation, version)| Message::Answer { operation, version }),
-        (operation(), key(), version()).prop_map(|(operation, key, version)| Message::Store {
-            operation,
-            key,
-            version
-        }),
-        operation().prop_map(|operation| Message::Stored { operation }),
-    ]
+    any_of! {
+        Message::Query { operation, key },
+        Message::Answer { operation, version },
+        Message::Store { operation, key, version },
+        Message::Stored { operation },
+    }
 }
 
 fn call() -> impl Strategy<Value = Call> {
-    prop_oneof![
-        (any::<u64>(), key()).prop_map(|(call_id, key)| Call::Get { call_id, key }),
-        (any::<u64>(), key(), prop_oneof![8 => "[AB]", 1 => "v{769}"]).prop_map(
-            |(call_id, key, value)| Call::Put {
-                call_id,
-                key,
-                value
-            }
-        ),
-    ]
+    any_of! {
+        Call::Get { call_id, key },
+        Call::Put { call_id, key, value: prop_oneof![8 => "[AB]", 1 => "v{769}"] },
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Register>> {
-    prop_oneof![
-        3 => call().prop_map(|call| Move::Input(Input::Call(call))),
-        12 => (node(), message())
-            .prop_map(|(from, message)| Move::Input(Input::Message { from, message })),
-        2 => (0..4_u64).prop_map(|number| Move::Input(Input::Timer(Timer::Retry(number)))),
-        1 => Just(Move::Restart),
-    ]
+    let timer = (0..4_u64).prop_map(Timer::Retry);
+    any_move([3, 12, 2], call(), node(), message(), timer)
 }
 
 proptest! {

@@ -1,15 +1,12 @@
 //! The service and its callers: the laws of every machine, and the values that they are made of.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{Machine as _, NodeId};
 use quorate_protocols::clients::service::{
     Add, Breaker, BreakerLimits, Budget, Bulkhead, Call, Counting, Message, Outcome, Permit,
     RECORDS_MAX, Request, RequestId, RetryLimits, Seen, Service, Sessions, Stage, Tenant, Timer,
 };
 
-use crate::harness::any_move;
+use crate::prelude::*;
 
 const LIMITS: BreakerLimits = BreakerLimits {
     failures_max: 2,
@@ -53,13 +50,13 @@ enum BreakerEvent {
 }
 
 fn breaker_event() -> impl Strategy<Value = BreakerEvent> {
-    prop_oneof![
-        Just(BreakerEvent::Admit),
-        (0_usize..8).prop_map(BreakerEvent::Succeeds),
-        (0_usize..8).prop_map(BreakerEvent::Fails),
-        (0_usize..8).prop_map(BreakerEvent::Lost),
-        Just(BreakerEvent::Cools),
-    ]
+    any_of! {
+        BreakerEvent::Admit,
+        BreakerEvent::Succeeds(0_usize..8),
+        BreakerEvent::Fails(0_usize..8),
+        BreakerEvent::Lost(0_usize..8),
+        BreakerEvent::Cools,
+    }
 }
 
 proptest! {
@@ -236,25 +233,15 @@ fn request() -> impl Strategy<Value = Request> {
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    let result = prop_oneof![
-        any::<i64>().prop_map(Outcome::Done),
-        Just(Outcome::Conflict),
-        Just(Outcome::Collected),
-        Just(Outcome::Declined),
-        Just(Outcome::Full),
-    ];
-    let tried =
-        (0_u64..4, 0_u32..4, result).prop_map(|(call_id, attempt, result)| Message::Tried {
-            call_id,
-            attempt,
-            result,
-        });
-    let tries =
-        (0_u64..4, 0_u32..4, request()).prop_map(|(call_id, attempt, request)| Message::Try {
-            call_id,
-            attempt,
-            request,
-        });
+    let result = any_of! {
+        Outcome::Done(any::<i64>()),
+        Outcome::Conflict,
+        Outcome::Collected,
+        Outcome::Declined,
+        Outcome::Full,
+    };
+    let tried = any_of! { Message::Tried { call_id: 0_u64..4, attempt: 0_u32..4, result: result } };
+    let tries = any_of! { Message::Try { call_id: 0_u64..4, attempt: 0_u32..4, request } };
     prop_oneof![tries, tried]
 }
 
@@ -291,26 +278,16 @@ fn the_wait_between_attempts_doubles_up_to_its_limit() {
 }
 
 fn one_move() -> impl Strategy<Value = Move<Service>> {
-    let call = (0_u64..4, 0_u32..2, request(), any::<bool>()).prop_map(
-        |(call_id, tenant, request, again)| Call {
-            call_id,
-            tenant: Tenant(tenant),
+    let call = any_of! {
+        Call {
+            call_id: 0_u64..4,
+            tenant: (0_u32..2).prop_map(Tenant),
             request,
-            again,
+            again: any::<bool>(),
         },
-    );
-    let timer = prop_oneof![
-        (0_u64..4, 1_u32..4).prop_map(|(call_id, attempt)| Timer::Attempt(call_id, attempt)),
-        Just(Timer::Cool),
-        Just(Timer::Grant)
-    ];
-    any_move(
-        [4, 4, 4],
-        call,
-        (0_u64..3).prop_map(NodeId),
-        message(),
-        timer,
-    )
+    };
+    let timer = any_of! { Timer::Attempt(0_u64..4, 1_u32..4), Timer::Cool, Timer::Grant };
+    any_move([4, 4, 4], call, node_below(3), message(), timer)
 }
 
 proptest! {

@@ -1,29 +1,17 @@
 //! The singleton service: the laws of every machine, and the decisions of one node.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{Input, Machine, Map, NodeId, NodeSet};
-use quorate_protocols::membership::lease::{self, Epoch, Lease, Outcome, RequestId};
+use quorate_protocols::membership::lease::{self, Epoch, Outcome, RequestId};
 use quorate_protocols::membership::singleton::{Call, Event, Message, Role, Singleton, Timer};
 use quorate_protocols::membership::split_brain::{Roster, Strategy as Rules};
 
-use crate::harness::{events_in, outputs_of};
+use crate::prelude::*;
 
 const AUTHORITY: NodeId = NodeId(2);
-const RESOURCE: NodeId = NodeId(3);
 
 fn node(me: u64, strategy: Rules) -> Singleton {
     Singleton {
-        lease: Lease {
-            me: NodeId(me),
-            authority: AUTHORITY,
-            resource: RESOURCE,
-            holders: NodeSet::first(2),
-            term_ms: 10_000,
-            drift_ms: 500,
-            attempts: 2,
-        },
+        lease: crate::lease::node(me),
         strategy,
         settle_ms: 5_000,
         turn_ms: 10_000,
@@ -119,52 +107,23 @@ fn a_lease_is_renewed_before_it_ends() {
     assert!(machine.delay(&Timer::KeepLease).end < stop.start);
 }
 
-fn some_message() -> impl Strategy<Value = lease::Message> {
-    let request = (0..3_u64, 0..4_u64).prop_map(|(incarnation, number)| RequestId {
-        incarnation,
-        number,
-    });
-    let epoch = || (0..4_u64).prop_map(Epoch);
-    prop_oneof![
-        (request.clone(), proptest::option::of(epoch()))
-            .prop_map(|(request, renews)| lease::Message::Request { request, renews }),
-        (request.clone(), epoch())
-            .prop_map(|(request, epoch)| lease::Message::Granted { request, epoch }),
-        request.prop_map(|request| lease::Message::Denied { request }),
-        (epoch(), 0..3_u64).prop_map(|(epoch, number)| lease::Message::Write {
-            epoch,
-            number,
-            value: String::new(),
-        }),
-        (epoch(), 0..3_u64).prop_map(|(epoch, number)| lease::Message::Written { epoch, number }),
-        epoch().prop_map(|epoch| lease::Message::Fenced { epoch }),
-    ]
-}
-
 fn one_move() -> impl Strategy<Value = Move<Singleton>> {
     let views = prop::sample::select(vec![vec![0], vec![1], vec![0, 1], vec![]]);
     let calls = prop_oneof![
         2 => views.prop_map(|seen: Vec<u64>| sees(&seen)),
-        1 => any::<u64>().prop_map(|call_id| Call::Write { call_id, value: String::new() }),
+        1 => any_of! { Call::Write { call_id, value: Just(String::new()) } },
     ];
-    let timers = prop_oneof![
-        3 => Just(Timer::Settle),
-        1 => Just(Timer::Turn),
-        2 => Just(Timer::KeepLease),
-        1 => Just(Timer::Lease(lease::Timer::Expire)),
-        1 => (0..4_u64).prop_map(|number| Timer::Lease(lease::Timer::Stop(number))),
-        1 => Just(Timer::Lease(lease::Timer::Retry)),
-        1 => Just(Timer::Lease(lease::Timer::Reacquire)),
-    ];
-    prop_oneof![
-        3 => calls.prop_map(|call| Move::Input(Input::Call(call))),
-        8 => (0..5_u64, some_message()).prop_map(|(from, message)| {
-            let message = Message::Lease(message);
-            Move::Input(Input::Message { from: NodeId(from), message })
-        }),
-        5 => timers.prop_map(|timer| Move::Input(Input::Timer(timer))),
-        1 => Just(Move::Restart),
-    ]
+    let timers = any_of! {
+        3 => Timer::Settle,
+        1 => Timer::Turn,
+        2 => Timer::KeepLease,
+        1 => from(Just(Timer::Lease(lease::Timer::Expire))),
+        1 => Timer::Lease(any_of! { lease::Timer::Stop(0..4_u64) }),
+        1 => from(Just(Timer::Lease(lease::Timer::Retry))),
+        1 => from(Just(Timer::Lease(lease::Timer::Reacquire))),
+    };
+    let message = crate::lease::some_message().prop_map(Message::Lease);
+    any_move([3, 8, 5], calls, node_below(5), message, timers)
 }
 
 proptest! {

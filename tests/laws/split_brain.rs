@@ -1,8 +1,5 @@
 //! Split-brain prevention: the resolvers on all views of up to five members, and the laws of the machine.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, State, Step, boot};
 use quorate_models::split_brain::TIMING;
 use quorate_models::split_brain::views::{self, Rule, Tally, by, least};
@@ -11,7 +8,7 @@ use quorate_protocols::membership::split_brain::{
     Strategy as Rules, Timer, Turn, Verdict, View, resolve,
 };
 
-use crate::harness::{events_in, give};
+use crate::prelude::*;
 
 /// The strategies. Seniority is not the order of numbers.
 fn strategies() -> Vec<(&'static str, Rules)> {
@@ -399,22 +396,17 @@ fn a_new_member_serves_once_it_counts_and_a_removed_one_does_not() {
 }
 
 fn some_timer() -> impl Strategy<Value = Timer> {
-    prop_oneof![
-        Just(Timer::Heartbeat),
-        (0..4_u64).prop_map(|node| Timer::Missing(NodeId(node))),
-        Just(Timer::Settle),
-        Just(Timer::Limit),
-        Just(Timer::TakeOver),
-    ]
+    any_of! {
+        Timer::Heartbeat,
+        Timer::Missing(node_below(4)),
+        Timer::Settle,
+        Timer::Limit,
+        Timer::TakeOver,
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<SplitBrain>> {
-    let stage = prop_oneof![
-        Just(Stage::Joining),
-        Just(Stage::Up),
-        Just(Stage::Leaving),
-        Just(Stage::Removed),
-    ];
+    let stage = any_of! { Stage::Joining, Stage::Up, Stage::Leaving, Stage::Removed };
     let stages = vec((0..70_u64, stage), 0..3);
     let message = (0..5_u64, vec(0..64_u64, 0..4), stages).prop_map(|(from, reachable, stages)| {
         let reachable = reachable.into_iter().map(NodeId).collect();

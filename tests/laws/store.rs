@@ -3,10 +3,6 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-use proptest::collection::vec;
-use proptest::option;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{CallId, Input, NodeId, NodeSet, Output, State, Step, boot, step};
 use quorate_protocols::storage::store::{
     Call, Durable, Event, KEY_BYTES_MAX, KEYS_MAX, Message, Operation, REQUESTS_MAX, Record,
@@ -15,7 +11,7 @@ use quorate_protocols::storage::store::{
 use quorate_protocols::values::kv::{self, Records};
 
 use super::kv::strategies::{operation, records, request_id};
-use crate::harness::{any_move, node};
+use crate::prelude::*;
 
 fn machine(me: u64, members: usize) -> Store {
     Store {
@@ -95,7 +91,7 @@ impl Members {
         let Step { state, sealed } = step(&self.machines[node], state, input);
         self.states[node] = state;
         let from = NodeId(node as u64);
-        for output in sealed.persist(|_| Ok::<(), ()>(())).expect("a disk") {
+        for output in released(sealed) {
             match output {
                 Output::Send { to, message } => self.sent.push_back((from, to, message)),
                 Output::Event(event) => self.events.push((from, event)),
@@ -378,8 +374,7 @@ fn the_longest_messages_fit_a_datagram() {
     };
     let commit = Message::Commit { term, key, write };
     for message in [report, prepare, commit] {
-        let bytes = postcard::to_stdvec(&message).expect("it can be encoded");
-        assert!(bytes.len() <= 1_100, "{} bytes", bytes.len());
+        assert_fits(&message);
     }
     // Each record of a client takes so much more.
     let mut records = Records::default();
@@ -420,7 +415,7 @@ fn a_leader_that_is_busy_refuses_more() {
 fn nodes_that_are_no_members_neither_vote_nor_stand() {
     let outsider = machine(7, 3);
     let Step { state, sealed } = boot(&outsider, Durable::default());
-    let outputs = sealed.persist(|_| Ok::<(), ()>(())).expect("a disk");
+    let outputs = released(sealed);
     assert_eq!(outputs, [], "it is no candidate");
     let (from, term) = (NodeId(0), Term(1));
     let message = Message::RequestVote { term };
@@ -452,15 +447,11 @@ fn value() -> impl Strategy<Value = String> {
 }
 
 fn write() -> impl Strategy<Value = Write> {
-    (number(), option::of(value()), records()).prop_map(|(version, value, sessions)| Write {
-        version,
-        value,
-        sessions,
-    })
+    any_of! { Write { version: number(), value: option::of(value()), sessions: records() } }
 }
 
 fn record() -> impl Strategy<Value = Record> {
-    let statuses = prop_oneof![Just(Status::Prepared), Just(Status::Committed)];
+    let statuses = any_of! { Status::Prepared, Status::Committed };
     (term(), statuses, write()).prop_map(|(term, status, write)| Record {
         status,
         ..Record::prepared(term, write)
@@ -468,70 +459,35 @@ fn record() -> impl Strategy<Value = Record> {
 }
 
 fn election() -> impl Strategy<Value = Message> {
-    prop_oneof![
-        1 => term().prop_map(|term| Message::RequestVote { term }),
-        3 => term().prop_map(|term| Message::Vote { term }),
-        1 => term().prop_map(|term| Message::Heartbeat { term }),
-    ]
+    any_of! {
+        1 => Message::RequestVote { term },
+        3 => Message::Vote { term },
+        1 => Message::Heartbeat { term },
+    }
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    prop_oneof![
-        2 => election(),
-        1 => (term(), number(), key()).prop_map(|(term, number, key)| Message::Inquire { term, number, key }),
-        2 => (term(), number(), key(), option::of(record())).prop_map(|(term, number, key, record)| {
-            Message::Report {
-                term,
-                number,
-                key,
-                record,
-            }
-        }),
-        1 => (term(), number(), key(), write()).prop_map(|(term, number, key, write)| {
-            Message::Prepare {
-                term,
-                number,
-                key,
-                write,
-            }
-        }),
-        2 => (term(), number(), key())
-            .prop_map(|(term, number, key)| Message::Prepared { term, number, key }),
-        1 => (term(), key(), write())
-            .prop_map(|(term, key, write)| Message::Commit { term, key, write }),
-    ]
+    any_of! {
+        2 => from(election()),
+        1 => Message::Inquire { term, number, key },
+        2 => Message::Report { term, number, key, record: option::of(record()) },
+        1 => Message::Prepare { term, number, key, write },
+        2 => Message::Prepared { term, number, key },
+        1 => Message::Commit { term, key, write },
+    }
 }
 
 fn call() -> impl Strategy<Value = Call> {
-    prop_oneof![
-        (any::<u64>(), key()).prop_map(|(call_id, key)| Call::Get { call_id, key }),
-        (any::<u64>(), key(), value()).prop_map(|(call_id, key, value)| Call::Put {
-            call_id,
-            key,
-            value
-        }),
-        (any::<u64>(), key(), option::of(value()), value()).prop_map(
-            |(call_id, key, expected, new)| Call::CompareAndSwap {
-                call_id,
-                key,
-                expected,
-                new,
-            }
-        ),
-        (any::<u64>(), request_id(), operation(key, value)).prop_map(
-            |(call_id, request_id, operation)| {
-                Call::Command {
-                    call_id,
-                    request_id,
-                    operation,
-                }
-            }
-        ),
-    ]
+    any_of! {
+        Call::Get { call_id, key },
+        Call::Put { call_id, key, value },
+        Call::CompareAndSwap { call_id, key, expected: option::of(value()), new: value() },
+        Call::Command { call_id, request_id, operation: operation(key, value) },
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Store>> {
-    let timers = prop_oneof![Just(Timer::Election), Just(Timer::Heartbeat)];
+    let timers = any_of! { Timer::Election, Timer::Heartbeat };
     any_move([4, 12, 2], call(), node(), message(), timers)
 }
 

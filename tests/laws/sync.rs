@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 
 use proptest::collection::{btree_map, vec};
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{Input, NodeId, NodeSet, Output, State, Step, boot, step};
 use quorate_models::sync::{Encoding, SymbolicHash};
 use quorate_protocols::storage::sync::{
@@ -13,6 +11,8 @@ use quorate_protocols::storage::sync::{
 use quorate_protocols::values::clock::Stamp;
 use quorate_protocols::values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
 use quorate_protocols::values::merkle::{Hasher, Sha256};
+
+use crate::prelude::*;
 
 /// A symbolic hash function with positions of four bits, so that many keys share one and trees are deep.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,10 +43,7 @@ impl KeyHasher for Crowded {
 }
 
 fn shapes() -> impl Strategy<Value = Shape> {
-    (1_u8..=4, 1_u32..4).prop_map(|(fan_bits, bucket_max)| Shape {
-        fan_bits,
-        bucket_max,
-    })
+    any_of! { Shape { fan_bits: 1_u8..=4, bucket_max: 1_u32..4 } }
 }
 
 fn maps() -> impl Strategy<Value = BTreeMap<String, u8>> {
@@ -68,7 +65,7 @@ proptest! {
     /// A tree is independent of the history of its map.
     #[test]
     fn equal_maps_have_equal_trees(
-        shape in shapes(), changes in vec(("[a-p]{1,2}", proptest::option::of(0_u8..3)), 0..60),
+        shape in shapes(), changes in vec(("[a-p]{1,2}", option::of(0_u8..3)), 0..60),
     ) {
         let mut grown: KeyedTree<String> = KeyedTree::default();
         let mut map = BTreeMap::new();
@@ -209,7 +206,7 @@ fn synchronize(states: &mut [State<Sync<Sha256>>; 2]) -> usize {
     while let Some((place, input)) = queue.pop() {
         let Step { state, sealed } = step(&machines[place], states[place].clone(), input);
         states[place] = state;
-        let outputs = sealed.persist(|_| Ok::<(), ()>(())).unwrap();
+        let outputs = released(sealed);
         for output in outputs {
             if let Output::Send { to, message } = output {
                 messages += 1;
@@ -271,7 +268,7 @@ fn writes_that_are_too_long_or_follow_the_last_time_are_refused() {
         };
         let after = step(&machine, state.clone(), Input::Call(call));
         assert_eq!(after.state, *state);
-        let outputs = after.sealed.persist(|_| Ok::<(), ()>(())).unwrap();
+        let outputs = released(after.sealed);
         assert_eq!(outputs, [Output::Event(Event::Refused { call_id: 7 })]);
     };
     refused(&state, &"k".repeat(129), "value");
@@ -289,14 +286,10 @@ fn writes_that_are_too_long_or_follow_the_last_time_are_refused() {
 
 fn entry() -> impl Strategy<Value = Entry> {
     let time = prop_oneof![8 => 0_u64..4, 1 => any::<u64>()];
-    let value = proptest::option::of(prop_oneof![8 => "[xy]", 1 => "v{769}"]);
-    (time, 0_u64..3, value).prop_map(|(time, node, value)| Entry {
-        version: Stamp {
-            time,
-            node: NodeId(node),
-        },
-        value,
-    })
+    let value = option::of(prop_oneof![8 => "[xy]", 1 => "v{769}"]);
+    any_of! {
+        Entry { version: any_of! { Stamp { time: time, node: node_below(3) } }, value: value },
+    }
 }
 
 fn key() -> impl Strategy<Value = String> {
@@ -309,39 +302,27 @@ fn message() -> impl Strategy<Value = Message<String>> {
         let place = prop_oneof![8 => (0_u8..4, 0_u64..8), 1 => wild];
         place.prop_map(|(depth, prefix)| Place { depth, prefix })
     };
-    prop_oneof![
-        (place(), "[a-c]{0,2}").prop_map(|(place, digest)| Message::Compare { place, digest }),
-        (place(), vec("[a-c]{0,2}", 0..4))
-            .prop_map(|(place, digests)| Message::Children { place, digests }),
-        (place(), vec((key(), entry()), 0..4)).prop_map(|(place, offered)| Message::Offer {
-            place,
-            versions: offered
-                .into_iter()
-                .map(|(key, entry)| (key, entry.version))
-                .collect(),
-        }),
-        vec(key(), 0..4).prop_map(|keys| Message::Pull { keys }),
-        (key(), entry()).prop_map(|(key, entry)| Message::Push { key, entry }),
-    ]
+    let offered = (key(), entry().prop_map(|entry| entry.version));
+    any_of! {
+        Message::Compare { place, digest: "[a-c]{0,2}" },
+        Message::Children { place, digests: vec("[a-c]{0,2}", 0..4) },
+        Message::Offer { place, versions: vec(offered, 0..4).prop_map(FromIterator::from_iter) },
+        Message::Pull { keys: vec(key(), 0..4) },
+        Message::Push { key, entry },
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Sync<SymbolicHash>>> {
     let call = prop_oneof![
-        key().prop_map(|key| Call::Get { call_id: 1, key }),
+        any_of! { Call::Get { call_id: Just(1), key } },
         (key(), entry()).prop_map(|(key, entry)| Call::Put {
             call_id: 2,
             key,
             value: entry.value,
         }),
     ];
-    prop_oneof![
-        4 => call.prop_map(|call| Move::Input(Input::Call(call))),
-        8 => (0_u64..3, message()).prop_map(|(from, message)| {
-            Move::Input(Input::Message { from: NodeId(from), message })
-        }),
-        1 => (0_u64..3).prop_map(|peer| Move::Input(Input::Timer(Timer::Compare(NodeId(peer))))),
-        1 => Just(Move::Restart),
-    ]
+    let timer = node_below(3).prop_map(Timer::Compare);
+    any_move([4, 8, 1], call, node_below(3), message(), timer)
 }
 
 proptest! {

@@ -1,5 +1,6 @@
 //! The shape of the repository: what is absent stays absent.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -76,8 +77,18 @@ fn im_is_imported_by_one_module() {
 
 #[test]
 fn nothing_is_left_undone_or_skipped() {
-    let banned = ["todo!(", "unimplemented!(", "#[ignore", ".timeout("];
-    for (path, text) in sources("src").into_iter().chain(sources("models")) {
+    // Tests belong in tests/: the libraries are not compiled a second time for them.
+    let banned = [
+        "#[test]",
+        "todo!(",
+        "unimplemented!(",
+        "#[ignore",
+        ".timeout(",
+    ];
+    let libraries = ["src", "models"].map(sources).concat().into_iter();
+    for (path, text) in
+        libraries.filter(|(path, _)| !path.starts_with(root().join("models/examples/tests")))
+    {
         for line in code(&text) {
             let named = banned.iter().find(|word| line.contains(**word));
             assert_eq!(named, None, "{}: {line}", path.display());
@@ -124,6 +135,51 @@ fn every_protocol_page_says_what_it_guarantees() {
 
 fn all_sources() -> Vec<(PathBuf, String)> {
     ["src", "models", "tests"].map(sources).concat()
+}
+
+/// The modules that a module names by `crate::` or `super::`, as paths without an extension.
+fn imports(module: &Path, text: &str) -> Vec<PathBuf> {
+    let is_root = |folder: &&Path| {
+        ["lib.rs", "main.rs"]
+            .iter()
+            .any(|it| folder.join(it).exists())
+    };
+    let is_module = |path: &&Path| path.is_dir() || path.with_extension("rs").exists();
+    let text = code(text).collect::<Vec<_>>().join(" ");
+    let text = text.replace("super::", "../").replace("::", "/");
+    let words = text.split(|letter: char| !letter.is_alphanumeric() && !"_./".contains(letter));
+    let found = words.filter_map(|word| {
+        let path = match (word.strip_prefix("crate/"), word.matches("../").count()) {
+            (Some(rest), _) => module.ancestors().find(is_root)?.join(rest),
+            (None, 0) => return None,
+            (None, up) => module.ancestors().nth(up)?.join(word.replace("../", "")),
+        };
+        path.ancestors().find(is_module).map(Path::to_owned)
+    });
+    found.collect()
+}
+
+/// A module and its own submodules may use each other.
+#[test]
+fn no_files_import_each_other_in_a_circle() {
+    let mut arrows = BTreeSet::new();
+    for (path, text) in all_sources() {
+        let mut from = path.with_extension("");
+        if from.ends_with("mod") {
+            from.pop();
+        }
+        let mut used = imports(&from, &text);
+        used.retain(|to| !to.starts_with(&from) && !from.starts_with(to));
+        arrows.extend(used.into_iter().map(|to| (from.clone(), to)));
+    }
+    assert!(arrows.len() > 500, "imports are found");
+    let mut before = 0;
+    while arrows.len() != before {
+        before = arrows.len();
+        let (users, used): (BTreeSet<_>, BTreeSet<_>) = arrows.iter().cloned().unzip();
+        arrows.retain(|(from, to)| used.contains(from) && users.contains(to));
+    }
+    assert!(arrows.is_empty(), "move what these share: {arrows:#?}");
 }
 
 /// Fails with every line of a source that `is_wrong`, given all lines and its index.

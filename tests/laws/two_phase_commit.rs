@@ -1,8 +1,5 @@
 //! Two-phase commit: the laws of every machine, and the number of states of the specification.
 
-use proptest::collection::vec;
-use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
 use quorate_machine::{Durable as _, NodeId, NodeSet};
 use quorate_models::two_phase_commit::specification::TransactionCommit;
 use quorate_protocols::commit::two_phase_commit::{
@@ -11,7 +8,7 @@ use quorate_protocols::commit::two_phase_commit::{
 use stateright::{Checker as _, Model as _};
 
 use crate::atomic_commit::{call, some_writes, transaction};
-use crate::harness::{any_move, node};
+use crate::prelude::*;
 
 /// TLC finds 34 states for three participants.
 #[test]
@@ -45,38 +42,27 @@ fn the_end_of_a_commit_record_is_a_change_of_the_disk() {
 }
 
 fn outcome() -> impl Strategy<Value = Outcome> {
-    prop_oneof![Just(Outcome::Commit), Just(Outcome::Abort)]
+    any_of! { Outcome::Commit, Outcome::Abort }
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    let votes = prop_oneof![Just(Vote::Yes), Just(Vote::No)];
+    let votes = any_of! { Vote::Yes, Vote::No };
     let participants = vec(node(), 0..4).prop_map(NodeSet::from_iter);
-    prop_oneof![
-        (transaction(), participants, some_writes()).prop_map(
-            |(transaction, participants, writes)| Message::Prepare {
-                transaction,
-                participants,
-                writes
-            }
-        ),
-        (transaction(), votes).prop_map(|(transaction, vote)| Message::Vote { transaction, vote }),
-        (transaction(), outcome()).prop_map(|(transaction, outcome)| Message::Decision {
-            transaction,
-            outcome
-        }),
-        transaction().prop_map(|transaction| Message::Acknowledge { transaction }),
-        transaction().prop_map(|transaction| Message::Inquire { transaction }),
-    ]
+    any_of! {
+        Message::Prepare { transaction, participants: participants, writes: some_writes() },
+        Message::Vote { transaction, vote: votes },
+        Message::Decision { transaction, outcome },
+        Message::Acknowledge { transaction },
+        Message::Inquire { transaction },
+    }
 }
 
 fn timer() -> impl Strategy<Value = Timer> {
-    transaction().prop_flat_map(|transaction| {
-        prop_oneof![
-            Just(Timer::Retry(transaction)),
-            Just(Timer::TimeOut(transaction)),
-            Just(Timer::Inquire(transaction)),
-        ]
-    })
+    any_of! {
+        Timer::Retry(transaction()),
+        Timer::TimeOut(transaction()),
+        Timer::Inquire(transaction()),
+    }
 }
 
 fn one_move() -> impl Strategy<Value = Move<Commit>> {
