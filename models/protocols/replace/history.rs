@@ -1,4 +1,6 @@
-//! The history variable: the calls of clients, or the write on which replicas must converge.
+//! The history variable: the calls of clients, the leaders, or the write on which replicas must converge.
+
+use std::collections::BTreeSet;
 
 use quorate_checker::ghost::Ghost;
 use quorate_machine::{CallId, NodeId, NodeSet};
@@ -10,6 +12,7 @@ use super::stores::{Replica, Reply};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum History {
     Calls(crate::register::History),
+    Leaders(BTreeSet<(u64, NodeId)>),
     LastWrite {
         writers: NodeSet,
         value: String,
@@ -22,12 +25,12 @@ impl<M: Replica> Ghost<Host<M>> for History {
     fn call_id(call: &Call<M::Timer>) -> Option<CallId> {
         match call {
             Call::Put(call_id, _) | Call::Get(call_id) => Some(*call_id),
-            Call::Fire(_) => None,
+            Call::Fire(_) | Call::Join => None,
         }
     }
 
-    fn finished((call_id, _): &(CallId, Reply)) -> Option<CallId> {
-        Some(*call_id)
+    fn finished((call_id, reply): &(CallId, Reply)) -> Option<CallId> {
+        (!matches!(reply, Reply::Elected(_))).then_some(*call_id)
     }
 
     fn on_call(&mut self, client: usize, node: NodeId, call: &Call<M::Timer>) {
@@ -63,7 +66,8 @@ impl<M: Replica> Ghost<Host<M>> for History {
 
     fn on_event(&mut self, node: NodeId, event: &(CallId, Reply)) {
         match (self, event.clone()) {
-            (_, (_, Reply::Unknown)) => {}
+            (Self::Leaders(leaders), (_, Reply::Elected(term))) => _ = leaders.insert((term, node)),
+            (Self::Leaders(_), _) | (_, (_, Reply::Unknown | Reply::Elected(_))) => {}
             (Self::Calls(calls), (call_id, Reply::Done)) => {
                 Ghost::<Register>::on_event(calls, node, &Event::Done { call_id });
             }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker::mutant::Variant;
-use quorate_machine::{CallId, Machine, NodeId, Outbox, Output, State, Value};
+use quorate_machine::{CallId, Data, Machine, NodeId, Outbox, Output, State, Value};
 use serde::{Deserialize, Serialize};
 
 use super::stores::{Replica, Reply};
@@ -23,8 +23,11 @@ pub(super) enum Mutant {
     OneRound,
     NeverRepeated,
     LostJournalHeard,
+    RefusalIgnored,
     /// See [`Replica::forget`].
     Forgets,
+    /// See [`Replica::forget_vote`].
+    ForgetsVote,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -42,6 +45,8 @@ pub(super) enum Call<T> {
     Get(CallId),
     /// Fires a timer. Before a recovery no other fires, which bounds terms and ballots.
     Fire(T),
+    /// Proposes that n3 joins the ring.
+    Join,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -56,6 +61,8 @@ pub(super) enum Timer<T> {
     Store(T),
     /// The operator begins again, with another journal.
     Replace,
+    /// The operator has waited for a change of the ring to end.
+    Settled,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -67,7 +74,7 @@ pub(super) struct Disk<D> {
     pub(super) store: D,
 }
 
-impl<D: Value> quorate_machine::Data for Disk<D> {}
+impl<D: Value> Data for Disk<D> {}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Memory<V, T: Ord> {
@@ -111,6 +118,11 @@ impl<M: Replica> Machine for Host<M> {
             Call::Put(call_id, value) => (call_id, Some(value)),
             Call::Get(call_id) => (call_id, None),
             Call::Fire(timer) => return self.on_timer(state, Timer::Store(timer), out),
+            Call::Join => {
+                return Self::run(state, out, |state, out| {
+                    self.store.on_call(state, self.store.machine().join(), out);
+                });
+            }
         };
         if state.volatile.store.is_none() {
             return out.emit((call_id, Reply::Unknown));
@@ -147,8 +159,11 @@ impl<M: Replica> Machine for Host<M> {
             }
             Message::Copy(journal, copies) if self.me == LOST => {
                 state.durable.copied = journal;
-                state.durable.store = self.rebuild(copies);
                 out.cancel_timer(Timer::Replace);
+                let Some(disk) = self.rebuild(copies) else {
+                    return out.set_timer(Timer::Settled);
+                };
+                state.durable.store = disk;
                 self.restart(state, out);
             }
             Message::Copy(journal, mut copies) => {
@@ -166,7 +181,7 @@ impl<M: Replica> Machine for Host<M> {
         let Timer::Store(timer) = timer else {
             state.durable.journal += 1;
             if self.mutant != Some(Mutant::NeverRepeated) {
-                out.set_timer(timer);
+                out.set_timer(Timer::Replace);
             }
             return match (self.mutant, state.durable.journal) {
                 (Some(Mutant::OneRound), journal) => {
@@ -187,6 +202,7 @@ impl<M: Replica> Machine for Host<M> {
         match timer {
             Timer::Store(timer) => self.store.delay(timer),
             Timer::Replace => Duration::from_millis(1)..Duration::from_millis(2),
+            Timer::Settled => Duration::from_secs(3)..Duration::from_secs(4),
         }
     }
 
@@ -229,7 +245,7 @@ impl<M: Replica> Host<M> {
         }
     }
 
-    fn rebuild(&self, mut copies: Vec<(NodeId, M::Durable)>) -> M::Durable {
+    fn rebuild(&self, mut copies: Vec<(NodeId, M::Durable)>) -> Option<M::Durable> {
         let used = match self.mutant {
             Some(Mutant::NothingCopied) => 0,
             Some(Mutant::OneCopy) => 1,
@@ -238,15 +254,15 @@ impl<M: Replica> Host<M> {
         copies[used..]
             .iter_mut()
             .for_each(|(_, disk)| *disk = M::Durable::default());
-        let mut disk = self
-            .store
-            .machine()
-            .rebuild(&copies)
-            .expect("all were copied");
+        let mut disk = self.store.machine().rebuild(&copies).ok().or_else(|| {
+            (self.mutant == Some(Mutant::RefusalIgnored)).then(|| copies[0].1.clone())
+        })?;
         if self.mutant == Some(Mutant::Forgets) {
             M::forget(&mut disk);
+        } else if self.mutant == Some(Mutant::ForgetsVote) {
+            M::forget_vote(&mut disk);
         }
-        disk
+        Some(disk)
     }
 
     fn restart(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {

@@ -2,6 +2,8 @@
 //!
 //! In every world of a store, n0 of three replicas may lose its disk at any moment.
 
+use std::collections::BTreeSet;
+
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Protocol};
 use quorate_checker::mutant::Variant;
@@ -12,9 +14,11 @@ use quorate_protocols::storage::cap::{self, Cap, Setting};
 use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::database::{self, Database};
 use quorate_protocols::storage::gossip::{self, Gossip};
+use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::storage::register::{Reads, Register};
 use quorate_protocols::storage::store::{self, Store};
 use quorate_protocols::values::merkle::keyed::Shape;
+use quorate_protocols::values::ring::{Member, Rack, Ring, Token};
 
 mod history;
 mod host;
@@ -24,7 +28,7 @@ mod stores;
 use history::History;
 use host::{Call, Host, LOST, Mutant};
 use roster::{ADMITTED, REJECTED, Roster};
-use stores::{Convergent, DELETED, Replica, Reply};
+use stores::{Convergent, DELETED, KEY, Replica, Reply};
 
 /// Each put and get takes effect at one moment between call and return.
 const LINEARIZABLE: &str = "linearizable";
@@ -33,12 +37,22 @@ const SERVES: &str = "the store serves again";
 /// In a recovery all disks come to have the same values: a single writer's last, unless it lost its disk since.
 const CONVERGE: &str = "replicas converge";
 
+/// No two nodes are ever elected in the same term.
+const ONE_LEADER: &str = "one leader per term";
+/// No two nodes have different changes of the ring after the same stage.
+const AGREE: &str = "nodes learn the same steps";
+
+const TREE: Shape = Shape {
+    fan_bits: 1,
+    bucket_max: 2,
+};
+
 type Model<M> = World<Host<M>, History>;
 
 /// A world's name, its clients, the links that lose everything until the recovery, and its bug.
 ///
-/// `"0:AB 12:r"` is a client that puts A and B at n0, and one that gets at n1 or n2. `-` deletes, and a digit
-/// fires that one of the store's listed timers. `"12"` is the link between n1 and n2.
+/// `"0:AB 12:r"` is a client that puts A and B at n0, and one that gets at n1 or n2. `-` deletes, `+` lets n3
+/// join, and a digit fires that one of the store's listed timers. `"12"` is the link between n1 and n2.
 #[derive(Clone, Copy)]
 struct Plan(&'static str, &'static str, &'static str, Option<Mutant>);
 
@@ -70,8 +84,8 @@ fn world<M: Replica>(
     history: History,
 ) -> Model<M> {
     let Plan(name, clients, cuts, mutant) = plan;
-    // A fourth node coordinates, and is no replica.
-    let count = 3 + u64::from(clients.contains("3:"));
+    // A fourth node coordinates and is no replica, or joins.
+    let count = 3 + u64::from(clients.contains("3:") || clients.contains('+'));
     let host = |me: NodeId| {
         let cut = cuts.split(' ').map(nodes).filter(|link| link.contains(me));
         let store =
@@ -92,6 +106,7 @@ fn world<M: Replica>(
                 .zip(&mut call_ids)
                 .map(|(letter, call_id)| match letter.to_digit(10) {
                     Some(timer) => Call::Fire(timers[timer as usize].clone()),
+                    None if letter == '+' => Call::Join,
                     None if letter == 'r' => Call::Get(call_id),
                     None => Call::Put(call_id, letter.into()),
                 });
@@ -115,6 +130,11 @@ fn world<M: Replica>(
         })
 }
 
+/// True if no two pairs begin alike.
+fn is_function<K: Ord, V>(pairs: &BTreeSet<(K, V)>) -> bool {
+    pairs.iter().is_sorted_by(|one, next| one.0 < next.0)
+}
+
 /// True if every node has a disk, and no call waits.
 fn is_whole<M: Replica>(state: &Snapshot<'_, Host<M>, History>) -> bool {
     nobody_waits(state.clients) && state.running().all(|(_, it)| it.volatile.store.is_some())
@@ -127,19 +147,27 @@ fn linearizable<M: Replica>(
     is_ready: fn(&M::Volatile) -> bool,
     store: &dyn Fn(NodeId, NodeSet) -> M,
 ) -> Model<M> {
-    world(
-        plan,
-        timers,
-        store,
-        History::Calls(crate::register::History::default()),
-    )
-    .always_observed(
-        LINEARIZABLE,
-        |seen| matches!(seen.ghost, History::Calls(calls) if calls.linearizable),
-    )
-    .recovers_with(
+    // Clients that only fire timers observe nothing: such a world is about elections.
+    let world = if plan.1.contains(|it: char| it.is_alphabetic() || it == '+') {
+        world(
+            plan,
+            timers,
+            store,
+            History::Calls(crate::register::History::default()),
+        )
+        .always_observed(
+            LINEARIZABLE,
+            |seen| matches!(seen.ghost, History::Calls(calls) if calls.linearizable),
+        )
+    } else {
+        world(plan, timers, store, History::Leaders(BTreeSet::new())).always_observed(
+            ONE_LEADER,
+            |seen| matches!(seen.ghost, History::Leaders(all) if is_function(all)),
+        )
+    };
+    world.recovers_with(
         SERVES,
-        20,
+        if plan.1.contains('+') { 300 } else { 20 },
         move |state| {
             is_whole(state)
                 && state
@@ -171,6 +199,8 @@ fn convergent<M: Convergent>(
             .disks()
             .map(|(_, disk)| M::values(&disk.store))
             .collect();
+        // A fourth node has no values, but may have hints.
+        let is_delivered = values.drain(3..).all(|it| it.is_some());
         if let History::LastWrite {
             value,
             is_kept: true,
@@ -182,7 +212,7 @@ fn convergent<M: Convergent>(
             )));
         }
         values.dedup();
-        is_whole(state) && matches!(values[..], [Some(_)])
+        is_whole(state) && is_delivered && matches!(values[..], [Some(_)])
     };
     let history = History::LastWrite {
         writers: NodeSet::EMPTY,
@@ -296,12 +326,55 @@ fn transactions(plan: Plan) -> Model<Database> {
 
 fn tombstones(plan: Plan) -> Model<Database> {
     convergent(plan, &[database::Timer::Collect], &|me, members| Database {
-        anti_entropy: Some(Shape {
-            fan_bits: 1,
-            bucket_max: 2,
-        }),
+        anti_entropy: Some(TREE),
         tombstones: database::Tombstones::Collected,
         ..replica(me, members)
+    })
+}
+
+/// The database as it is served, with hints, on a ring of so many of four nodes. The first three have the key.
+fn on_ring(me: NodeId, members: u64, anti_entropy: Option<Shape>) -> Rebalance {
+    let ring = |tokens| {
+        let member = |node| (node, Member::new(node, Rack(0), tokens));
+        Ring::new(3, (0..members).map(NodeId).map(member)).ok()
+    };
+    let fits = |ring: &Ring| ring.replica_set(Token::of(KEY.as_bytes())) == NodeSet::first(3);
+    Rebalance {
+        log: rebalance::Log::Members,
+        nodes: NodeSet::first(4),
+        first: (1..256)
+            .filter_map(ring)
+            .find(fits)
+            .expect("one in four fits"),
+        write_quorum: rebalance::WriteQuorum::BothRings,
+        database: Database {
+            hints: database::Hints::Kept { max: 2 },
+            anti_entropy,
+            ..replica(me, NodeSet::first(4))
+        },
+    }
+}
+
+const RING_TIMERS: &[rebalance::Timer] = &[
+    rebalance::Timer::Database(database::Timer::Deliver),
+    rebalance::Timer::Ballot,
+];
+
+fn ring(plan: Plan, members: u64) -> Model<Rebalance> {
+    linearizable(plan, RING_TIMERS, |_| true, &|me, _| {
+        on_ring(me, members, None)
+    })
+}
+
+fn hints(plan: Plan, anti_entropy: Option<Shape>) -> Model<Rebalance> {
+    convergent(plan, RING_TIMERS, &|me, _| on_ring(me, 4, anti_entropy))
+}
+
+fn join(plan: Plan) -> Model<Rebalance> {
+    ring(plan, 3).always_of_nodes(AGREE, |nodes| {
+        let disks = nodes.iter().filter_map(|node| node.durable());
+        let changes = disks.flat_map(|disk| &disk.store.changes);
+        is_function(&changes.collect())
     })
 }
 
@@ -326,6 +399,10 @@ pub fn protocol() -> Protocol {
             Check::holds(374_418, 2_093_685, || {
                 store(Plan("store-leader", "0:0A0r", "", None))
                     .describe("strong store; n0 leads, puts, leads again and gets")
+            }),
+            Check::holds(1_110, 2_018, || {
+                store(Plan("store-votes", "1:00 2:00", "12", None))
+                    .describe("strong store; n1 and n2 campaign twice, and reach only n0")
             }),
             Check::holds(7_669, 21_397, || {
                 cap_cp(Plan("cap-cp", "1:A 2:r", "12", None))
@@ -370,6 +447,32 @@ pub fn protocol() -> Protocol {
             Check::holds(4_540, 11_477, || {
                 tombstones(Plan("tombstones", "1:A-00", "", None))
                     .describe("database; n1 puts, deletes and collects the tombstone")
+            }),
+            Check::holds(81_036, 292_442, || {
+                ring(Plan("ring", "3:A 2:r", "", None), 4)
+                    .describe("ring of four with hints; n3, which is no replica, puts, and n2 gets")
+            }),
+            Check::holds(98_702, 317_645, || {
+                hints(Plan("hints", "3:A0 1:B", "", None), Some(TREE))
+                    .describe("ring of four; n3 and n1 put, and n3 delivers its hint")
+            }),
+            Check::holds(359, 709, || {
+                hints(Plan("hints-lost", "0:A0B 3:", "", None), Some(TREE))
+                    .describe("ring of four; n0 puts twice, and loses its hints")
+            }),
+            Check::holds(1_854, 4_217, || {
+                join(Plan("ring-votes", "1:+ 2:+1", "12 03 13 23", None))
+                    .describe("n1 and n2 propose different rings, and reach only n0")
+            }),
+            Check::holds(27_264, 65_093, || {
+                join(Plan("ring-join", "1:A+r", "12 23 02", None))
+                    .sometimes_without_messages("the new member has the key", |state| {
+                        state
+                            .disks()
+                            .skip(3)
+                            .any(|(_, disk)| !disk.store.database.table.cells.is_empty())
+                    })
+                    .describe("n1 puts, lets n3 join and gets, while n2 is cut off")
             }),
             Check::holds(79_477, 330_096, || {
                 roster::world("roster-older", Roster::Correct, 0)
@@ -451,6 +554,56 @@ pub fn protocol() -> Protocol {
                     Some(Mutant::NeverRepeated),
                 ))
                 .describe("an interrupted replacement is not run again")
+            }),
+            Check::violates(ONE_LEADER, 13, || {
+                store(Plan(
+                    "vote-forgotten",
+                    "1:0 2:0",
+                    "12",
+                    Some(Mutant::ForgetsVote),
+                ))
+                .describe("the new disk may vote in the latest term")
+            }),
+            Check::violates(ONE_LEADER, 13, || {
+                store(Plan(
+                    "term-forgotten",
+                    "1:0 2:0",
+                    "12",
+                    Some(Mutant::Forgets),
+                ))
+                .describe("the new disk begins in the first term")
+            }),
+            Check::violates(SERVES, 4, || {
+                cap_cp(Plan(
+                    "epoch-forgotten",
+                    "2:A",
+                    "12",
+                    Some(Mutant::ForgetsVote),
+                ))
+                .describe("the new disk has versions of an epoch that it has not promised")
+            }),
+            Check::violates(AGREE, 22, || {
+                join(Plan(
+                    "ballot-forgotten",
+                    "1:+ 2:+1",
+                    "12 03 13 23",
+                    Some(Mutant::ForgetsVote),
+                ))
+                .describe("the new disk has promised nothing about the next ring")
+            }),
+            Check::violates(AGREE, 19, || {
+                join(Plan(
+                    "ring-unsettled",
+                    "1:+ 2:+",
+                    "12 03 13 23",
+                    Some(Mutant::RefusalIgnored),
+                ))
+                .describe("if the copies know different rings, the first is taken")
+            }),
+            Check::violates(CONVERGE, 4, || {
+                hints(Plan("hints-alone", "3:A", "", None), None).describe(
+                    "without anti-entropy, no hint repeats what the lost disk acknowledged",
+                )
             }),
             Check::violates(REJECTED, 5, || {
                 roster::world("number-ignored", Roster::NumberIgnored, 1)

@@ -1,14 +1,17 @@
 //! Each store as one register.
 #![allow(clippy::wildcard_enum_match_arm, reason = "most events answer no call")]
 
-use quorate_machine::CallId;
+use quorate_machine::{CallId, NodeId};
 use quorate_protocols::storage::replace::Rebuild;
-use quorate_protocols::storage::{cap, causal, database, gossip, register, store};
+use quorate_protocols::storage::{cap, causal, database, gossip, rebalance, register, store};
 use quorate_protocols::values::clock::Vector;
 use quorate_protocols::values::kv::{self, Operation, RequestId};
+use quorate_protocols::values::ring::Rack;
 use serde::{Deserialize, Serialize};
 
-const KEY: &str = "x";
+pub(super) const KEY: &str = "x";
+/// An id that no call has.
+const NO_CALL: CallId = 100;
 /// The value whose put is a delete, where tombstones are collected.
 pub(super) const DELETED: &str = "-";
 
@@ -17,6 +20,8 @@ pub(super) enum Reply {
     Done,
     Got(Option<String>),
     Unknown,
+    /// The node leads this term. It answers no call.
+    Elected(u64),
 }
 
 pub(super) trait Replica: Rebuild {
@@ -25,6 +30,12 @@ pub(super) trait Replica: Rebuild {
     fn reply(event: Self::Event) -> Option<(CallId, Reply)>;
     /// Seeds a bug: drops something of a rebuilt disk that is no value.
     fn forget(_: &mut Self::Durable) {}
+    /// Seeds a bug: drops the votes and promises of a rebuilt disk.
+    fn forget_vote(_: &mut Self::Durable) {}
+    /// A proposal that n3 joins the ring. No two nodes make the same.
+    fn join(&self) -> Self::Call {
+        unreachable!("it has no ring")
+    }
 }
 
 /// A store whose replicas converge.
@@ -55,6 +66,14 @@ impl Replica for register::Register {
 }
 
 impl Replica for store::Store {
+    fn forget(disk: &mut Self::Durable) {
+        disk.term.0 = 0;
+    }
+
+    fn forget_vote(disk: &mut Self::Durable) {
+        disk.vote = None;
+    }
+
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
         match (KEY.into(), value) {
             (key, Some(value)) => store::Call::Put {
@@ -67,8 +86,9 @@ impl Replica for store::Store {
     }
 
     fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
-        use store::Event::{Done, Got, Refused, Unknown};
+        use store::Event::{Done, Elected, Got, Refused, Unknown};
         Some(match event {
+            Elected { term } => (NO_CALL, Reply::Elected(term.0)),
             Done { call_id } => (call_id, Reply::Done),
             Got { call_id, value } => (call_id, Reply::Got(value)),
             Refused { call_id, .. } | Unknown { call_id } => (call_id, Reply::Unknown),
@@ -78,6 +98,10 @@ impl Replica for store::Store {
 }
 
 impl Replica for cap::Cap {
+    fn forget_vote(disk: &mut Self::Durable) {
+        disk.epoch = cap::Epoch::default();
+    }
+
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
         match (KEY.into(), value) {
             (key, Some(value)) => cap::Call::Put {
@@ -236,5 +260,40 @@ impl Convergent for database::Database {
     fn values(disk: &Self::Durable) -> Option<Vec<String>> {
         let cell = disk.table.cell(KEY);
         (!cell.is_tombstone()).then(|| cell.values())
+    }
+}
+
+impl Replica for rebalance::Rebalance {
+    fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
+        rebalance::Call::Database(self.database.call(call_id, value))
+    }
+
+    fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
+        match event {
+            rebalance::Event::Database(event) => database::Database::reply(event),
+            _ => None,
+        }
+    }
+
+    fn forget_vote(disk: &mut Self::Durable) {
+        disk.vote = rebalance::Vote::default();
+    }
+
+    fn join(&self) -> Self::Call {
+        let proposal = rebalance::Proposal::Join {
+            node: NodeId(3),
+            rack: Rack(self.database.me.0 + 1),
+            virtual_nodes: 1,
+        };
+        rebalance::Call::Change {
+            call_id: 0,
+            proposal,
+        }
+    }
+}
+
+impl Convergent for rebalance::Rebalance {
+    fn values(disk: &Self::Durable) -> Option<Vec<String>> {
+        database::Database::values(&disk.database).filter(|_| disk.database.hints.is_empty())
     }
 }

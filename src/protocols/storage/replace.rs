@@ -20,10 +20,12 @@
 //!   2017, for unstable quorums. Their crash vectors need only a majority, and a field in every message;
 //!   asking all nodes leaves the protocols as they are.
 //! - **Guarantees.** A store that is *linearizable* stays so. Once faults end, *the store serves again*.
+//!   No vote is taken back: there is *one leader per term*, and of a ring *nodes learn the same steps*.
 //!   Of the other stores, *replicas converge*, and lose no write that another node acknowledged. Of marks:
 //!   *an intact journal is admitted*, and *a journal that lost commits is rejected*.
 //! - **Assumes.** All other nodes take part, and have their disks. A journal that lost reported commits meets
-//!   the node that knows of them before it has made as many new ones.
+//!   the node that knows of them before it has made as many new ones. The database runs anti-entropy
+//!   (`replace/hints-alone`).
 //! - **Leaves out.** Writes and hints that only the lost disk had; a client's token or context that counts such
 //!   a write must be discarded, as its dot is used again. Two lost disks at once.
 
