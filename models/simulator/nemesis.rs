@@ -34,7 +34,7 @@ use quorate_runtime::remote::{Remote, display};
 use quorate_runtime::resp::Value;
 use tempfile::TempDir;
 
-use crate::recordings::check_history;
+use crate::recordings::check_upgrade;
 use crate::workload::Workload;
 
 mod faults;
@@ -169,25 +169,36 @@ pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
     let servers = members.client_addresses.clone();
     let served = thread::scope(|scope| {
         let workload = Workload::of(plan.protocol);
-        for client in 0..workload.map_or(plan.clients, |it| it.scripts.len()) {
+        let keeps_last = plan.protocol == Protocol::Membership;
+        let clients = if keeps_last { 0 } else { plan.clients };
+        for client in 0..workload.map_or(clients, |it| it.scripts.len()) {
             let (servers, answered, failed, stop) = (&servers, &answered, &failed, &stop);
             scope
                 .spawn(move || run_client(servers, workload, client, plan, answered, failed, stop));
         }
-        let written = scope.spawn(|| write_once(&servers, &stop));
+        let overwritten = keeps_last
+            .then(|| scope.spawn(|| overwrite(&servers, plan, &answered, &failed, &stop)));
+        let written =
+            (!keeps_last).then(|| scope.spawn(|| write_once(&servers, plan.protocol, &stop)));
         let served = members
             .inject_faults(&mut tally)
             .and_then(|()| members.recover(&answered));
         stop.store(true, Ordering::Relaxed);
+        if let Some(client) = overwritten {
+            tally.kept = client.join().expect("a client does not panic")?;
+        }
         tally.recovery = served?;
-        tally.kept = members.read_back(written.join().expect("a client does not panic"))?;
+        if let Some(client) = written {
+            tally.kept = members.read_back(client.join().expect("a client does not panic"))?;
+        }
         Ok(())
     });
     tally.answered = answered.into_inner();
     tally.failed = failed.into_inner();
     let recordings = members.recordings.clone();
     drop(members);
-    let checked = served.and_then(|()| check_history(&recordings, 0).map(drop));
+    let older = plan.upgrade_from.as_ref().map_or(0, |_| plan.members);
+    let checked = served.and_then(|()| check_upgrade(&recordings, older, 0).map(drop));
     if let Err(why) = checked {
         let kept = directory.keep();
         return Err(Failure::Violation(format!(
@@ -239,8 +250,8 @@ fn run_client(
         let reply = remote.as_mut().map(|remote| {
             if let Some(workload) = workload {
                 remote.ask(&["CALL", workload.call(client, replies)])
-            } else if rng.bool() {
-                remote.ask(&["SET", &key, &format!("{client}-{count}")])
+            } else if rng.bool() || plan.protocol == Protocol::Log {
+                remote.ask(&write(plan.protocol, &key, &format!("{client}-{count}")))
             } else {
                 remote.ask(&["GET", &key])
             }
@@ -264,17 +275,72 @@ fn ask(server: SocketAddr, words: &[&str]) -> Value {
     reply.unwrap_or_else(|error| Value::Error(error.to_string()))
 }
 
-/// Writes new keys at one member after the other. Returns those acknowledged, with the member and the time.
-fn write_once(servers: &[SocketAddr], stop: &AtomicBool) -> Vec<(String, usize, Instant)> {
+/// The command that writes a value. The log has no keys.
+fn write<'a>(protocol: Protocol, key: &'a str, value: &'a str) -> [&'a str; 3] {
+    if protocol == Protocol::Log {
+        ["RPUSH", "log", value]
+    } else {
+        ["SET", key, value]
+    }
+}
+
+/// An acknowledged write of a key, whose value is its name.
+struct Written {
+    key: String,
+    member: usize,
+    began: Instant,
+    reply: Value,
+}
+
+/// The only client of `membership`, whose resource keeps the last write: it must never show one that an
+/// acknowledged write replaced. Returns the number of writes that were read back.
+fn overwrite(
+    servers: &[SocketAddr],
+    plan: &Plan,
+    answered: &AtomicUsize,
+    failed: &AtomicUsize,
+    stop: &AtomicBool,
+) -> Result<usize, String> {
+    let (mut replaced, mut last) = (BTreeSet::new(), String::from("written:"));
+    let (mut worker, mut kept) = (0, 0);
+    for count in (0..usize::MAX).take_while(|_| !stop.load(Ordering::Relaxed)) {
+        let is_answered = matches!(
+            ask(servers[worker], &["SET", "k", &count.to_string()]),
+            Value::Simple(_)
+        );
+        if is_answered {
+            replaced.insert(std::mem::replace(&mut last, format!("written:k={count}")));
+        } else {
+            worker = (worker + 1) % (servers.len() - 2);
+        }
+        (if is_answered { answered } else { failed }).fetch_add(1, Ordering::Relaxed);
+        thread::sleep(if is_answered { plan.pause } else { RETRY_PAUSE });
+        let status = display(&ask(servers[servers.len() - 1], &["INFO"]));
+        // A resource with a lost disk takes no part, and says so. Older versions lose none here.
+        let takes_part = status.contains("ready:yes") || !status.contains("ready:");
+        if takes_part && let Some(line) = status.lines().find(|it| replaced.contains(*it)) {
+            return Err(format!(
+                "the resource has {line:?} after {last:?} was acknowledged"
+            ));
+        }
+        kept += usize::from(is_answered && status.lines().any(|line| line == last));
+    }
+    Ok(kept)
+}
+
+/// Writes new keys at one member after the other.
+fn write_once(servers: &[SocketAddr], protocol: Protocol, stop: &AtomicBool) -> Vec<Written> {
     let write = |count: usize| {
         thread::sleep(10 * RETRY_PAUSE);
-        let (key, id, began) = (
-            format!("once{count}"),
-            count % servers.len(),
-            Instant::now(),
-        );
-        matches!(ask(servers[id], &["SET", &key, &key]), Value::Simple(_))
-            .then_some((key, id, began))
+        let (key, member) = (format!("once{count}"), count % servers.len());
+        let began = Instant::now();
+        let reply = ask(servers[member], &write(protocol, &key, &key));
+        (!matches!(reply, Value::Error(_))).then_some(Written {
+            key,
+            member,
+            began,
+            reply,
+        })
     };
     (0..usize::MAX)
         .take_while(|_| !stop.load(Ordering::Relaxed))
@@ -488,12 +554,16 @@ impl<'a> Members<'a> {
                 }
             }
             if let Some(id) = lost {
-                self.replace_disk(id)?;
+                self.replace_disk(id, tally)?;
             }
             if self.rng.bool() {
                 self.set_network(NetworkFaults::default())?;
                 thread::sleep(Duration::from_millis(self.rng.u64(..500)));
             }
+        }
+        while let Some(&id) = self.outdated.first() {
+            self.kill(id);
+            self.restart(id, tally)?;
         }
         self.set_network(NetworkFaults::default())?;
         (0..count).for_each(|id| self.set_clock_error(id, 0));
@@ -521,15 +591,18 @@ impl<'a> Members<'a> {
         let wanted = workload.map_or(100, |it| {
             it.scripts.iter().map(|script| script.1.len()).sum()
         });
-        if workload.is_none() {
+        if workload.is_none() && self.plan.protocol != Protocol::Membership {
             self.await_reply(
                 began,
-                &["SET", "recovered", "yes"],
-                &Value::Simple("OK".into()),
+                &write(self.plan.protocol, "recovered", "yes"),
+                |reply| matches!(reply, Value::Number(_)) || display(reply) == "OK",
             )?;
         }
-        let recovery = began.elapsed();
+        let mut recovery = began.elapsed();
         while answered.load(Ordering::Relaxed) < before + wanted {
+            if answered.load(Ordering::Relaxed) == before {
+                recovery = began.elapsed();
+            }
             if began.elapsed() > RECOVERY_MAX {
                 return Err(format!(
                     "clients are hardly served {RECOVERY_MAX:?} after the last fault"
@@ -541,28 +614,36 @@ impl<'a> Members<'a> {
     }
 
     /// Reads the keys that were written once, and counts them. A disk takes along what it acknowledged alone.
-    fn read_back(&self, mut written: Vec<(String, usize, Instant)>) -> Result<usize, String> {
+    fn read_back(&self, mut written: Vec<Written>) -> Result<usize, String> {
         if let Some((lost, until)) = self.replaced
             && answers_alone(self.plan.protocol)
         {
-            written.retain(|(_, id, at)| *id != lost || until < *at);
+            written.retain(|it| it.member != lost || until < it.began);
         }
-        for (key, ..) in &written {
-            self.await_reply(Instant::now(), &["GET", key], &Value::Bulk(key.clone()))?;
+        for Written { key, reply, .. } in &written {
+            let is_kept = |reply: &Value| display(reply) == *key;
+            if let Value::Number(length) = reply {
+                let at = (length - 1).to_string();
+                self.await_reply(Instant::now(), &["LRANGE", "log", &at, &at], is_kept)?;
+            } else {
+                self.await_reply(Instant::now(), &["GET", key], is_kept)?;
+            }
         }
         Ok(written.len())
     }
 
-    /// Repeats a command until each member has given this reply, or names a leader after one has.
-    fn await_reply(&self, began: Instant, words: &[&str], expected: &Value) -> Result<(), String> {
+    /// Repeats a command until each member has given such a reply, or names a leader after one has.
+    fn await_reply(
+        &self,
+        began: Instant,
+        words: &[&str],
+        is_expected: impl Fn(&Value) -> bool,
+    ) -> Result<(), String> {
         let mut waiting: VecDeque<usize> = (0..self.plan.members).collect();
         while let Some(id) = waiting.pop_front() {
             let reply = ask(self.client_addresses[id], words);
             let is_referred = display(&reply).starts_with("NOTLEADER n");
-            // A cache adds the age.
-            let is_aged = matches!(&reply, Value::Array(it) if it.first() == Some(expected));
-            if reply == *expected || is_aged || is_referred && waiting.len() + 1 < self.plan.members
-            {
+            if is_expected(&reply) || is_referred && waiting.len() + 1 < self.plan.members {
                 continue;
             }
             if began.elapsed() > RECOVERY_MAX {

@@ -50,12 +50,23 @@ pub fn replay(path: &Path) -> Result<String, String> {
 ///
 /// If an output differs, a guarantee is violated, or a recording cannot be used.
 pub fn check_history(paths: &[PathBuf], clock_error_us: u64) -> Result<String, String> {
+    check_upgrade(paths, 0, clock_error_us)
+}
+
+/// As [`check_history`]. The first `older` recordings are of another version's machine, and are not replayed.
+pub(crate) fn check_upgrade(
+    paths: &[PathBuf],
+    older: usize,
+    clock_error_us: u64,
+) -> Result<String, String> {
     let mut report = Vec::new();
     let mut events = Vec::new();
     let mut executed = Executed::default();
     let mut protocol: Option<Protocol> = None;
     for (boot, path) in paths.iter().enumerate() {
-        report.push(replay(path)?);
+        if older <= boot {
+            report.push(replay(path)?);
+        }
         let (recording, settings, cluster) = open(path)?;
         if protocol.is_some_and(|protocol| protocol != cluster.protocol) {
             return Err(in_file(path, "the protocol differs from that of the first"));
@@ -198,7 +209,11 @@ impl Collect<'_> {
         let mut last = None;
         let mut keys: BTreeMap<CallId, String> = BTreeMap::new();
         let mut versions: BTreeMap<CallId, Stamp> = BTreeMap::new();
-        while let Some(entry) = (self.recording.entry::<M>()).map_err(|error| error.to_string())? {
+        while let Some(entry) = self
+            .recording
+            .observation::<M>()
+            .map_err(|error| error.to_string())?
+        {
             let (at_us, call_id, kind) = match entry {
                 Entry::Request {
                     at_us,

@@ -257,6 +257,7 @@ impl Recording {
         }
         let mut from: Box<dyn Read> = Box::new(from);
         let header = frame(&mut from, 0)?.ok_or(RecordingError::NotARecording)?;
+        let header = decode(&header, 0)?;
         Ok(Self {
             header,
             from,
@@ -280,16 +281,31 @@ impl Recording {
     ///
     /// If it cannot be read, or is damaged.
     pub fn entry<M: Machine>(&mut self) -> Result<Option<Entry<M>>, RecordingError> {
-        let entry = frame(&mut self.from, self.frames)?;
-        self.frames += 1;
-        Ok(entry)
+        self.entry_from(0)
+    }
+
+    /// Reads the next outputs, request or reply. Disks and inputs are skipped, and may be of another version.
+    ///
+    /// # Errors
+    ///
+    /// As [`Recording::entry`].
+    pub fn observation<M: Machine>(&mut self) -> Result<Option<Entry<M>>, RecordingError> {
+        self.entry_from(2)
+    }
+
+    /// Reads the next entry of this variant or a later one.
+    fn entry_from<M: Machine>(&mut self, variant: u8) -> Result<Option<Entry<M>>, RecordingError> {
+        while let Some(content) = frame(&mut self.from, self.frames)? {
+            self.frames += 1;
+            if content.first().is_none_or(|first| variant <= *first) {
+                return decode(&content, self.frames - 1).map(Some);
+            }
+        }
+        Ok(None)
     }
 }
 
-fn frame<T: DeserializeOwned>(
-    from: &mut Box<dyn Read>,
-    number: usize,
-) -> Result<Option<T>, RecordingError> {
+fn frame(from: &mut Box<dyn Read>, number: usize) -> Result<Option<Vec<u8>>, RecordingError> {
     let mut head = [0; 8];
     if !fill(from, &mut head)? {
         return Ok(None);
@@ -307,9 +323,14 @@ fn frame<T: DeserializeOwned>(
     if word(4) != crc32fast::hash(&content) {
         return Err(damaged("its checksum is wrong"));
     }
-    match postcard::take_from_bytes(&content) {
-        Ok((value, [])) => Ok(Some(value)),
-        Ok(_) | Err(_) => Err(damaged("its content is not of this protocol and version")),
+    Ok(Some(content))
+}
+
+fn decode<T: DeserializeOwned>(content: &[u8], number: usize) -> Result<T, RecordingError> {
+    let how = "its content is not of this protocol and version";
+    match postcard::take_from_bytes(content) {
+        Ok((value, [])) => Ok(value),
+        Ok(_) | Err(_) => Err(RecordingError::Damaged { number, how }),
     }
 }
 

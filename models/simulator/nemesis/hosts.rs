@@ -113,11 +113,15 @@ impl Members<'_> {
     }
 
     /// Replaces a member that lost its disk, as the guide says. Where the protocol cannot, the disk is found again.
-    pub(super) fn replace_disk(&mut self, id: usize) -> Result<(), String> {
+    pub(super) fn replace_disk(&mut self, id: usize, tally: &mut Tally) -> Result<(), String> {
         self.set_network(NetworkFaults::default())?;
         let protocol = self.plan.protocol;
         let is_rebuilt = Protocol::ALL.contains(&protocol) && visit(protocol, IsRebuilt);
-        if !matches!(protocol, Protocol::Raft | Protocol::Pbft) {
+        let is_readmitted = matches!(
+            (protocol, id),
+            (Protocol::Raft | Protocol::Pbft, _) | (Protocol::Cache | Protocol::Log, 1..)
+        ) || protocol == Protocol::Membership && id + 2 < self.plan.members;
+        if !is_readmitted {
             self.kill(id);
             fs::remove_dir_all(self.journal(id)).map_err(text)?;
             if !is_rebuilt {
@@ -128,6 +132,7 @@ impl Members<'_> {
         let settings = Settings::read(&self.settings[id]).map_err(text)?;
         let operator = &mut Operator::new(&self.cluster, RECOVERY_MAX);
         replace(operator, NodeId(id as u64), &settings, NodeSet::EMPTY).map_err(text)?;
+        tally.fault("replaced disks");
         self.replaced = Some((id, Instant::now()));
         if is_rebuilt {
             self.start(id, false)
