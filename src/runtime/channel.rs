@@ -37,6 +37,7 @@
 //! the oldest is dropped first.
 //!
 //! Probes and their replies carry the reports of the [`Roster`]. Messages count only in a session that it admits.
+//! So members that are `--insecure` have sessions too, under a key that everybody knows.
 //!
 //! # Security
 //!
@@ -62,7 +63,7 @@ use zeroize::Zeroizing;
 
 use super::configuration::Cluster;
 use super::datagram::{MEMBERS_MAX, take};
-use super::keys::SecretKey;
+use super::keys::{PublicKey, SecretKey};
 use super::roster::{Admission, Roster, SILENCE_MAX};
 use super::wire::{
     self, DATAGRAM_BYTES_MAX, Form, MAGIC_OF_HANDSHAKES, MAGIC_OF_SESSIONS, Refusal,
@@ -256,6 +257,8 @@ pub struct Channels {
     peers: BTreeMap<NodeId, Peer>,
     now: Duration,
     outgoing: Vec<(NodeId, Vec<u8>)>,
+    /// The public key of all members, if they have none of their own.
+    common_key: Option<[u8; 32]>,
     /// Without one, every session is admitted.
     pub(crate) roster: Option<Roster>,
 }
@@ -315,10 +318,32 @@ impl Channels {
             peers: BTreeMap::new(),
             now: Duration::ZERO,
             outgoing: Vec::new(),
+            common_key: None,
             roster: None,
         };
         channels.set_keys(cluster);
         channels
+    }
+
+    /// Channels that protect nothing, for a member without a key.
+    pub fn insecure(identity: &Identity, cluster: &Cluster) -> Self {
+        let key = SecretKey::well_known();
+        let mut channels = Self::new(identity, cluster, &key);
+        channels.common_key = Some(key.public().agreement());
+        channels.set_keys(cluster);
+        channels
+    }
+
+    pub(crate) fn is_insecure(&self) -> bool {
+        self.common_key.is_some()
+    }
+
+    /// True if messages from and to `node` need no session: without keys, those of clients, and of members that
+    /// never reported a journal, which may run a version without sessions.
+    pub(crate) fn is_plain(&self, node: NodeId) -> bool {
+        self.is_insecure()
+            && !self.peers.get(&node).is_some_and(Peer::is_connected)
+            && !self.roster.as_ref().is_some_and(|it| it.knows(node))
     }
 
     /// Admits members by this roster.
@@ -331,8 +356,11 @@ impl Channels {
     /// Takes the members' public keys. Sessions under other keys end.
     pub(crate) fn set_keys(&mut self, cluster: &Cluster) {
         let mut before = std::mem::take(&mut self.peers);
-        for (node, key) in &cluster.public_keys {
-            let public = key.agreement();
+        for node in cluster.members.keys() {
+            let own = cluster.public_keys.get(node).map(PublicKey::agreement);
+            let Some(public) = self.common_key.or(own) else {
+                continue;
+            };
             let kept = before.remove(node).filter(|peer| peer.public == public);
             self.peers
                 .insert(*node, kept.unwrap_or_else(|| Peer::new(public)));

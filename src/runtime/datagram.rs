@@ -59,7 +59,7 @@ pub enum Refusal {
     #[error("not protected, as of a member that is --insecure")]
     Unprotected,
     /// Protected by keys, while this node has none.
-    #[error("protected by keys, and this node is --insecure")]
+    #[error("protected by keys, and this node has no sessions")]
     Protected,
     /// Of a session that is over or never began. Its sender will open another.
     #[error("an unknown session")]

@@ -114,6 +114,11 @@ impl SecretKey {
         Ok(Self(SigningKey::from_bytes(&seed)))
     }
 
+    /// The key of all members that are `--insecure`. It is no secret.
+    pub(super) fn well_known() -> Self {
+        Self(SigningKey::from_bytes(&[0; 32]))
+    }
+
     /// The public key.
     pub fn public(&self) -> PublicKey {
         PublicKey(self.0.verifying_key())

@@ -5,6 +5,7 @@ use std::fmt;
 use std::ops::Bound;
 use std::time::Duration;
 
+use super::channel::Channels;
 use super::configuration::Cluster;
 use super::event_loop::{EventLoop, Io, Stop};
 use super::flush::Flush;
@@ -233,6 +234,16 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         excluded.or_else(|| (!is_ready).then(|| "too few members answer or none leads".into()))
     }
 
+    /// The client's session. Older members take only its first part: as a simple string, it gets no origin.
+    fn token(&mut self, connection: u64, key: Option<&str>) -> Value {
+        let node = (self.event_loop.machine(), self.event_loop.state());
+        let token = self.requests.session_token(connection, node, key);
+        if self.roster().is_some_and(Roster::is_upgrading) {
+            return Value::Simple(token.split('-').take(1).collect());
+        }
+        Value::Bulk(token)
+    }
+
     fn forget(&mut self, node: NodeId) -> Value {
         let (me, machine) = (self.event_loop.node_id(), self.event_loop.machine());
         // A spare counts no votes, and is then like a new node that never met the old journal.
@@ -362,13 +373,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 self.fetches.remove(&connection);
                 return Ok(None);
             }
-            RequestKind::Session(key) => {
-                let node = (self.event_loop.machine(), self.event_loop.state());
-                Value::Bulk(
-                    self.requests
-                        .session_token(connection, node, key.as_deref()),
-                )
-            }
+            RequestKind::Session(key) => self.token(connection, key.as_deref()),
             RequestKind::Resume(token) => done(self.requests.resume(connection, &token)),
             RequestKind::Consistency(chosen) => {
                 done(self.requests.set_consistency(connection, &chosen))
@@ -436,7 +441,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             "quorate_insecure",
             "gauge",
             &[],
-            u64::from(channels.is_none()),
+            u64::from(channels.is_none_or(Channels::is_insecure)),
         );
         if let Some(channels) = channels {
             page.value(

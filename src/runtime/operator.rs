@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use quorate_machine::{NodeId, NodeSet};
 
-use super::configuration::{Cluster, Network, Protocol};
+use super::configuration::{Cluster, Protocol};
 use super::remote::{Remote, RemoteError, display};
 use super::requests::CALL_TIMEOUT;
 use super::resp::Value;
@@ -43,7 +43,7 @@ impl std::error::Error for OperatorError {}
 pub(crate) struct Info(String);
 
 impl Info {
-    fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
@@ -160,9 +160,6 @@ impl<'a> Operator<'a> {
             return self.join(node);
         }
         self.retry(&format!("connecting {node}"), |it| {
-            if it.cluster.network == Network::Trusted {
-                return Ok(());
-            }
             it.info(node)?.reaches(others)
         })?;
         Ok(format!("{node} takes part again"))

@@ -348,6 +348,8 @@ impl Connection<'_> {
         let mut token = self.request(RequestKind::Session(key.map(String::from)));
         if let Value::Bulk(text) = &mut token {
             *text += &format!(".{}", self.origin());
+        } else if let Value::Simple(text) = token {
+            return Value::Bulk(text);
         }
         token
     }

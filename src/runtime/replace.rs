@@ -7,7 +7,7 @@
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::replace::{Mark, Refusal};
 
-use super::configuration::{Network, Settings};
+use super::configuration::Settings;
 use super::journal::{Journal, JournalError};
 use super::operator::Operator;
 use super::operator::OperatorError::{self, Invalid, Unavailable};
@@ -58,6 +58,19 @@ fn run<M: Served>(
     }
     let others = cluster.members.keys().copied().filter(|it| *it != node);
     let others = others.collect::<NodeSet>().difference(gone);
+    // A fence bars the old disk for good, so everything that can be refused before it is.
+    let machine = M::machine(cluster, node);
+    match await_others(operator, others)? {
+        Some(ring) if ring.is_disjoint(gone) => {}
+        Some(ring) => return Err(refused(Refusal::Missing(ring.intersection(gone)))),
+        None => {
+            let empty: Vec<_> = others
+                .iter()
+                .map(|it| (it, M::Durable::default()))
+                .collect();
+            rebuild(&machine, &empty).map_err(refused)?;
+        }
+    }
     let number = random().map_err(invalid)?;
     let (mut marks, mut copies) = (Vec::new(), Vec::new());
     for (other, bytes) in fence_and_copy(operator, node, number, others)? {
@@ -69,7 +82,7 @@ fn run<M: Served>(
         marks.push((other, mark));
         copies.push((other, disk));
     }
-    let disk = rebuild(&M::machine(cluster, node), &copies).map_err(refused)?;
+    let disk = rebuild(&machine, &copies).map_err(refused)?;
     let write = || -> Result<(), JournalError> {
         Journal::create(&data, &M::identity(cluster, node))?.compact(&disk)?;
         Roster::create(&data, number, marks)
@@ -91,11 +104,6 @@ fn directory(
     node: NodeId,
     settings: &Settings,
 ) -> Result<std::path::PathBuf, OperatorError> {
-    if operator.cluster.network == Network::Trusted {
-        return Err(invalid(
-            "with --insecure nothing keeps the messages of a lost journal out: restart the others with keys first",
-        ));
-    }
     if settings.id != Some(node.0) {
         return Err(Invalid(format!(
             "this writes the journal of {node}: run it on that host, with the settings of {node}"
@@ -115,6 +123,34 @@ fn directory(
     Ok(data)
 }
 
+/// Waits until `others` vouch for each other's disks, and know the same settled ring. Returns its members, if
+/// there is a ring and it ever changed.
+fn await_others(
+    operator: &mut Operator<'_>,
+    others: NodeSet,
+) -> Result<Option<NodeSet>, OperatorError> {
+    for other in others {
+        let step = format!("reaching {other}, which has to run with its disk,");
+        operator.retry(&step, |it| it.info(other)?.reaches(others))?;
+    }
+    operator.retry("nothing was changed: waiting for the ring", |it| {
+        let mut rings = Vec::new();
+        for other in others {
+            let info = it.info(other)?;
+            rings.push(
+                info.get("ring")
+                    .map(|stage| (stage.to_owned(), info.nodes("members"))),
+            );
+        }
+        rings.dedup();
+        match &rings[..] {
+            [] | [None] => Ok(None),
+            [Some((stage, members))] if stage.ends_with("settled") => Ok(Some(*members)),
+            _ => Err(refused(Refusal::RingChanges)),
+        }
+    })
+}
+
 /// The encoded marks and disks of `others`, after all have fenced `node`.
 fn fence_and_copy(
     operator: &mut Operator<'_>,
@@ -123,13 +159,7 @@ fn fence_and_copy(
     others: NodeSet,
 ) -> Result<Vec<(NodeId, Vec<u8>)>, OperatorError> {
     let (id, number) = (node.0.to_string(), number.to_string());
-    for other in others {
-        // They vouch for each other's disks.
-        operator.retry(
-            &format!("reaching {other}, which has to run with its disk,"),
-            |it| it.info(other)?.reaches(others),
-        )?;
-    }
+
     for other in others {
         operator.retry(&format!("fencing {node}"), |it| {
             it.ask(other, &["FENCE", &id, &number])

@@ -201,6 +201,18 @@ impl Roster {
         recent.map(|(node, _)| *node).chain([self.me]).collect()
     }
 
+    /// True if a journal of `node` was ever reported.
+    pub(crate) fn knows(&self, node: NodeId) -> bool {
+        self.marks.contains_key(&node)
+    }
+
+    /// True during a rolling upgrade: a reachable member runs a version without a roster.
+    pub(crate) fn is_upgrading(&self) -> bool {
+        self.reachable()
+            .iter()
+            .any(|node| node != self.me && !self.knows(node))
+    }
+
     /// The members that reject this one.
     pub(crate) fn rejecting(&self) -> NodeSet {
         let rejecting = self.heard.iter().filter(|(_, (_, admits))| !admits);

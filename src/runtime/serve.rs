@@ -496,7 +496,7 @@ impl Serving<'_> {
         let Self { cluster, local, .. } = self;
         let node = local.node;
         let identity = M::identity(cluster, node);
-        let mut transport = Transport::new(socket, &identity, cluster.members.clone(), CLIENTS_MAX)
+        let transport = Transport::new(socket, &identity, cluster.members.clone(), CLIENTS_MAX)
             .map_err(ServeError::System)?;
         let recorder = match &self.options.record {
             None => None,
@@ -510,11 +510,12 @@ impl Serving<'_> {
             client_ids: random().map_err(ServeError::System)?,
         };
         let (journal, durable) = open::<M>(local, &identity, self.options.start)?;
-        if let Some(secret) = secret {
-            let roster = Roster::open(&journal).map_err(ServeError::Journal)?;
-            transport =
-                transport.protected(Channels::new(&identity, cluster, secret).with_roster(roster));
-        }
+        let roster = Roster::open(&journal).map_err(ServeError::Journal)?;
+        let channels = match secret {
+            Some(secret) => Channels::new(&identity, cluster, secret),
+            None => Channels::insecure(&identity, cluster),
+        };
+        let transport = transport.protected(channels.with_roster(roster));
         let waker = transport.waker();
         let flush =
             Writer::start(journal, move || drop(waker.wake())).map_err(ServeError::System)?;

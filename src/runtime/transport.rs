@@ -14,10 +14,10 @@ pub use super::datagram::MEMBERS_MAX;
 use super::metrics::{Page, TypeCounts};
 use super::parts::{Joiner, Sender};
 use super::random;
-use super::roster::Roster;
+use super::roster::{Admission, Roster};
 use super::wire::{
     Content, DATAGRAM_BYTES_MAX, FRAME_BYTES, Form, LENGTH_BYTES, Refusal, Unsendable, Wire,
-    decode, pack, pack_parts,
+    decode, is_protected, pack, pack_parts,
 };
 use mio::{Events, Interest, Poll, Token, Waker};
 use quorate_machine::{NodeId, NodeSet};
@@ -392,14 +392,14 @@ impl<S: Socket> Transport<S> {
     }
 
     /// Encrypts and authenticates all messages from now on, and drops all others. Clients have no keys, so
-    /// none are served.
+    /// none are served, unless the channels are [insecure](Channels::insecure).
     #[must_use]
-    pub fn protected(self, channels: Channels) -> Self {
-        Self {
-            channels: Some(channels),
-            clients: ClientAddresses::new(0),
-            ..self
+    pub fn protected(mut self, channels: Channels) -> Self {
+        if !channels.is_insecure() {
+            self.clients = ClientAddresses::new(0);
         }
+        self.channels = Some(channels);
+        self
     }
 
     /// The channels that protect the messages, if any.
@@ -560,7 +560,9 @@ impl<S: Socket> Transport<S> {
         datagram: &[u8],
         address: SocketAddr,
     ) -> Result<Option<(NodeId, T)>, Refusal> {
-        if let Some(channels) = &self.channels {
+        if let Some(channels) = &self.channels
+            && (!channels.is_insecure() || is_protected(datagram))
+        {
             // The cheap checks come first, before any cryptography.
             let from = channels.sender(datagram)?;
             self.admit(from, address)?;
@@ -580,10 +582,10 @@ impl<S: Socket> Transport<S> {
         // Decoded before the sender is admitted, so that invalid messages evict no client's address.
         if let Content::Whole(payload) = &content {
             let message = decode(payload)?;
-            self.admit(from, address)?;
+            self.admit_plain(from, address)?;
             return Ok(Some((from, message)));
         }
-        self.admit(from, address)?;
+        self.admit_plain(from, address)?;
         self.unpack(from, content)
     }
 
@@ -717,8 +719,8 @@ impl<S: Socket> Transport<S> {
         };
         let mut taken = packed.iter().map(|(form, payload)| {
             let datagram = match &mut self.channels {
-                None => Some(self.wire.frame(*form, to, payload)),
-                Some(channels) => channels.seal(to, *form, payload),
+                Some(channels) if !channels.is_plain(to) => channels.seal(to, *form, payload),
+                Some(_) | None => Some(self.wire.frame(*form, to, payload)),
             };
             match datagram {
                 Some(datagram) if !self.faults.apply(self.now, &datagram, address) => {
@@ -734,6 +736,21 @@ impl<S: Socket> Transport<S> {
             // No route, no buffer, a firewall: all are message loss, which machines tolerate.
             self.counters.messages_lost += count;
         }
+    }
+
+    /// Checks that `from` may send from `address` without a session.
+    fn admit_plain(&mut self, from: NodeId, address: SocketAddr) -> Result<(), Refusal> {
+        self.admit(from, address)?;
+        if self.channels().is_some_and(|it| !it.is_plain(from)) {
+            return Err(Refusal::NoSession);
+        }
+        if self.members.contains_key(&from)
+            && !self.faults.cut.contains(from)
+            && let Some(roster) = self.roster_mut()
+        {
+            roster.on_report(from, &[], &mut Admission::default());
+        }
+        Ok(())
     }
 
     /// Checks that `from` may send from `address`.

@@ -212,7 +212,7 @@ impl Wire {
             .ok_or(Refusal::TooShort)?;
         let mut rest = framed;
         let magic = take(&mut rest)?;
-        if magic == MAGIC_OF_SESSIONS || magic == MAGIC_OF_HANDSHAKES {
+        if is_protected(&magic) {
             return Err(Refusal::Protected);
         }
         if magic != MAGIC && magic != MAGIC_OF_PARTS {
@@ -270,4 +270,9 @@ fn unsendable(error: postcard::Error) -> Unsendable {
     } else {
         Unsendable::Unencodable
     }
+}
+
+/// True if the datagram begins like one of a session or its handshake.
+pub(super) fn is_protected(datagram: &[u8]) -> bool {
+    datagram.starts_with(&MAGIC_OF_SESSIONS) || datagram.starts_with(&MAGIC_OF_HANDSHAKES)
 }

@@ -1,6 +1,6 @@
 //! Random mutations of valid inputs, for both ports, datagrams and journals. `FUZZ_INPUTS` sets their number.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fastrand::Rng;
-use quorate_machine::{Input, NodeId};
-use quorate_protocols::consensus::raft::{self, Raft};
+use quorate_machine::{Durable, Input, NodeId};
 use quorate_runtime::channel::Channels;
 use quorate_runtime::configuration::{Protocol, Settings};
 use quorate_runtime::journal::{FileName, Journal, Storage};
@@ -21,6 +20,11 @@ use quorate_runtime::wire::{self, Form, Wire};
 use quorate_runtime::{admin, resp};
 
 use crate::members::{Members, TIMEOUT};
+
+/// The protocols that have a journal in the corpus.
+pub(crate) const JOURNALS: [&str; 8] = [
+    "register", "raft", "store", "cap-cp", "cap-ap", "gossip", "causal", "database",
+];
 
 pub(crate) fn corpus(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -54,7 +58,7 @@ fn mutate(rng: &mut Rng, original: &[u8], other: &[u8]) -> Vec<u8> {
 /// Gives each input to `parse`. The corpus, and one input in 200, also go to a port of a member.
 fn fuzz_port(file: &str, is_admin: bool, parse: impl Fn(&[u8]) -> bool) {
     let admin = free_addresses(1).unwrap()[0].1;
-    let members = Members::start("raft", 1, &format!("--admin={admin}"));
+    let mut members = Members::start("raft", 1, &format!("--admin={admin}"));
     let clients = members.addresses()[members.leader()];
     let send = |input: &[u8]| {
         let mut stream = TcpStream::connect(if is_admin { admin } else { clients }).unwrap();
@@ -87,6 +91,14 @@ fn fuzz_port(file: &str, is_admin: bool, parse: impl Fn(&[u8]) -> bool) {
     assert!(valid > inputs() / 100, "only {valid} inputs were valid");
     assert!(!members.log(0).contains("panicked"), "{}", members.log(0));
     assert_eq!(members.ask(0, "SET still here"), "OK");
+    // Linux tells the peak of its memory.
+    if let Ok(status) = fs::read_to_string(format!("/proc/{}/status", members.process(0).0.id())) {
+        let mut words = status.split_whitespace().skip_while(|it| *it != "VmHWM:");
+        assert!(
+            words.nth(1).unwrap().parse::<u64>().unwrap() < 100_000,
+            "{status}"
+        );
+    }
 }
 
 #[test]
@@ -242,16 +254,16 @@ fn datagrams() {
     }
 }
 
-/// One segment, which ignores writes.
+/// Files that ignore writes.
 #[derive(Clone)]
-struct Segment(Vec<u8>);
+struct Files(BTreeMap<FileName, Vec<u8>>);
 
-impl Storage for Segment {
+impl Storage for Files {
     fn names(&self) -> io::Result<Vec<FileName>> {
-        Ok(vec![FileName::Segment(1)])
+        Ok(self.0.keys().copied().collect())
     }
-    fn read(&self, _: FileName) -> io::Result<Vec<u8>> {
-        Ok(self.0.clone())
+    fn read(&self, name: FileName) -> io::Result<Vec<u8>> {
+        Ok(self.0[&name].clone())
     }
     fn write(&mut self, _: FileName, _: u64, _: &[u8]) -> io::Result<()> {
         Ok(())
@@ -275,25 +287,61 @@ impl Storage for Segment {
     }
 }
 
-/// A journal is refused or whole, unless zeros took the place of its last records: it then is an earlier journal.
+struct Journals(Members);
+
+impl ServedVisitor for Journals {
+    type Output = ();
+
+    /// A journal is refused or whole, unless zeros took the place of its last records: it then is an earlier
+    /// journal. Checksums stop nearly all mutations, so the changes in a record are also decoded without them.
+    fn visit<M: Served>(self) {
+        let identity = M::identity(&self.0.cluster, NodeId(0));
+        let open = |files: &[(FileName, &[u8])]| {
+            let files = files.iter().map(|(name, bytes)| (*name, bytes.to_vec()));
+            Journal::open_on::<M::Durable>(Files(files.collect()), PathBuf::new(), &identity)
+        };
+        let seed = fs::read(corpus(self.0.cluster.protocol.name()).join("journal.1")).unwrap();
+        let whole = open(&[(FileName::Segment(1), &seed)]).unwrap().durable;
+        let directory = self.0.directory.path().join("compacted");
+        Journal::create(&directory, &identity)
+            .unwrap()
+            .compact(&whole)
+            .unwrap();
+        let [snapshot, segment] =
+            ["snapshot.2", "journal.2"].map(|name| fs::read(directory.join(name)).unwrap());
+        let opens = |snapshot: &[u8]| {
+            open(&[
+                (FileName::Snapshot(2), snapshot),
+                (FileName::Segment(2), &segment[..128]),
+            ])
+            .is_ok()
+        };
+        assert!(opens(&snapshot));
+        let changes = postcard::to_stdvec(&whole.changes_since(&M::Durable::default())).unwrap();
+        let mut rng = Rng::with_seed(1);
+        for _ in 0..inputs().div_ceil(3 * JOURNALS.len()) {
+            let input = mutate(&mut rng, &seed, &seed);
+            if let Ok(recovered) = open(&[(FileName::Segment(1), &input)]) {
+                let end = usize::try_from(recovered.journal.bytes()).unwrap();
+                assert_eq!(input[..end], seed[..end]);
+                assert!(
+                    recovered.durable == whole || input[end..].starts_with(&[0; 8]),
+                    "{input:?}"
+                );
+            }
+            let input = mutate(&mut rng, &snapshot, &seed);
+            assert_eq!(opens(&input), input == snapshot, "{input:?}");
+            let (input, mut disk) = (mutate(&mut rng, &changes, &changes), whole.clone());
+            for change in postcard::from_bytes::<Vec<_>>(&input).unwrap_or_default() {
+                disk.apply(change);
+            }
+        }
+    }
+}
+
 #[test]
 fn journals() {
-    let identity = Raft::identity(&Members::prepare("raft", 1, "").cluster, NodeId(0));
-    let open = |bytes: &[u8]| {
-        Journal::open_on::<raft::Durable>(Segment(bytes.into()), PathBuf::new(), &identity)
-    };
-    let seed = fs::read(corpus("raft/journal.1")).unwrap();
-    let whole = open(&seed).unwrap().durable;
-    let mut rng = Rng::with_seed(1);
-    for _ in 0..inputs() {
-        let input = mutate(&mut rng, &seed, &seed);
-        if let Ok(recovered) = open(&input) {
-            let end = usize::try_from(recovered.journal.bytes()).unwrap();
-            assert_eq!(input[..end], seed[..end]);
-            assert!(
-                recovered.durable == whole || input[end..].starts_with(&[0; 8]),
-                "{input:?}"
-            );
-        }
+    for members in JOURNALS.map(|protocol| Members::prepare(protocol, 1, "")) {
+        visit(members.cluster.protocol, Journals(members));
     }
 }

@@ -1,13 +1,18 @@
 //! The operations guide, lost disks, readiness, exports and upgrades.
 
 use std::fs::{self, File};
+use std::net::UdpSocket;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
+use quorate_machine::{Machine, NodeId};
+use quorate_protocols::consensus::raft::Raft;
 use quorate_runtime::loopback::free_addresses;
+use quorate_runtime::served::Served as _;
+use quorate_runtime::transport::{Received, Transport};
 use tempfile::TempDir;
 
 use crate::members::{Members, ask, eventually, http, quorate, run};
@@ -78,9 +83,10 @@ fn get(members: &Members, key: &str) -> String {
         .into()
 }
 
-/// Starts a cluster, and waits until all members have met.
+/// Starts a cluster, and waits until all members have met. Options may follow the protocol.
 fn acquainted(protocol: &str, count: usize) -> Members {
-    let members = Members::start(protocol, count, "");
+    let (protocol, options) = protocol.split_once(' ').unwrap_or((protocol, ""));
+    let members = Members::start(protocol, count, options);
     let knows_all = |id| members.info(id, "reachable").matches('n').count() == count;
     eventually("all reports", || (0..count).all(knows_all));
     members
@@ -104,8 +110,8 @@ fn copy(from: &Path, to: &Path) {
 /// Only n0 and n1 have a write. n1 loses it, and meets n2 while n0 is down.
 #[test]
 fn a_member_with_a_new_or_restored_journal_counts_only_once_it_is_replaced() {
-    for is_restored in [false, true] {
-        let mut members = acquainted("raft", 3);
+    for (protocol, is_restored) in [("raft", false), ("raft", true), ("raft --insecure", false)] {
+        let mut members = acquainted(protocol, 3);
         members.kill(2);
         members.kill(1);
         succeeds(&members, "backup copy");
@@ -166,13 +172,93 @@ fn a_member_with_an_older_copy_of_its_files_is_rejected() {
     await_rejection(&members, 1);
 }
 
-#[test]
-fn a_spare_that_missed_a_replacement_does_not_join() {
-    let mut members = Members::prepare("raft", 5, "");
+/// Prepares three members and two spares.
+fn with_spares(protocol: &str) -> Members {
+    let members = Members::prepare(protocol, 5, "");
     for file in &members.settings {
         let text = fs::read_to_string(file).unwrap();
         fs::write(file, format!("spares = [3, 4]\n{text}")).unwrap();
     }
+    members
+}
+
+#[test]
+fn no_disk_is_fenced_while_the_ring_changes() {
+    let mut members = with_spares("database");
+    (0..3).for_each(|id| drop(members.serve(id, "--bootstrap")));
+    let meet = |members: &Members| {
+        eventually("all reports", || {
+            (0..3).all(|id| members.info(id, "reachable") == "{n0, n1, n2}")
+        });
+    };
+    let change = |members: &Members, command, stage| {
+        eventually(stage, || {
+            members.ask(0, command);
+            members.ask(0, "INFO").contains(stage)
+        });
+    };
+    meet(&members);
+    change(&members, "MEMBERS ADD 3", "announced");
+    members.kill(1);
+    let lost = members.directory.path().join("lost");
+    fs::rename(journal(&members, 1), &lost).unwrap();
+    eventually("a refusal", || {
+        operate(&members, "replace 1 --gone 3 --gone 4 --timeout=0")
+            .1
+            .contains("the ring is changing")
+    });
+    members.serve(1, &format!("--data={}", lost.display()));
+    meet(&members);
+    members.kill(1);
+    change(&members, "MEMBERS REMOVE 3", "settled");
+    succeeds(&members, "replace 1 --gone 3 --gone 4");
+}
+
+/// The test is n1, in a version without sessions and rosters.
+#[test]
+fn an_older_member_is_heard_and_gets_tokens_that_it_takes_until_it_is_upgraded() {
+    let mut members = Members::prepare("raft", 2, "--insecure --bootstrap");
+    let (cluster, id) = (members.cluster.clone(), NodeId(1));
+    let older = || {
+        let socket = UdpSocket::bind(cluster.members[&id]).ok()?;
+        Transport::new(
+            socket,
+            &Raft::identity(&cluster, id),
+            cluster.members.clone(),
+            0,
+        )
+        .ok()
+    };
+    let (mut transport, mut heard) = (older().unwrap(), None);
+    members.serve(0, "");
+    eventually("a token of the old form", || {
+        if let Ok(Received::Message { from, message }) =
+            transport.receive::<<Raft as Machine>::Message>()
+        {
+            transport.send(from, heard.insert(message));
+            transport.flush();
+        }
+        members
+            .ask(0, "SESSION")
+            .bytes()
+            .all(|it| it.is_ascii_hexdigit())
+    });
+    drop(transport);
+    members.serve(1, "");
+    eventually("a report", || members.info(1, "reachable") == "{n0, n1}");
+    assert!(members.ask(0, "SESSION").contains('.'));
+    members.kill(1);
+    let mut transport = older().unwrap();
+    eventually("silence without a session", || {
+        transport.send(NodeId(0), heard.as_ref().unwrap());
+        transport.flush();
+        members.info(0, "reachable") == "{n0}"
+    });
+}
+
+#[test]
+fn a_spare_that_missed_a_replacement_does_not_join() {
+    let mut members = with_spares("raft");
     members.serve_all("--bootstrap");
     eventually("all reports", || {
         members.info(1, "reachable").matches('n').count() == 5
@@ -244,6 +330,10 @@ fn every_store_rebuilds_its_disks_and_keeps_the_lost_ones_out() {
             members.kill(id);
             fs::rename(journal(&members, id), lost(&members, id)).unwrap();
             if id == 1 {
+                let running = format!("--data={}", lost(&members, id).display());
+                members.serve(1, &running);
+                assert!(operate(&members, "replace 1").1.contains("stop it first"));
+                members.kill(1);
                 assert!(
                     operate(&members, "replace 1 --gone 2")
                         .1
@@ -252,6 +342,12 @@ fn every_store_rebuilds_its_disks_and_keeps_the_lost_ones_out() {
                 members.kill(2);
                 assert_eq!(operate(&members, "replace 1 --timeout=0").0, 3);
                 members.serve(2, "");
+                // No refusal has barred the old disk.
+                members.serve(1, &running);
+                eventually("its admission", || {
+                    members.info(1, "reachable") == "{n0, n1, n2}"
+                });
+                members.kill(1);
             }
             let replaced =
                 run(quorate(&format!("replace {id} --config")).arg(&members.settings[id]));
@@ -271,6 +367,7 @@ fn every_store_rebuilds_its_disks_and_keeps_the_lost_ones_out() {
         for protocol in "register store cap-cp database cap-ap gossip causal".split(' ') {
             scope.spawn(move || check(protocol));
         }
+        check("store --insecure");
     });
 }
 
@@ -456,7 +553,7 @@ fn members_have_host_names_and_reload_only_what_may_change() {
 
 #[test]
 fn journals_of_the_previous_version_are_read() {
-    for protocol in ["register", "raft", "store", "cap-cp", "database"] {
+    for protocol in crate::fuzz::JOURNALS {
         let mut members = Members::prepare(protocol, 1, "");
         copy(&crate::fuzz::corpus(protocol), &journal(&members, 0));
         members.serve(0, "");
