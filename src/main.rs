@@ -24,7 +24,7 @@ use quorate_runtime::configuration::{Cluster, ConfigurationError, Network, Proto
 use quorate_runtime::demo::{Demonstration, demo};
 use quorate_runtime::export::{export, import};
 use quorate_runtime::init;
-use quorate_runtime::maelstrom::{self, MaelstromError, Workload};
+use quorate_runtime::maelstrom::{self, MaelstromError};
 use quorate_runtime::operator::{Operator, OperatorError};
 use quorate_runtime::register_client::{Client, ClientError};
 use quorate_runtime::remote::display;
@@ -46,9 +46,7 @@ Example, with Maelstrom (https://github.com/jepsen-io/maelstrom), which starts t
   path/to/maelstrom test -w lin-kv --bin target/release/quorate --node-count 3 --concurrency 2n \\
       --time-limit 20 --rate 50 --nemesis partition -- maelstrom --workload lin-kv
 
-Messages use standard input and output, the log standard error. Tests that kill nodes (--nemesis kill)
-need a new directory each:
-  maelstrom --workload lin-kv --data DIRECTORY";
+Messages use standard input and output, the log standard error. With --latency 200, add --timer-factor 5.";
 
 const DEMO_EXAMPLE: &str = "Example:\n  quorate demo raft";
 
@@ -116,14 +114,7 @@ enum Commands {
     Client(ClientArguments),
     /// Run one node of a cluster under Jepsen's Maelstrom
     #[command(after_help = MAELSTROM_EXAMPLE)]
-    Maelstrom {
-        /// Maelstrom's workload: lin-kv, broadcast, g-set, pn-counter, g-counter, unique-ids or echo
-        #[arg(long, value_name = "NAME", value_parser = Workload::from_name)]
-        workload: Workload,
-        /// Directory for journals, needed if nodes are killed; use a new one for each test
-        #[arg(long, value_name = "DIRECTORY")]
-        data: Option<PathBuf>,
-    },
+    Maelstrom(maelstrom::Options),
     /// Demonstrate a protocol with members on this machine
     ///
     /// Starts the members, kills and partitions them, and checks the protocol's guarantees.
@@ -278,7 +269,7 @@ fn main() -> ExitCode {
     match command {
         Commands::Member(command) => command.run(),
         Commands::Client(arguments) => run_client(arguments),
-        Commands::Maelstrom { workload, data } => run_maelstrom(workload, data),
+        Commands::Maelstrom(options) => run_maelstrom(options),
         Commands::Extend { directory, host } => report(init::extend(&directory, host.as_deref())),
         Commands::Join { id, operator } => operator.run(|it| it.join(NodeId(id))),
         Commands::Replace { id, gone, operator } => match operator.cluster.clone().settings() {
@@ -298,8 +289,8 @@ fn main() -> ExitCode {
     }
 }
 
-fn run_maelstrom(workload: Workload, data: Option<PathBuf>) -> ExitCode {
-    match maelstrom::run(workload, data, io::stdin(), io::stdout().lock()) {
+fn run_maelstrom(options: maelstrom::Options) -> ExitCode {
+    match maelstrom::run(options, io::stdin(), io::stdout().lock()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error @ MaelstromError::System(_)) => fail_with(INVALID, &error),
         Err(error @ (MaelstromError::Output(_) | MaelstromError::Stopped(_))) => {

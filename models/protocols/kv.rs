@@ -80,7 +80,8 @@ impl Specification for OneStore {
             Operation::Put { .. }
             | Operation::Delete { .. }
             | Operation::CompareAndSwap { .. }
-            | Operation::Increment { .. } => false,
+            | Operation::Increment { .. }
+            | Operation::Batch(_) => false,
         }
     }
 }

@@ -12,6 +12,7 @@ pub mod clock;
 pub mod database;
 pub mod detector;
 pub mod gossip;
+pub mod keyspace;
 pub mod kv;
 pub mod lease;
 pub mod matrix;
@@ -61,6 +62,7 @@ pub fn registry() -> Vec<Protocol> {
         raft::protocol(),
         vsr::protocol(),
         pbft::protocol(),
+        keyspace::protocol(),
         two_phase_commit::protocol(),
         database::protocol(),
         rebalance::protocol(),

@@ -30,7 +30,11 @@ pub(crate) fn effect(command: &Command, answer: Answer) -> Effect {
         Answer::NotLeader(_) | Answer::Busy | Answer::Refused(_) | Answer::Unanswered => {
             Effect::Nothing
         }
-        Answer::Siblings(_) | Answer::Items(_) | Answer::Unknown | Answer::Forgotten => {
+        Answer::Siblings(_)
+        | Answer::Items(_)
+        | Answer::Batch(_)
+        | Answer::Unknown
+        | Answer::Forgotten => {
             if command.is_read() {
                 Effect::Nothing
             } else {
@@ -57,6 +61,7 @@ pub(crate) fn operation(command: &Command) -> Option<Operation> {
         Command::Members(_)
         | Command::TransferLeadership(_)
         | Command::Append { .. }
+        | Command::Batch(_)
         | Command::Page { .. } => None,
     }
 }
@@ -104,6 +109,7 @@ impl Call {
                 Value::List([expected.as_deref().into(), new.as_str().into()].into()),
             ),
             Operation::Increment { by, .. } => ("increment", Value::Integer(*by)),
+            Operation::Batch(_) => ("batch", Value::Nil),
         };
         let (returned, outcome) = match &self.reply {
             _ if self.has_no_effect => (self.called_at, Outcome::Failed),

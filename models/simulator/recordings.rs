@@ -373,6 +373,7 @@ fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<String, String> {
             | Answer::Busy
             | Answer::Refused(_)
             | Answer::Items(_)
+            | Answer::Batch(_)
             | Answer::Unanswered => continue,
         }
         let newest = newest.entry(key.to_owned()).or_default();
@@ -394,6 +395,7 @@ fn quorum_key(command: &Command) -> Option<&str> {
         | Command::Add { .. }
         | Command::Members(_)
         | Command::Call(_)
+        | Command::Batch(_)
         | Command::Append { .. }
         | Command::Page { .. }
         | Command::TransferLeadership(_) => None,

@@ -56,10 +56,13 @@ pub mod clients {
 
 /// Values that protocols are made of: clocks, hash trees, hash rings, CRDTs, a key-value state machine.
 pub mod values {
+    pub mod bytes;
     pub mod clock;
     pub mod crdt;
+    pub mod keyspace;
     pub mod kv;
     pub mod merkle;
     pub mod operation_id;
     pub mod ring;
+    pub mod transaction;
 }

@@ -1,4 +1,4 @@
-//! The TCP connections of one port, bounded in number, each with a thread.
+//! The TCP connections of one port, bounded in number.
 //!
 //! A new connection is *anonymous* until it is admitted as a client or as an operator. There are more places
 //! than both together may take, and when all are taken, the oldest anonymous connection is closed. So silent
@@ -11,6 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use mio::{Interest, Registry, Token};
 use quorate_machine::NodeId;
 use socket2::{SockRef, TcpKeepalive};
 
@@ -21,7 +22,7 @@ pub const EXTRA_PLACES: usize = 32;
 /// The pause after a failed `accept`, which would fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The time that the other side may take to read an answer.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The silence before each TCP keepalive probe. Linux gives a vanished host up after nine of them.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 /// The shortest time between two log lines of one kind.
@@ -86,13 +87,38 @@ impl Connections {
         serve: impl Fn(&Place) -> io::Result<()> + Send + Sync + 'static,
     ) -> io::Result<()> {
         let serve = Arc::new(serve);
+        self.accept(listener, None, move |place| {
+            let serve = Arc::clone(&serve);
+            thread::Builder::new()
+                .spawn(move || serve(&place))
+                .map(drop)
+        })
+    }
+
+    /// Accepts connections on a new thread. With a registry they do not block, and their numbers are their tokens.
+    pub(crate) fn accept(
+        self: Arc<Self>,
+        listener: TcpListener,
+        registry: Option<Registry>,
+        take: impl Fn(Place) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
         let named = thread::Builder::new().name(self.port.into());
         let accept = move || {
             for (number, stream) in (1..).zip(listener.incoming()) {
-                let accepted = stream.and_then(|stream| {
-                    let (place, serve) = (self.place(number, stream), Arc::clone(&serve));
-                    thread::Builder::new()
-                        .spawn(move || place.configure().and_then(|()| serve(&place)))
+                let accepted = stream.and_then(|mut stream| {
+                    if let Some(registry) = &registry {
+                        stream.set_nonblocking(true)?;
+                        let mut source = mio::net::TcpStream::from_std(stream);
+                        registry.register(
+                            &mut source,
+                            Token(number),
+                            Interest::READABLE | Interest::WRITABLE,
+                        )?;
+                        stream = source.into();
+                    }
+                    let place = self.place(number as u64, stream);
+                    // An error means that the other side has gone.
+                    place.configure().map_or(Ok(()), |()| take(place))
                 });
                 if let Err(error) = accepted {
                     self.log(

@@ -7,7 +7,11 @@
 //! [`EventLoop::run_batch`] hands each batch to [`Flush`] as a [`Sealed`] value, whose outputs cannot be read
 //! before its changes are persisted. Only [`EventLoop::release`] sends messages, and only those of batches
 //! that [`Flush::finished`] returned as durable.
+//!
+//! So a long write silences a node, and the others would take it for dead. It repeats its last heartbeats
+//! meanwhile, as any network may.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::flush::{BATCHES_IN_FLIGHT_MAX, Flush};
@@ -22,6 +26,11 @@ use std::io;
 
 /// Datagrams that one batch takes at most: enough to be worth one flush, and few enough not to delay timers.
 pub const DATAGRAMS_PER_BATCH_MAX: usize = 256;
+
+/// The silence after which a node that waits for its disk repeats a heartbeat.
+const REPEAT: Duration = Duration::from_millis(50);
+/// The age at which a heartbeat is no longer repeated: a node whose disk hangs has to be replaced.
+const REPEAT_MAX: Duration = Duration::from_secs(2);
 
 // A client whose message is in the batch is still known when its reply is sent.
 const _: () = assert!(DATAGRAMS_PER_BATCH_MAX < CLIENTS_MAX);
@@ -62,6 +71,9 @@ pub struct Io<F, S> {
 pub struct EventLoop<M: Machine, F, S> {
     node: Node<M>,
     io: Io<F, S>,
+    pub(crate) is_heartbeat: fn(&M::Message) -> bool,
+    /// The last heartbeat to each node, and when it was sent first and last.
+    heartbeats: BTreeMap<NodeId, (M::Message, Duration, Duration)>,
 }
 
 impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
@@ -84,7 +96,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         if io.recorder.is_some() {
             node.keep_inputs();
         }
-        let mut event_loop = Self { node, io };
+        let mut event_loop = Self {
+            node,
+            io,
+            is_heartbeat: |_| false,
+            heartbeats: BTreeMap::new(),
+        };
         event_loop.submit(sealed)?;
         Ok(event_loop)
     }
@@ -103,6 +120,14 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
     ) -> Result<Vec<M::Event>, Stop> {
         self.io.transport.advance(now);
         let mut events = self.release(now)?;
+        for (to, (message, first, last)) in &mut self.heartbeats {
+            if 0 < self.io.flush.in_flight() && (*last + REPEAT..*first + REPEAT_MAX).contains(&now)
+            {
+                *last = now;
+                self.io.transport.send(*to, message);
+                self.io.transport.flush();
+            }
+        }
         let mut inputs: Vec<Input<M>> = calls.into_iter().map(Input::Call).collect();
         if self.has_room() {
             self.drain(&mut inputs)?;
@@ -208,7 +233,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         let mut events = Vec::new();
         for effect in self.node.release(outputs) {
             match effect {
-                Effect::Send { to, message } => self.io.transport.send(to, &message),
+                Effect::Send { to, message } => {
+                    self.io.transport.send(to, &message);
+                    if (self.is_heartbeat)(&message) {
+                        self.heartbeats.insert(to, (message, now, now));
+                    }
+                }
                 Effect::Event(event) => {
                     self.io.transport.counters.events.count(&event);
                     self.io.events.observe(self.node_id(), &event);

@@ -9,7 +9,8 @@
 //! Where one member acknowledges a write alone, all that answer have to agree on each key. The export may lack
 //! the last writes of the others, and its summary names them.
 //!
-//! The file has a JSON value on each line. The last has the CRC-32 of all bytes before it.
+//! The file has a JSON value on each line. The last has the CRC-32 of all bytes before it. Bytes that are not
+//! UTF-8 are a list of numbers. A third element is a deadline, in milliseconds since 1970.
 //!
 //! ```json
 //! {"quorate_export":1}
@@ -24,6 +25,7 @@ use std::sync::Mutex;
 use std::{fs, thread};
 
 use quorate_machine::{NodeId, NodeSet};
+use quorate_protocols::values::bytes::Bytes;
 use serde_json::json;
 
 use super::configuration::Protocol;
@@ -31,8 +33,19 @@ use super::operator::Operator;
 use super::operator::OperatorError::{self, Invalid, Unavailable};
 use super::registry::answers_alone;
 use super::resp::Value;
-use super::served::{Entries, Requests};
+use super::served::Requests;
 use super::{files, imported, locked};
+
+/// A value, and its deadline.
+type Stored = (Bytes, Option<i64>);
+
+/// A line of the file.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Line(
+    Bytes,
+    Bytes,
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<i64>,
+);
 
 const HEADER: &str = "{\"quorate_export\":1}\n";
 /// The number of keys that are read or written at the same time.
@@ -53,10 +66,14 @@ pub fn export(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
         )));
     }
     let (mut entries, sources) = read(operator)?;
-    entries.extend(requests(operator, sources)?);
+    entries.extend(
+        requests(operator, sources)?
+            .iter()
+            .map(|(key, value)| (key.into(), (value.into(), None))),
+    );
     let mut text = String::from(HEADER);
-    for entry in &entries {
-        text += &format!("{}\n", json!(entry));
+    for (key, (value, deadline)) in entries.clone() {
+        text += &format!("{}\n", json!(Line(key, value, deadline)));
     }
     text += &trailer(&text);
     let mut temporary = path.as_os_str().to_owned();
@@ -86,6 +103,16 @@ pub fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
     let mut entries = (text.and_then(|text| parse(&text)))
         .map_err(|why| Invalid(format!("cannot import {}: {why}", path.display())))?;
     let count = count(&entries);
+    let is_plain = |key: &Bytes, (value, deadline): &Stored| {
+        key.text().and(value.text()).is_some() && deadline.is_none()
+    };
+    if !operator.cluster.protocol.has_keyspace()
+        && let Some((key, _)) = entries.iter().find(|it| !is_plain(it.0, it.1))
+    {
+        return Err(Invalid(format!(
+            "{key:?} has a deadline or is no text, and nothing was written: import into raft or pbft"
+        )));
+    }
     for (key, present) in read(operator)?.0 {
         if entries.remove(&key).is_some_and(|value| value != present) {
             return Err(Invalid(format!(
@@ -96,18 +123,23 @@ pub fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
     in_parallel(
         operator,
         &Vec::from_iter(entries),
-        |operator, (key, value)| {
-            let set = ["SET", &escaped(operator, key), value];
+        |operator, (key, (value, deadline))| {
+            let mut set = vec!["SET".into(), escaped(operator, key), value.clone()];
+            set.extend(
+                deadline
+                    .iter()
+                    .flat_map(|at| ["PXAT".into(), at.to_string().into()]),
+            );
             operator.retry(&format!("writing {key:?}"), |it| it.at_any(&set).map(drop))
         },
     )?;
     Ok(format!("{count} imported"))
 }
 
-fn count(entries: &BTreeMap<String, String>) -> String {
+fn count(entries: &BTreeMap<Bytes, Stored>) -> String {
     let ids = entries
         .keys()
-        .filter(|key| key.starts_with(imported::PREFIX))
+        .filter(|key| key.starts_with(imported::PREFIX.as_bytes()))
         .count();
     format!("{} keys and {ids} request ids", entries.len() - ids)
 }
@@ -150,7 +182,7 @@ fn trailer(text: &str) -> String {
     format!("{}\n", json!({ "crc32": crc32fast::hash(text.as_bytes()) }))
 }
 
-fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
+fn parse(text: &str) -> Result<BTreeMap<Bytes, Stored>, String> {
     if !text.starts_with(HEADER) {
         return Err("it is no export, or one of a newer quorate".into());
     }
@@ -158,19 +190,22 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     if last != trailer(content) {
         return Err("it is damaged or incomplete".into());
     }
-    let entry =
-        |line| serde_json::from_str::<(String, String)>(line).map_err(|error| error.to_string());
+    let entry = |line| {
+        serde_json::from_str(line)
+            .map(|Line(key, value, deadline)| (key, (value, deadline)))
+            .map_err(|error| error.to_string())
+    };
     content.lines().skip(1).map(entry).collect()
 }
 
 /// The key in a command. The database would take the end of `key@ONE` for a consistency level.
-fn escaped(operator: &Operator<'_>, key: &str) -> String {
+fn escaped(operator: &Operator<'_>, key: &[u8]) -> Bytes {
     let is_database = operator.cluster.protocol == Protocol::Database;
-    format!("{key}{}", if is_database { "@QUORUM" } else { "" })
+    Bytes::from(&[key, if is_database { b"@QUORUM" } else { b"" }].concat())
 }
 
 /// All keys and values, and the members that listed them.
-fn read(operator: &mut Operator<'_>) -> Result<(BTreeMap<String, String>, NodeSet), OperatorError> {
+fn read(operator: &mut Operator<'_>) -> Result<(BTreeMap<Bytes, Stored>, NodeSet), OperatorError> {
     let protocol = operator.cluster.protocol;
     if protocol == Protocol::Raft {
         return operator.retry("reading the leader's state", |it| {
@@ -183,15 +218,17 @@ fn read(operator: &mut Operator<'_>) -> Result<(BTreeMap<String, String>, NodeSe
     let (keys, sources) = operator.retry("listing the keys", list_all)?;
     let values = Mutex::new(BTreeMap::new());
     in_parallel(operator, &Vec::from_iter(keys), |operator, key| {
-        let get = ["GET", &escaped(operator, key)];
+        let get = ["GET".into(), escaped(operator, key)];
         let value = operator.retry(&format!("reading {key:?}"), |it| {
             if answers_alone(protocol) {
                 agreed(it, sources, &get)
+            } else if protocol.has_keyspace() {
+                with_deadline(it, key)
             } else {
                 it.at_any(&get)
             }
         })?;
-        if let Value::Bulk(value) = value {
+        if let Some(value) = stored(&value) {
             locked(&values).insert(key.clone(), value);
         } else if value != Value::Nil {
             return Err(Invalid(format!(
@@ -203,11 +240,36 @@ fn read(operator: &mut Operator<'_>) -> Result<(BTreeMap<String, String>, NodeSe
     Ok((std::mem::take(&mut locked(&values)), sources))
 }
 
+/// Reads a key and its deadline at one moment.
+fn with_deadline(operator: &mut Operator<'_>, key: &[u8]) -> Result<Value, OperatorError> {
+    operator.at_any(&[b"EXISTS".as_slice(), key])?;
+    let node = operator.preferred;
+    for words in [
+        &[b"MULTI".as_slice()][..],
+        &[b"GET", key],
+        &[b"PEXPIRETIME", key],
+    ] {
+        operator.ask(node, words)?;
+    }
+    let both = operator.ask(node, &["EXEC"])?;
+    Ok(stored(&both).map_or(Value::Nil, |_| both))
+}
+
+/// The content of a reply that is a value, or a value and its deadline.
+fn stored(reply: &Value) -> Option<Stored> {
+    if let Value::Array(both) = reply
+        && let [value, Value::Number(deadline)] = &both[..]
+    {
+        return Some((value.bytes()?, Some(*deadline).filter(|at| 0 <= *at)));
+    }
+    Some((reply.bytes()?, None))
+}
+
 /// The reply that all of `nodes` give to a command.
 fn agreed(
     operator: &mut Operator<'_>,
     nodes: NodeSet,
-    words: &[&str],
+    words: &[Bytes],
 ) -> Result<Value, OperatorError> {
     let replies = nodes.iter().map(|node| operator.ask(node, words));
     let mut replies = replies.collect::<Result<Vec<_>, _>>()?;
@@ -220,7 +282,7 @@ fn agreed(
 }
 
 /// The keys of all members that answer, and those members, if they are a quorum.
-fn list_all(operator: &mut Operator<'_>) -> Result<(BTreeSet<String>, NodeSet), OperatorError> {
+fn list_all(operator: &mut Operator<'_>) -> Result<(BTreeSet<Bytes>, NodeSet), OperatorError> {
     let cluster = operator.cluster;
     let (mut keys, mut sources, mut ring) = (BTreeSet::new(), NodeSet::EMPTY, NodeSet::EMPTY);
     let mut reasons = vec!["too few members answer".to_owned()];
@@ -257,24 +319,23 @@ fn list_all(operator: &mut Operator<'_>) -> Result<(BTreeSet<String>, NodeSet), 
 }
 
 /// The entries of one member at one moment.
-fn list(operator: &mut Operator<'_>, node: NodeId) -> Result<Entries, OperatorError> {
+fn list(
+    operator: &mut Operator<'_>,
+    node: NodeId,
+) -> Result<Vec<(Bytes, Option<Stored>)>, OperatorError> {
     let malformed = || Invalid(format!("{node} sent no list of keys"));
-    let mut entries = Entries::new();
+    let mut entries = Vec::<(Bytes, _)>::new();
     loop {
-        let mut words = vec!["EXPORT"];
-        words.extend(entries.last().map(|(key, _)| key.as_str()));
+        let mut words = vec![Bytes::from("EXPORT")];
+        words.extend(entries.last().map(|(key, _)| key.clone()));
         let Value::Array(page) = operator.ask(node, &words)? else {
             return Err(malformed());
         };
         if page.is_empty() {
             return Ok(entries);
         }
-        for pair in page.chunks(2) {
-            entries.push(match pair {
-                [Value::Bulk(key), Value::Bulk(value)] => (key.clone(), Some(value.clone())),
-                [Value::Bulk(key), Value::Nil] => (key.clone(), None),
-                _ => return Err(malformed()),
-            });
+        for [key, value] in page.as_chunks().0 {
+            entries.push((key.bytes().ok_or_else(malformed)?, stored(value)));
         }
     }
 }

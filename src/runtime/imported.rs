@@ -4,6 +4,7 @@
 //! token is `SESSION[-CLIENT-SERIAL[-KEY]].ORIGIN`, all in hexadecimal. If it is of another origin, the command
 //! with its request id is never executed: it gets the imported reply, or else counts as forgotten.
 
+use quorate_protocols::storage::gossip::VALUE_BYTES_MAX;
 use quorate_protocols::values::kv::{Digest, Record, Reply};
 
 use super::served::{Answer, Command, request_ids};
@@ -11,11 +12,11 @@ use super::served::{Answer, Command, request_ids};
 /// The beginning of the keys that hold replies.
 pub(crate) const PREFIX: &str = "quorate:request:";
 
-/// The key and value for a client's last command; none for the long replies, which only reads have.
+/// The key and value for a client's last command; none if some store could not hold the reply.
 pub(crate) fn entry(client: u64, last: &Record) -> Option<(String, String)> {
     let key = format!("{PREFIX}{client:x}-{:x}", last.serial);
     let value = serde_json::to_string(&(last.digest, &last.reply)).ok()?;
-    (last.reply.bytes() <= i64::MIN.to_string().len()).then_some((key, value))
+    (value.len() <= VALUE_BYTES_MAX).then_some((key, value))
 }
 
 /// The assigned request id in a token of another cluster.
@@ -39,17 +40,18 @@ impl ForeignRequest {
 
     /// True if the command would carry this request id.
     pub(crate) fn is_for(&self, command: &Command) -> bool {
-        let operation = request_ids::operation(command.clone());
+        let operation =
+            request_ids::operation_or_batch(command.clone()).map(|it| it.single().unwrap_or(it));
         !command.is_read()
             && operation.is_ok_and(|it| self.key.iter().all(|key| *key == hex::encode(it.key())))
     }
 }
 
 /// The answer to a retry, by the value of its entry.
-pub(crate) fn answer(command: Command, entry: &str) -> Answer {
+pub(crate) fn answer(command: Command, entry: &[u8]) -> Answer {
     match (
-        request_ids::operation(command),
-        serde_json::from_str::<(Digest, Reply)>(entry),
+        request_ids::operation_or_batch(command),
+        serde_json::from_slice::<(Digest, Reply)>(entry),
     ) {
         (Ok(it), Ok((digest, reply))) if digest == it.digest() => request_ids::answer(&it, reply),
         (Ok(it), Ok(_)) => request_ids::answer(&it, Reply::Conflict),

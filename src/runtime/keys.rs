@@ -328,6 +328,17 @@ struct Ring {
 }
 
 impl KeyRing {
+    /// Keys that anybody can compute, for a test without Byzantine members.
+    pub(crate) fn predictable(
+        cluster: u64,
+        node: NodeId,
+        members: quorate_machine::NodeSet,
+    ) -> Self {
+        let key = |node: NodeId| SecretKey(SigningKey::from_bytes(&[node.0.to_le_bytes()[0]; 32]));
+        let public = members.iter().map(|node| (node, key(node).public()));
+        Self::new(cluster, node, key(node), public.collect())
+    }
+
     /// The key ring of `node`, with its secret key.
     pub fn new(
         cluster: u64,

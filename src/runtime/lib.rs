@@ -12,6 +12,7 @@
 pub mod admin;
 pub mod backup;
 pub mod blocking;
+pub mod bulk;
 #[cfg(feature = "built-in")]
 pub mod caller;
 pub mod channel;
@@ -41,6 +42,7 @@ pub mod metrics;
 pub mod node;
 pub mod operator;
 pub mod parts;
+mod projection;
 pub mod recording;
 pub mod redis_listener;
 #[cfg(feature = "built-in")]

@@ -10,7 +10,8 @@
 //!
 //! | workload | machine | |
 //! |---|---|---|
-//! | `lin-kv` | raft | keys and values are stored as JSON |
+//! | `lin-kv` | raft, pbft, store, database | keys and values are stored as JSON; the last two answer 22 to a `cas` of an absent key |
+//! | `txn-list-append`, `txn-rw-register` | raft, pbft | a transaction is one entry of the log: strictly serializable |
 //! | `broadcast`, `g-set` | gossip | each element is a key; a read returns all keys at the node |
 //! | `pn-counter`, `g-counter` | gossip | each node writes a [`PnCounter`] under its own id; a read joins all of them |
 //! | `unique-ids` | none | a time of a [`Hybrid`] clock, and the node |
@@ -20,7 +21,7 @@
 //! |---|---|---|
 //! | 0 timeout | no | no answer within [`CALL_TIMEOUT`] |
 //! | 10 not-supported | yes | the workload has no such request, or the machine refuses it |
-//! | 11 temporarily-unavailable | yes | before `init`; no leader; overload |
+//! | 11 temporarily-unavailable | yes | before `init`; no leader for seconds; overload |
 //! | 12 malformed-request | yes | a field is missing or not valid |
 //! | 13 crash | no | the machine does not know the outcome |
 //! | 20 key-does-not-exist | yes | a key that is read or compared has no value |
@@ -28,12 +29,12 @@
 //!
 //! Lines that are not valid messages, or that cannot be answered, are dropped and logged.
 //!
-//! A client of Maelstrom always contacts the same node. A node therefore forwards requests that only the
+//! A client of Maelstrom always contacts the same node. A node of `store` therefore forwards requests that only the
 //! leader can execute, once, as `{"type": "quorate-request", "client": "...", "request": {...}}`, and the
 //! leader answers the client.
 //!
 //! With a data directory, a node keeps a [`Journal`] there, under its id, and may be killed and restarted
-//! (`--nemesis kill`). Use a new directory for each test: no message distinguishes a restart from a new test.
+//! (Maelstrom 0.2 does not do that). Use a new directory for each test: no message distinguishes a restart from a new test.
 //! Without a directory the node uses [`NoDisk`] and loses its state in a restart. This is correct only while
 //! all faults are network faults.
 //!
@@ -42,9 +43,8 @@
 //! - Keys and values have the machine's maximum length, elements at most 64 bytes of JSON, and gossip at most
 //!   16 nodes. Integers have 64 bits; larger ones become floating-point numbers.
 //! - `topology` is acknowledged and ignored: gossip chooses its own partners.
-//! - The timeouts are those of the machines, for networks with a latency of a few milliseconds. With
-//!   `--latency 100`, Raft elected a leader within two seconds. With 150 it elected none, because election
-//!   timeouts are 150 to 300 ms and a vote takes a round trip.
+//! - The timeouts are those of the machines, for networks with a latency of a few milliseconds. A vote
+//!   takes a round trip, and election timeouts begin at 150 ms: give `--timer-factor` 1 for each 40 ms of `--latency`.
 
 use std::time::{Duration, Instant};
 
@@ -53,11 +53,17 @@ use serde_json::{Value, json};
 use self::machine_node::MachineNode;
 use self::message::{Code, Failure, Message, Reply, Requester, error_line, line, reply_line};
 use self::socket::NodeNames;
-use self::workloads::{Counter, Echo, Elements, Ids, LinKv};
+use self::stores::Stored;
+use self::workloads::{Counter, Echo, Elements, Ids};
+use super::configuration::{Cluster, Protocol};
 use super::event_loop::Stop;
+use super::keys::KeyRing;
+use super::served::Served;
 use quorate_machine::NodeId;
+use quorate_protocols::consensus::{pbft::Pbft, raft::server::Server};
+use quorate_protocols::storage::{rebalance::Rebalance, store::Store};
 use std::io::{self, BufWriter, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread;
 
@@ -74,6 +80,7 @@ mod input;
 mod machine_node;
 mod message;
 mod socket;
+mod stores;
 mod workloads;
 
 pub use input::LINE_BYTES_MAX;
@@ -94,6 +101,10 @@ const REQUEST: &str = "quorate-request";
 pub enum Workload {
     /// A linearizable key-value store.
     LinKv,
+    /// Transactions that read and append to lists.
+    TxnListAppend,
+    /// Transactions that read and write registers.
+    TxnRwRegister,
     /// A set of messages that reaches all nodes.
     Broadcast,
     /// A grow-only set.
@@ -110,8 +121,10 @@ pub enum Workload {
 
 impl Workload {
     /// All workloads.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::LinKv,
+        Self::TxnListAppend,
+        Self::TxnRwRegister,
         Self::Broadcast,
         Self::GSet,
         Self::PnCounter,
@@ -137,6 +150,8 @@ impl Workload {
     pub fn name(self) -> &'static str {
         match self {
             Self::LinKv => "lin-kv",
+            Self::TxnListAppend => "txn-list-append",
+            Self::TxnRwRegister => "txn-rw-register",
             Self::Broadcast => "broadcast",
             Self::GSet => "g-set",
             Self::PnCounter => "pn-counter",
@@ -145,18 +160,68 @@ impl Workload {
             Self::Echo => "echo",
         }
     }
+}
 
-    /// Starts the node that `names` describes, at time zero, with its state in `data`.
-    fn node(self, names: &NodeNames, data: Option<&Path>) -> Result<Box<dyn Node>, Failure> {
-        Ok(match self {
-            Self::LinKv => Box::new(MachineNode::boot(LinKv, names, data)?),
-            Self::Broadcast => Box::new(MachineNode::boot(Elements::BROADCAST, names, data)?),
-            Self::GSet => Box::new(MachineNode::boot(Elements::G_SET, names, data)?),
-            Self::PnCounter | Self::GCounter => {
+/// The options of a node.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Options {
+    /// Workload: lin-kv, txn-list-append, txn-rw-register, broadcast, g-set, pn-counter, g-counter, unique-ids or echo
+    #[arg(long, value_name = "NAME", value_parser = Workload::from_name)]
+    pub workload: Workload,
+    /// Protocol of lin-kv (raft, pbft, store or database) and of transactions (raft or pbft)
+    #[arg(long, value_name = "NAME", value_parser = Protocol::from_name, default_value = "raft")]
+    pub protocol: Protocol,
+    /// Factor of all timeouts: 1 for each 40 ms of Maelstrom's --latency
+    #[arg(long, value_name = "NUMBER", default_value = "1")]
+    pub timer_factor: std::num::NonZeroU32,
+    /// Directory for journals, needed if nodes are killed; use a new one for each test
+    #[arg(long, value_name = "DIRECTORY")]
+    pub data: Option<PathBuf>,
+}
+
+impl Options {
+    fn store<M: Served>(
+        &self,
+        names: &NodeNames,
+        machine: fn(&Cluster, NodeId) -> M,
+    ) -> Result<Box<dyn Node>, Failure> {
+        Ok(Box::new(MachineNode::boot(
+            Stored(self.clone(), machine),
+            names,
+            self.data.as_deref(),
+        )?))
+    }
+
+    /// Starts the node that `names` describes, at time zero.
+    fn node(&self, names: &NodeNames) -> Result<Box<dyn Node>, Failure> {
+        let data = self.data.as_deref();
+        Ok(match self.workload {
+            Workload::LinKv | Workload::TxnListAppend | Workload::TxnRwRegister => {
+                match (self.protocol, self.workload) {
+                    (Protocol::Raft, _) => self.store(names, Server::machine)?,
+                    (Protocol::Pbft, _) => self.store(names, |cluster, node| Pbft {
+                        keys: KeyRing::predictable(cluster.id, node, cluster.quorums.members()),
+                        ..Pbft::machine(cluster, node)
+                    })?,
+                    (Protocol::Store, Workload::LinKv) => self.store(names, Store::machine)?,
+                    (Protocol::Database, Workload::LinKv) => {
+                        self.store(names, Rebalance::machine)?
+                    }
+                    _ => {
+                        return Err(Failure::new(
+                            Code::NotSupported,
+                            "that --protocol cannot serve this workload: see --help",
+                        ));
+                    }
+                }
+            }
+            Workload::Broadcast => Box::new(MachineNode::boot(Elements::BROADCAST, names, data)?),
+            Workload::GSet => Box::new(MachineNode::boot(Elements::G_SET, names, data)?),
+            Workload::PnCounter | Workload::GCounter => {
                 Box::new(MachineNode::boot(Counter::of(names.me()), names, data)?)
             }
-            Self::UniqueIds => Box::new(Ids::of(names.me())),
-            Self::Echo => Box::new(Echo::default()),
+            Workload::UniqueIds => Box::new(Ids::of(names.me())),
+            Workload::Echo => Box::new(Echo::default()),
         })
     }
 }
@@ -207,14 +272,13 @@ enum Output {
     Log(String),
 }
 
-/// Runs a node until its input ends. Its durable state is kept in the directory `data`, if there is one.
+/// Runs a node until its input ends.
 ///
 /// # Errors
 ///
 /// If the node cannot start, or has to stop by itself.
 pub fn run(
-    workload: Workload,
-    data: Option<PathBuf>,
+    options: Options,
     input: impl Read + Send + 'static,
     output: impl Write,
 ) -> Result<(), MaelstromError> {
@@ -224,8 +288,7 @@ pub fn run(
         .spawn(move || input::read(input, &sender))
         .map_err(MaelstromError::System)?;
     let mut process = Process {
-        workload,
-        data,
+        options,
         started: Instant::now(),
         initialized: None,
         output: BufWriter::new(output),
@@ -236,8 +299,7 @@ pub fn run(
 
 /// A node, before or after `init`, and its output, which is flushed after each batch.
 struct Process<W> {
-    workload: Workload,
-    data: Option<PathBuf>,
+    options: Options,
     started: Instant,
     initialized: Option<(NodeNames, Box<dyn Node>)>,
     output: W,
@@ -246,14 +308,14 @@ struct Process<W> {
 impl<W: Write> Process<W> {
     /// Waits for a line or a timer, and runs one batch. Returns false after the end of the input.
     fn run_batch(&mut self, lines: &Receiver<input::Input>) -> Result<bool, MaelstromError> {
-        let now = self.started.elapsed();
+        let now = self.started.elapsed() / self.options.timer_factor.get();
         let due = self
             .initialized
             .as_ref()
             .and_then(|(_, node)| node.wakes_at());
         let wait = due.map_or(WAIT_MAX, |due| due.saturating_sub(now).min(WAIT_MAX));
         let mut ended = false;
-        match lines.recv_timeout(wait) {
+        match lines.recv_timeout(wait * self.options.timer_factor.get()) {
             Ok(input) => {
                 let more = lines.try_iter().take(LINES_PER_BATCH_MAX - 1);
                 for input in std::iter::once(input).chain(more) {
@@ -264,7 +326,7 @@ impl<W: Write> Process<W> {
             Err(RecvTimeoutError::Disconnected) => ended = true,
         }
         if let Some((_, node)) = &mut self.initialized {
-            node.run_batch(self.started.elapsed())?;
+            node.run_batch(self.started.elapsed() / self.options.timer_factor.get())?;
         }
         self.write_output()?;
         Ok(!ended)
@@ -321,7 +383,7 @@ impl<W: Write> Process<W> {
                 return Ok(());
             }
         };
-        let now = self.started.elapsed();
+        let now = self.started.elapsed() / self.options.timer_factor.get();
         match &mut self.initialized {
             Some((names, _)) if names.name() != message.dest => {
                 self.log("dropped a message for another node");
@@ -351,7 +413,7 @@ impl<W: Write> Process<W> {
     fn init(&mut self, message: &Message) -> Result<Reply, Failure> {
         let names = NodeNames::read(message)?;
         self.started = Instant::now();
-        let node = self.workload.node(&names, self.data.as_deref())?;
+        let node = self.options.node(&names)?;
         self.initialized = Some((names, node));
         Ok(Reply::of("init_ok"))
     }

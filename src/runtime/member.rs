@@ -10,13 +10,14 @@ use super::configuration::Cluster;
 use super::event_loop::{EventLoop, Io, Stop};
 use super::flush::Flush;
 use super::metrics::{Histogram, Page};
-use super::redis_listener::REQUESTS_MAX;
-use super::requests::{Reply, Request, RequestKind, RequestTable};
+use super::projection;
+use super::requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use super::resp::Value;
 use super::roster::Roster;
 use super::served::{Command, Served};
 use super::transport::{Chaos, MEMBERS_MAX, Socket};
 use quorate_machine::{NodeId, NodeSet, State};
+use quorate_protocols::values::{bytes::Bytes, keyspace::Keyspace};
 use std::sync::mpsc::SyncSender;
 
 /// The bytes of a fetched page. In hexadecimal they fit one reply.
@@ -100,8 +101,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         if let Some(boots @ 0) = machine.boots(&mut durable) {
             *boots = crate::clock::now();
         }
+        let mut event_loop = EventLoop::boot(machine, node, durable, io, seeds.timer_delays)?;
+        event_loop.is_heartbeat = M::is_heartbeat;
         Ok(Self {
-            event_loop: EventLoop::boot(machine, node, durable, io, seeds.timer_delays)?,
+            event_loop,
             requests: RequestTable::new(seeds.client_ids),
             batches: Histogram::default(),
             exports: BTreeMap::new(),
@@ -176,8 +179,13 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 continue;
             };
             if let Some(recorder) = &mut self.event_loop.io_mut().recorder {
-                (recorder.reply::<M>(clock(), due.call_id, due.answer.clone()))
-                    .map_err(Stop::Recording)?;
+                for (id, answer) in
+                    projection::replies(due.call_id, due.batch.as_ref(), &due.answer)
+                {
+                    recorder
+                        .reply::<M>(clock(), id, answer)
+                        .map_err(Stop::Recording)?;
+                }
             }
             due.send();
         }
@@ -309,13 +317,17 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 
     /// A page of keys and values. A copy of the state costs little, as its collections are persistent.
-    fn export(&mut self, connection: u64, after: Option<String>) -> Value {
+    fn export(&mut self, connection: u64, after: Option<Bytes>) -> Value {
         if after.is_none() {
             self.exports.insert(connection, self.state().clone());
         }
         let Some(state) = self.exports.get(&connection) else {
             return done(Err("begin with EXPORT without a key".into()));
         };
+        if let Some(keyspace) = M::keyspace(state) {
+            return page(keyspace, after);
+        }
+        let after = after.map(|key| String::from_utf8_lossy(&key).into());
         let Some(entries) = M::entries(state, after.map_or(Bound::Unbounded, Bound::Excluded))
         else {
             return done(Err(format!(
@@ -323,9 +335,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 M::NAME
             )));
         };
-        let pair = |(key, value): (_, Option<_>)| {
-            [Value::Bulk(key), value.map_or(Value::Nil, Value::Bulk)]
-        };
+        let pair = |key| [Value::Bulk(key), Value::Nil];
         Value::Array(entries.into_iter().flat_map(pair).collect())
     }
 
@@ -417,8 +427,11 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             .begin(node, now, connection, command, reply_to);
         let recorder = self.event_loop.io_mut().recorder.as_mut();
         if let (Some(recorder), Some(command), Some(_)) = (recorder, asked, &call) {
-            (recorder.request::<M>(now, self.requests.last_call_id(), command))
-                .map_err(Stop::Recording)?;
+            for (id, command) in projection::requests(self.requests.last_call_id(), &command) {
+                recorder
+                    .request::<M>(now, id, command)
+                    .map_err(Stop::Recording)?;
+            }
         }
         Ok(call)
     }
@@ -497,6 +510,27 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let lines = settings.map(|(what, value)| format!("{what}:{value}\r\n"));
         format!("# {}\r\n", M::NAME) + &lines.collect::<String>()
     }
+}
+
+/// Keys, each followed by its value, or by its value and deadline.
+fn page(keyspace: &Keyspace, after: Option<Bytes>) -> Value {
+    let (mut page, mut bytes) = (Vec::new(), 0);
+    let first = after.map_or_else(Bytes::default, |key| Bytes::from(&[&*key, &[0]].concat()));
+    for (key, value) in keyspace.entries(&first) {
+        bytes += key.len() + value.len() + 64;
+        let mut value = Value::Bytes(value.clone());
+        if let Some(deadline) = keyspace.deadline(&key) {
+            value = Value::Array(vec![
+                value,
+                Value::Number(deadline.try_into().unwrap_or(i64::MAX)),
+            ]);
+        }
+        page.extend([Value::Bytes(key), value]);
+        if PAGE_BYTES < bytes {
+            break;
+        }
+    }
+    Value::Array(page)
 }
 
 fn done(outcome: Result<(), String>) -> Value {

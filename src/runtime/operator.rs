@@ -214,8 +214,29 @@ impl<'a> Operator<'a> {
 
     /// Prefers Raft's leader, and returns its status. The read proves that it has all acknowledged writes.
     pub(crate) fn leader(&mut self) -> Result<Info, OperatorError> {
-        self.at_any(&["GET", ""])?;
-        self.info(self.preferred)
+        let term = |info: &Info| {
+            info.get("term")
+                .filter(|_| info.get("role") == Some("leader"))
+                .map(String::from)
+        };
+        let (clients, first) = (&self.cluster.clients, self.preferred);
+        let mut reasons = vec!["no member leads".to_owned()];
+        for (&node, _) in clients.range(first..).chain(clients.range(..first)) {
+            match self.info(node).map(|info| term(&info)) {
+                Ok(None) => {}
+                Ok(before) => {
+                    self.ask(node, &["EXISTS", ""])?;
+                    let info = self.info(node)?;
+                    if term(&info) == before {
+                        self.preferred = node;
+                        return Ok(info);
+                    }
+                }
+                Err(Unavailable(why)) => reasons.push(why),
+                Err(invalid) => return Err(invalid),
+            }
+        }
+        Err(Unavailable(reasons.join("; ")))
     }
 
     pub(crate) fn info(&mut self, node: NodeId) -> Result<Info, OperatorError> {
@@ -252,7 +273,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Sends a command that may be repeated to one member after the other, and prefers the one that answers.
-    pub(crate) fn at_any(&mut self, words: &[&str]) -> Result<Value, OperatorError> {
+    pub(crate) fn at_any(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, OperatorError> {
         let (clients, first) = (&self.cluster.clients, self.preferred);
         let mut reasons = Vec::new();
         for (node, _) in clients.range(first..).chain(clients.range(..first)) {
@@ -268,7 +289,11 @@ impl<'a> Operator<'a> {
     }
 
     /// Sends a command to one member.
-    pub(crate) fn ask(&mut self, node: NodeId, words: &[&str]) -> Result<Value, OperatorError> {
+    pub(crate) fn ask(
+        &mut self,
+        node: NodeId,
+        words: &[impl AsRef<[u8]>],
+    ) -> Result<Value, OperatorError> {
         let failed = |error| match error {
             RemoteError::Refused(why) => Invalid(format!("{node}: {why}")),
             RemoteError::Unreachable(..) | RemoteError::Lost(_) | RemoteError::Malformed(_) => {

@@ -2,6 +2,7 @@
 //!
 //! Each part has a datagram of its own, which may be lost, repeated or reordered. A message with a missing
 //! part is lost, as any message may be. Nothing is retransmitted here: machines retry what they need.
+//! Members send each other messages of more than a few parts in [`super::bulk`].
 //!
 //! | part, bytes | content |
 //! |---|---|

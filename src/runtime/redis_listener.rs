@@ -1,13 +1,17 @@
 //! Serves clients over TCP in RESP, so that redis-cli and Redis libraries work.
 //!
+//! With `raft` and `pbft`, the commands on strings and keys are those of Redis: see `CLIENTS.md`. The other
+//! protocols take text, one key at a time:
+//!
 //! | command | |
 //! |---|---|
 //! | `GET key` | the value, or nil; several values if concurrent writes conflict |
 //! | `MGET key ...` | the values of several keys, read one after the other and not atomically |
 //! | `SET key value [NX] [XX] [GET]` | `NX`: only if the key has no value; `XX`: only if it has one; otherwise nil. `GET`: return the previous value |
+//! | `GETSET`, `STRLEN`, `TYPE` | as in Redis |
 //! | `EXISTS key ...` | the number of these keys that have a value |
 //! | `CAS key old new` | 1 if the key had the old value and now has the new one, else 0 |
-//! | `DEL key` | 1, whether or not the key had a value |
+//! | `DEL key`, `UNLINK key` | 1, whether or not the key had a value |
 //! | `INCR key`, `INCRBY key n`, `DECR key`, `DECRBY key n` | the new number |
 //! | `MEMBERS ADD id`, `MEMBERS PROMOTE id`, `MEMBERS REMOVE id` | changes the membership: an added member first receives all data, and votes once promoted |
 //! | `MEMBERS FORGET id` | admits that member's next journal here; a step of `quorate replace` |
@@ -31,28 +35,49 @@
 //! `-UNANSWERED` it did not. After `-UNKNOWN forgotten` this attempt did not, but an earlier one with the
 //! same request id may have.
 //!
-//! Each connection is one client, with a thread of its own and one command at a time. The number of
-//! connections, the length of requests and the waiting times are bounded.
+//! Each connection is a future that the node's own thread polls between its batches. The number of
+//! connections, the length of requests, the unread answers and the waiting times are bounded.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
 use std::net::TcpListener;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::task::{Context, Waker};
+use std::time::{Duration, Instant};
 
 use super::configuration::Cluster;
 use super::connections::{Connections, Place, Role};
 use super::imported::{self, ForeignRequest};
 use super::keys::Password;
-use super::requests::{CALL_TIMEOUT, Reply, Request, RequestKind};
-use super::resp::{REQUEST_BYTES_MAX, Value, Version, request};
+use super::requests::{Reply, Request, RequestKind};
+use super::resp::{LINE_BYTES_MAX, Value, Version};
 use super::served::{Answer, Command};
 use super::transport::Chaos;
 use super::{locked, random};
+use commands::{Cursors, NAMES, NOT_A_NUMBER, Plan, done, error};
+use link::{Link, Readiness};
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::MemberChange;
-use std::io::{self, Read, Write};
-use std::sync::mpsc::{RecvTimeoutError, SyncSender, TrySendError, sync_channel};
-use std::thread;
+use quorate_protocols::values::bytes::Bytes;
+
+mod commands;
+mod link;
+mod pipeline;
+mod queue;
+
+/// The commands on keys of the protocols without a keyspace.
+const TEXT_NAMES: &str = "GET SET SETNX GETSET MGET CAS DEL UNLINK EXISTS TYPE STRLEN INCR INCRBY DECR DECRBY RPUSH LRANGE CALL";
+/// The commands that concern the connection or the member.
+const OTHER_NAMES: &str =
+    "AUTH HELLO CLIENT COMMAND CONFIG SELECT QUIT INFO SESSION CONSISTENCY MEMBERS TRANSFER";
+/// The number of unanswered commands at which a connection stops reading ahead.
+const PLANS_MAX: usize = 512;
+/// The longest word of any other command than those on a keyspace, in bytes.
+const TEXT_BYTES_MAX: usize = 4096;
 
 /// The start of the error for a request id that the store no longer remembers.
 pub const FORGOTTEN: &str = "UNKNOWN forgotten";
@@ -60,8 +85,6 @@ pub const FORGOTTEN: &str = "UNKNOWN forgotten";
 const SWAP_ATTEMPTS_MAX: usize = 64;
 /// The maximum number of clients, if there are enough file descriptors. Further ones get an error and are closed.
 pub const CONNECTIONS_MAX: usize = 512;
-/// The maximum number of requests that wait for the node. Further ones are answered `-BUSY`.
-pub const REQUESTS_MAX: usize = 1024;
 /// The delay of the answer to a wrong password, which slows down guessing.
 const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(200);
 /// The number of wrong passwords at which a connection is closed.
@@ -88,116 +111,176 @@ pub struct ConnectionSettings {
 /// Wakes the node's event loop, so that it handles new requests.
 pub type Wake = Arc<dyn Fn() + Send + Sync>;
 
-/// Accepts connections on a new thread, and passes their requests to the node.
-///
-/// # Errors
-///
-/// If the thread cannot be started.
-pub fn listen(
-    listener: TcpListener,
-    connections: Arc<Connections>,
+/// The state that all connections share.
+struct Shared {
     settings: ConnectionSettings,
-    requests: SyncSender<Request>,
-    wake: Wake,
-) -> io::Result<()> {
-    connections.listen(listener, move |place| {
-        let connection = Connection {
-            id: Cell::new(random()?),
-            place,
-            version: Version::Two,
-            role: Role::Anonymous,
-            wrong_passwords: 0,
-            is_in_transaction: false,
-            is_closing: false,
-            foreign: RefCell::new(None),
-            settings: &settings,
-            requests: &requests,
-            wake: &wake,
-        };
-        connection.serve()
-    })
+    has_keyspace: bool,
+    queue: RefCell<queue::Queue>,
+    cursors: Cursors,
 }
 
-struct Connection<'a> {
+/// The connections of the client port.
+pub(crate) struct Listener {
+    accepted: Receiver<Place>,
+    connections: BTreeMap<u64, (Rc<Readiness>, Pin<Box<dyn Future<Output = ()>>>)>,
+    all_output: Rc<Cell<usize>>,
+    shared: Rc<Shared>,
+}
+
+impl Listener {
+    /// Accepts connections on a new thread, if there is a port. Their events go to `registry`.
+    pub(crate) fn start(
+        port: Option<TcpListener>,
+        connections: Arc<Connections>,
+        settings: ConnectionSettings,
+        registry: mio::Registry,
+        wake: Wake,
+    ) -> io::Result<Self> {
+        let (sender, accepted) = channel();
+        if let Some(port) = port {
+            connections.accept(port, Some(registry), move |place| {
+                // The node may have stopped.
+                let _ = sender.send(place);
+                wake();
+                Ok(())
+            })?;
+        }
+        let has_keyspace = locked(&settings.cluster).protocol.has_keyspace();
+        let shared = Rc::new(Shared {
+            settings,
+            has_keyspace,
+            queue: RefCell::default(),
+            cursors: Rc::default(),
+        });
+        Ok(Self {
+            accepted,
+            connections: BTreeMap::new(),
+            all_output: Rc::default(),
+            shared,
+        })
+    }
+
+    /// Takes the events of a wait. None may be missed.
+    pub(crate) fn note(&self, events: &mio::Events) {
+        for event in events {
+            if let Some((readiness, _)) = self.connections.get(&(event.token().0 as u64)) {
+                readiness.note(event);
+            }
+        }
+    }
+
+    /// Gives each connection a turn. True if some have more to read.
+    pub(crate) fn poll(&mut self) -> bool {
+        for place in self.accepted.try_iter() {
+            let Ok(id) = random() else { continue };
+            let (number, link) = (place.number, Link::new(place, Rc::clone(&self.all_output)));
+            let readiness = Rc::clone(&link.readiness);
+            let connection = Connection {
+                id,
+                link,
+                shared: Rc::clone(&self.shared),
+                pipeline: pipeline::Pipeline::default(),
+                version: Version::Two,
+                name: None,
+                role: Role::Anonymous,
+                wrong_passwords: 0,
+                has_session: false,
+                is_closing: false,
+                foreign: None,
+            };
+            self.connections
+                .insert(number, (readiness, Box::pin(connection.serve())));
+        }
+        self.shared.queue.borrow_mut().collect();
+        let mut has_more = false;
+        self.connections.retain(|_, (readiness, connection)| {
+            let polled = connection
+                .as_mut()
+                .poll(&mut Context::from_waker(Waker::noop()));
+            has_more |= readiness.has_yielded.take();
+            polled.is_pending()
+        });
+        for is_logged in [false, true] {
+            self.shared.queue.borrow_mut().send(is_logged);
+        }
+        has_more
+    }
+
+    /// True if requests wait for the node.
+    pub(crate) fn has_requests(&self) -> bool {
+        !self.shared.queue.borrow().requests.is_empty()
+    }
+
+    /// Takes the requests for the node, one by one.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = Request> {
+        std::iter::from_fn(|| self.shared.queue.borrow_mut().requests.pop_front())
+    }
+}
+
+struct Connection {
     /// A random number, from which the session's id is made. A client that could guess another's id could
     /// use up its request ids.
-    id: Cell<u64>,
-    place: &'a Place,
+    id: u64,
+    link: Link,
+    shared: Rc<Shared>,
+    pipeline: pipeline::Pipeline,
     version: Version,
+    name: Option<String>,
     role: Role,
     wrong_passwords: u32,
-    /// True between `MULTI` and `EXEC`.
-    is_in_transaction: bool,
+    /// True once the client has used `SESSION`: each of its writes then has a request id of its own.
+    has_session: bool,
     /// True if the connection ends after the current answer.
     is_closing: bool,
     /// The request id of the next write, if another cluster assigned it.
-    foreign: RefCell<Option<ForeignRequest>>,
-    settings: &'a ConnectionSettings,
-    requests: &'a SyncSender<Request>,
-    wake: &'a Wake,
+    foreign: Option<ForeignRequest>,
 }
 
-impl Connection<'_> {
-    fn serve(mut self) -> io::Result<()> {
-        let served = self.serve_requests();
+impl Connection {
+    async fn serve(mut self) {
+        let deadline = self
+            .shared
+            .settings
+            .password
+            .as_ref()
+            .map(|_| Instant::now() + AUTHENTICATION_TIMEOUT);
+        let mut settled = 0;
+        while !self.is_closing {
+            let plan = match self.link.request() {
+                Ok(Some(Some(words))) if words.is_empty() => continue,
+                Ok(Some(Some(words))) => self.take(&commands::upper(&words[0]), &words[1..]).await,
+                Ok(Some(None)) => self.pipeline.skip(&self.link.parser.skipped),
+                Err(malformed) => self
+                    .close(error(&format!("ERR Protocol error: {malformed}")))
+                    .into(),
+                Ok(None) => {
+                    if self.link.readiness.is_drained.get()
+                        || PLANS_MAX <= self.pipeline.plans.len()
+                        || queue::BATCH_BYTES_MAX <= self.link.received - settled
+                    {
+                        self.settle().await;
+                        settled = self.link.received;
+                    }
+                    let deadline = deadline.filter(|_| self.role == Role::Anonymous);
+                    self.is_closing = deadline.is_some() && LINE_BYTES_MAX < self.link.received
+                        || !self.link.read(deadline).await;
+                    continue;
+                }
+            };
+            self.pipeline.plans.push_back(plan);
+        }
+        self.settle().await;
+        self.link.flush(|_| false).await;
         if self.role != Role::Anonymous {
             self.end_session();
         }
-        served
     }
 
     fn end_session(&self) {
-        let left = Request {
-            connection: self.id.get(),
-            kind: RequestKind::Disconnected,
-            reply_to: sync_channel(1).0,
-        };
-        // This may wait: nothing else removes the session.
-        let _ = self.requests.send(left);
-        (self.wake)();
-    }
-
-    fn serve_requests(&mut self) -> io::Result<()> {
-        let mut stream = &*self.place.stream;
-        let mut input = Vec::new();
-        let mut buffer = [0; 4096];
-        loop {
-            let mut output = Vec::new();
-            let mut taken = 0;
-            while !self.is_closing && output.len() < REQUEST_BYTES_MAX {
-                let answer = match request(&input[taken..]) {
-                    Ok(None) => break,
-                    Ok(Some((words, length))) => {
-                        taken += length;
-                        self.handle(&words)
-                    }
-                    Err(malformed) => {
-                        Some(self.close(error(&format!("ERR Protocol error: {malformed}"))))
-                    }
-                };
-                if let Some(answer) = answer {
-                    answer.write(self.version, &mut output);
-                }
-            }
-            input.drain(..taken);
-            stream.write_all(&output)?;
-            if self.is_closing {
-                return Ok(());
-            }
-            if taken > 0 && output.len() >= REQUEST_BYTES_MAX {
-                continue;
-            }
-            let count = if self.role == Role::Anonymous && self.settings.password.is_some() {
-                self.place
-                    .read_within(AUTHENTICATION_TIMEOUT, &mut buffer)?
-            } else {
-                stream.read(&mut buffer)?
-            };
-            if count == 0 {
-                return Ok(());
-            }
-            input.extend(&buffer[..count]);
-        }
+        self.shared
+            .queue
+            .borrow_mut()
+            .request(self.id, RequestKind::Disconnected);
     }
 
     /// Makes `answer` the last one.
@@ -208,42 +291,50 @@ impl Connection<'_> {
 
     /// Takes a role, if there is a place for it.
     fn admit(&mut self, role: Role) -> bool {
-        let is_admitted = self.place.admit(role);
+        let is_admitted = self.link.place.admit(role);
         if is_admitted {
             self.role = role;
         }
         is_admitted
     }
 
-    /// Refuses a transaction as a whole. Libraries send all of it before they read the answer to `MULTI`.
-    fn refuse_transaction(&mut self, name: &str) -> Value {
-        self.is_in_transaction = !matches!(name, "EXEC" | "DISCARD");
-        match name {
-            "EXEC" => {
-                error("EXECABORT there are no transactions: nothing since MULTI was executed")
-            }
-            "DISCARD" => done(),
-            _ => error(
-                "ERR there are no transactions, and nothing is executed until EXEC or DISCARD: send the commands without MULTI",
-            ),
+    /// Plans a command, or executes it after all earlier ones.
+    async fn take(&mut self, name: &str, words: &[Bytes]) -> Plan {
+        let is_new_client = self.role == Role::Anonymous
+            && self.shared.settings.password.is_none()
+            && name != "AUTH";
+        if is_new_client && !self.admit(Role::Client) {
+            return self.close(error(FULL)).into();
         }
+        if self.role != Role::Anonymous
+            && let Some(plan) = self.plan(name, words).await
+        {
+            return plan;
+        }
+        self.settle().await;
+        let texts: Option<Vec<&str>> = words
+            .iter()
+            .map(|it| it.text().filter(|it| it.len() <= TEXT_BYTES_MAX))
+            .collect();
+        Plan::from(match (name, texts) {
+            ("EXPORT", _) if self.role == Role::Operator => {
+                self.request(RequestKind::Export(words.first().cloned()))
+                    .await
+            }
+            (_, Some(texts)) => self.handle(name, &texts).await,
+            (_, None) if self.names().any(|it| it == name) => error(&format!(
+                "REFUSED {name} takes short UTF-8 text here: only raft and pbft store any bytes"
+            )),
+            (_, None) => self.unknown(name),
+        })
     }
 
-    /// Handles a request. An empty one has no answer.
-    fn handle(&mut self, words: &[String]) -> Option<Value> {
-        let (name, rest) = words.split_first()?;
-        let name = name.to_ascii_uppercase();
-        let rest: Vec<&str> = rest.iter().map(String::as_str).collect();
-        let is_new_client =
-            self.role == Role::Anonymous && self.settings.password.is_none() && name != "AUTH";
-        if is_new_client && !self.admit(Role::Client) {
-            return Some(self.close(error(FULL)));
-        }
-        let value = match (name.as_str(), rest.as_slice()) {
+    async fn handle(&mut self, name: &str, rest: &[&str]) -> Value {
+        self.has_session |= name == "SESSION";
+        match (name, rest) {
             ("QUIT", _) => self.close(done()),
-            (name, _) if self.is_in_transaction => self.refuse_transaction(name),
-            ("AUTH", [password] | [_, password]) => self.authenticate(password),
-            ("HELLO", options) => self.hello(options),
+            ("AUTH", [password] | [_, password]) => self.authenticate(password).await,
+            ("HELLO", options) => self.hello(options).await,
             _ if self.role == Role::Anonymous => error("NOAUTH Authentication required."),
             ("MEMBERS" | "TRANSFER" | "EXPORT" | "FENCE" | "FETCH" | "CHAOS", _)
                 if self.role != Role::Operator =>
@@ -252,42 +343,93 @@ impl Connection<'_> {
                     "NOPERM {name} is for operators: send AUTH with the password in the file that the setting `operator_password` names"
                 ))
             }
-            ("MULTI", _) => self.refuse_transaction(&name),
-            ("EXEC" | "DISCARD", _) => error(&format!("ERR {name} without MULTI")),
-            ("PING", []) => Value::Simple("PONG".into()),
-            ("PING" | "ECHO", [text]) => Value::Bulk((*text).into()),
-            ("CLIENT", [what, ..]) => client(what, self.place.number),
-            ("COMMAND" | "CONFIG", _) => Value::Array(Vec::new()),
+            ("CLIENT", [what, rest @ ..]) => self.client(what, rest),
+            ("COMMAND" | "CONFIG", _) => self.describe(name, rest.first().unwrap_or(&"")),
             ("SELECT", ["0"]) => done(),
             ("SELECT", [_]) => error("ERR the only database is number 0"),
-            ("INFO", _) => self.info(),
-            ("SESSION", []) => self.token(None),
-            ("SESSION", [what, key]) if what.eq_ignore_ascii_case("KEY") => self.token(Some(key)),
-            ("SESSION", [text]) => self.resume(text),
+            ("INFO", _) => self.info().await,
+            ("SESSION", []) => self.token(None).await,
+            ("SESSION", [what, key]) if what.eq_ignore_ascii_case("KEY") => {
+                self.token(Some(key)).await
+            }
+            ("SESSION", [text]) => self.resume(text).await,
             ("CONSISTENCY", [chosen]) => {
                 self.request(RequestKind::Consistency(chosen.to_ascii_uppercase()))
+                    .await
             }
-            ("MEMBERS", [what, id]) => self.change_members(what, id).unwrap_or_else(Value::Error),
-            ("TRANSFER", [id]) => self.member(id).map_or_else(Value::Error, |to| {
-                self.command(Command::TransferLeadership(to))
-            }),
-            ("EXPORT", [] | [_]) => self.request(RequestKind::Export(words.get(1).cloned())),
-            ("FENCE" | "FETCH", rest) => self.step(&name, rest).unwrap_or_else(Value::Error),
-            ("CHAOS", what) => self.inject_fault(what),
-            ("MGET", [_, ..]) => {
-                let get = |key: &&str| self.command(Command::Get { key: (*key).into() });
-                Value::Array(rest.iter().map(get).collect())
-            }
-            ("EXISTS", [_, ..]) => self.exists(rest.as_slice()),
+            ("MEMBERS", [what, id]) => self
+                .change_members(what, id)
+                .await
+                .unwrap_or_else(Value::Error),
+            ("TRANSFER", [id]) => match self.member(id) {
+                Ok(to) => self.command(Command::TransferLeadership(to)).await,
+                Err(why) => Value::Error(why),
+            },
+            ("FENCE" | "FETCH", rest) => self.step(name, rest).await.unwrap_or_else(Value::Error),
+            ("CHAOS", what) => self.inject_fault(what).await,
+            ("MGET" | "EXISTS", [_, ..]) | ("STRLEN" | "TYPE", [_]) => self.read(name, rest).await,
+            ("GETSET", [key, value]) => self.set(key, value, &["GET"]).await,
             ("SET", [key, value, options @ ..]) if !options.is_empty() => {
-                self.set(key, value, options)
+                self.set(key, value, options).await
             }
             (name, rest) => match command(name, rest) {
-                Ok(command) => redis_value(name, self.command(command)),
+                Ok(Some(command)) => redis_value(name, self.command(command).await),
+                Ok(None) => self.unknown(name),
                 Err(wrong) => error(&wrong),
             },
+        }
+    }
+
+    fn names(&self) -> impl Iterator<Item = &'static str> {
+        let names = if self.shared.has_keyspace {
+            [NAMES, "MULTI EXEC DISCARD WATCH UNWATCH", OTHER_NAMES]
+        } else {
+            [TEXT_NAMES, "PING ECHO", OTHER_NAMES]
         };
-        Some(value)
+        names.into_iter().flat_map(|names| names.split(' '))
+    }
+
+    fn unknown(&self, name: &str) -> Value {
+        let names: Vec<_> = self.names().collect();
+        Value::Error(if names.contains(&name) {
+            format!(
+                "ERR wrong number of arguments for '{name}' with {}",
+                self.shared.settings.protocol
+            )
+        } else {
+            format!("ERR unknown command '{name}': use {}", names.join(" "))
+        })
+    }
+
+    fn client(&mut self, what: &str, rest: &[&str]) -> Value {
+        match (what.to_ascii_uppercase().as_str(), rest) {
+            ("ID", []) => Value::Number(self.link.place.number.cast_signed()),
+            ("GETNAME", []) => self.name.clone().map_or(Value::Nil, Value::Bulk),
+            ("SETNAME", [name]) => {
+                self.name = Some((*name).into());
+                done()
+            }
+            ("SETINFO" | "NO-EVICT" | "NO-TOUCH", _) => done(),
+            _ => error("ERR unknown subcommand: CLIENT supports ID, SETNAME, GETNAME and SETINFO"),
+        }
+    }
+
+    /// `COMMAND` and `CONFIG`, which know names alone.
+    fn describe(&self, name: &str, what: &str) -> Value {
+        match (name, what.to_ascii_uppercase().as_str()) {
+            ("COMMAND", "" | "INFO") => Value::Array(Vec::new()),
+            ("COMMAND", "DOCS") | ("CONFIG", "GET") => Value::Map(Vec::new()),
+            ("COMMAND", "COUNT") => Value::Number(self.names().map(|_| 1).sum()),
+            ("COMMAND", "LIST") => Value::Array(
+                self.names()
+                    .map(str::to_lowercase)
+                    .map(Value::Bulk)
+                    .collect(),
+            ),
+            _ => error(
+                "ERR unknown subcommand: use COMMAND COUNT, LIST, INFO or DOCS, or CONFIG GET",
+            ),
+        }
     }
 
     /// The node with this number, if the settings list it.
@@ -296,56 +438,61 @@ impl Connection<'_> {
             id.parse()
                 .map_err(|_| "ERR give the number of a member, such as 3")?,
         );
-        let is_listed = locked(&self.settings.cluster).members.contains_key(&node);
+        let is_listed = locked(&self.shared.settings.cluster)
+            .members
+            .contains_key(&node);
         is_listed.then_some(node).ok_or_else(|| format!(
             "ERR this member's settings do not list {node}: list it (`quorate extend`), and send the members SIGHUP"
         ))
     }
 
-    fn change_members(&self, what: &str, id: &str) -> Result<Value, String> {
+    async fn change_members(&mut self, what: &str, id: &str) -> Result<Value, String> {
         let node = self.member(id)?;
         let change = match what.to_ascii_uppercase().as_str() {
             "ADD" => MemberChange::AddLearner(node),
             "PROMOTE" => MemberChange::Promote(node),
             "REMOVE" => MemberChange::Remove(node),
-            "FORGET" => return Ok(self.request(RequestKind::Forget(node))),
+            "FORGET" => return Ok(self.request(RequestKind::Forget(node)).await),
             _ => return Err("ERR use MEMBERS ADD, MEMBERS PROMOTE or MEMBERS REMOVE".into()),
         };
-        Ok(self.command(Command::Members(change)))
+        Ok(self.command(Command::Members(change)).await)
     }
 
     /// A step of `quorate replace` or `quorate export`.
-    fn step(&self, name: &str, rest: &[&str]) -> Result<Value, String> {
+    async fn step(&mut self, name: &str, rest: &[&str]) -> Result<Value, String> {
         let journal = rest.last().and_then(|number| number.parse().ok());
-        Ok(self.request(match (name, rest, journal) {
-            ("FENCE", [id, _], Some(journal)) => RequestKind::Fence(self.member(id)?, journal),
-            ("FETCH", ["DISK", id, _], Some(journal)) => {
-                RequestKind::FetchDisk(self.member(id)?, journal)
-            }
-            ("FETCH", ["REQUESTS"], _) => RequestKind::FetchRequests,
-            ("FETCH", ["NEXT"], _) => RequestKind::FetchNext,
-            _ => return Err("ERR use `quorate replace` or `quorate export`".into()),
-        }))
+        Ok(self
+            .request(match (name, rest, journal) {
+                ("FENCE", [id, _], Some(journal)) => RequestKind::Fence(self.member(id)?, journal),
+                ("FETCH", ["DISK", id, _], Some(journal)) => {
+                    RequestKind::FetchDisk(self.member(id)?, journal)
+                }
+                ("FETCH", ["REQUESTS"], _) => RequestKind::FetchRequests,
+                ("FETCH", ["NEXT"], _) => RequestKind::FetchNext,
+                _ => return Err("ERR use `quorate replace` or `quorate export`".into()),
+            })
+            .await)
     }
 
     /// The end of this cluster's tokens.
     fn origin(&self) -> String {
         let name = format!(
             "{} {}",
-            self.settings.protocol,
-            locked(&self.settings.cluster).id
+            self.shared.settings.protocol,
+            locked(&self.shared.settings.cluster).id
         );
         format!("{:08x}", crc32fast::hash(name.as_bytes()))
     }
 
-    fn token(&self, key: Option<&str>) -> Value {
+    async fn token(&mut self, key: Option<&str>) -> Value {
         self.foreign
-            .borrow_mut()
             .take_if(|it| key.is_some() || it.entry.is_none());
-        if let Some(foreign) = &*self.foreign.borrow() {
+        if let Some(foreign) = &self.foreign {
             return Value::Bulk(foreign.token.clone());
         }
-        let mut token = self.request(RequestKind::Session(key.map(String::from)));
+        let mut token = self
+            .request(RequestKind::Session(key.map(String::from)))
+            .await;
         if let Value::Bulk(text) = &mut token {
             *text += &format!(".{}", self.origin());
         } else if let Value::Simple(text) = token {
@@ -354,7 +501,7 @@ impl Connection<'_> {
         token
     }
 
-    fn resume(&self, token: &str) -> Value {
+    async fn resume(&mut self, token: &str) -> Value {
         let own = self.origin();
         // Tokens of earlier versions name no origin.
         let (session, origin) = token.split_once('.').unwrap_or((token, &own));
@@ -365,48 +512,53 @@ impl Connection<'_> {
                 |why| error(&format!("ERR {why}")),
                 |id| {
                     self.end_session();
-                    self.id.set(id);
+                    self.id = id;
                     done()
                 },
             ),
-            None if origin == own => self.request(RequestKind::Resume(session.into())),
+            None if origin == own => self.request(RequestKind::Resume(session.into())).await,
             None => error("ERR that is no session of this cluster: go on without it"),
         };
         if reply == done() {
-            self.foreign.replace(foreign);
+            self.foreign = foreign;
         }
         reply
     }
 
-    fn info(&self) -> Value {
-        let mut info = self.request(RequestKind::Status);
+    async fn info(&mut self) -> Value {
+        let mut info = self.request(RequestKind::Status).await;
         if let Value::Bulk(text) = &mut info {
-            for (what, count) in self.place.connections.status() {
+            for (what, count) in self.link.place.connections.status() {
                 text.push_str(&format!("{what}:{count}\r\n"));
             }
         }
         info
     }
 
-    /// The number of keys that have a value, or the first error.
-    fn exists(&self, keys: &[&str]) -> Value {
-        let mut count = 0;
+    /// Reads one key after the other, up to the first error.
+    async fn read(&mut self, name: &str, keys: &[&str]) -> Value {
+        let mut values = Vec::new();
         for key in keys {
-            match self.command(Command::Get { key: (*key).into() }) {
-                Value::Nil => {}
-                Value::Error(error) => return Value::Error(error),
-                Value::Simple(_)
-                | Value::Bulk(_)
-                | Value::Number(_)
-                | Value::Array(_)
-                | Value::Map(_) => count += 1,
+            let value = self.command(Command::Get { key: (*key).into() }).await;
+            if let Value::Error(_) = value {
+                return value;
             }
+            values.push(value);
         }
-        Value::Number(count)
+        match (name, &values[..]) {
+            ("MGET", _) => Value::Array(values),
+            ("TYPE", [Value::Nil]) => Value::Simple("none".into()),
+            ("TYPE", _) => Value::Simple("string".into()),
+            ("STRLEN", [Value::Bulk(text)]) => Value::Number((text.len() as u64).cast_signed()),
+            ("STRLEN", [Value::Array(_)]) => {
+                error("REFUSED the reply would not be one value: use GET")
+            }
+            _ => Value::Number(values.iter().map(|it| i64::from(*it != Value::Nil)).sum()),
+        }
     }
 
     /// `SET` with options: repeats read and compare-and-swap until no other write interferes.
-    fn set(&self, key: &str, value: &str, options: &[&str]) -> Value {
+    async fn set(&mut self, key: &str, value: &str, options: &[&str]) -> Value {
         let has = |name: &str| (options.iter()).any(|option| option.eq_ignore_ascii_case(name));
         let (absent, present, get) = (has("NX"), has("XX"), has("GET"));
         let known = [absent, present, get].into_iter().filter(|it| *it).count();
@@ -414,14 +566,19 @@ impl Connection<'_> {
             return error("ERR SET supports the options NX, XX and GET, and not NX with XX");
         }
         if absent && !get {
-            return redis_value("SET", self.command(swap(key, None, value)));
+            return redis_value("SET", self.command(swap(key, None, value)).await);
         }
         for _ in 0..SWAP_ATTEMPTS_MAX {
-            let before = match self.command(Command::Get { key: key.into() }) {
+            let before = match self.command(Command::Get { key: key.into() }).await {
                 Value::Nil => None,
                 Value::Bulk(text) => Some(text),
                 other @ Value::Error(_) => return other,
-                Value::Simple(_) | Value::Number(_) | Value::Array(_) | Value::Map(_) => {
+                Value::Simple(_)
+                | Value::Number(_)
+                | Value::Array(_)
+                | Value::Map(_)
+                | Value::Bytes(_)
+                | Value::NilArray => {
                     return error(
                         "REFUSED the key has several conflicting values: overwrite them with a SET without options",
                     );
@@ -435,7 +592,7 @@ impl Connection<'_> {
             if absent && before.is_some() || present && before.is_none() {
                 return if get { reply() } else { Value::Nil };
             }
-            let swapped = self.command(swap(key, before.as_deref(), value));
+            let swapped = self.command(swap(key, before.as_deref(), value)).await;
             match &swapped {
                 // Another client changed the key in between.
                 Value::Number(0) => {}
@@ -445,23 +602,28 @@ impl Connection<'_> {
                 | Value::Bulk(_)
                 | Value::Nil
                 | Value::Array(_)
-                | Value::Map(_) => return swapped,
+                | Value::Map(_)
+                | Value::Bytes(_)
+                | Value::NilArray => return swapped,
             }
         }
         error("BUSY other clients keep changing this key; it was not written")
     }
 
-    fn authenticate(&mut self, given: &str) -> Value {
+    async fn authenticate(&mut self, given: &str) -> Value {
         let is = |password: &Option<Password>| password.as_ref().is_some_and(|it| it.is(given));
-        let role = if is(&self.settings.operator_password) {
+        let role = if is(&self.shared.settings.operator_password) {
             Role::Operator
-        } else if is(&self.settings.password) {
+        } else if is(&self.shared.settings.password) {
             Role::Client
         } else {
-            thread::sleep(WRONG_PASSWORD_DELAY);
+            let until = Instant::now() + WRONG_PASSWORD_DELAY;
+            self.link
+                .wait(|_| (until <= Instant::now()).then_some(()))
+                .await;
             self.wrong_passwords += 1;
             self.is_closing = self.wrong_passwords >= WRONG_PASSWORDS_MAX;
-            return error(match self.settings.password {
+            return error(match self.shared.settings.password {
                 Some(_) => "WRONGPASS invalid username-password pair or user is disabled.",
                 None => "WRONGPASS clients need no password, and this is not that of the operators",
             });
@@ -473,7 +635,7 @@ impl Connection<'_> {
         }
     }
 
-    fn hello(&mut self, rest: &[&str]) -> Value {
+    async fn hello(&mut self, rest: &[&str]) -> Value {
         let (version, mut options) = match rest.split_first() {
             None => (self.version, rest),
             Some((&"2", options)) => (Version::Two, options),
@@ -483,13 +645,16 @@ impl Connection<'_> {
         while let [option, more @ ..] = options {
             options = match more {
                 [_, password, more @ ..] if option.eq_ignore_ascii_case("AUTH") => {
-                    let authenticated = self.authenticate(password);
+                    let authenticated = self.authenticate(password).await;
                     if matches!(authenticated, Value::Error(_)) {
                         return authenticated;
                     }
                     more
                 }
-                [_, more @ ..] if option.eq_ignore_ascii_case("SETNAME") => more,
+                [name, more @ ..] if option.eq_ignore_ascii_case("SETNAME") => {
+                    self.name = Some((*name).into());
+                    more
+                }
                 _ => return error("ERR HELLO supports the options AUTH and SETNAME"),
             };
         }
@@ -510,28 +675,30 @@ impl Connection<'_> {
             entry("proto", Value::Number(proto)),
             entry(
                 "id",
-                Value::Number(i64::try_from(self.place.number).unwrap_or(i64::MAX))
+                Value::Number(i64::try_from(self.link.place.number).unwrap_or(i64::MAX))
             ),
-            entry("mode", Value::Bulk(self.settings.protocol.into())),
-            entry("role", Value::Bulk("member".into())),
+            entry("mode", Value::Bulk("standalone".into())),
+            entry("role", Value::Bulk("master".into())),
             entry("modules", Value::Array(Vec::new())),
         ])
     }
 
-    fn inject_fault(&self, rest: &[&str]) -> Value {
-        if !self.settings.faults_allowed {
+    async fn inject_fault(&mut self, rest: &[&str]) -> Value {
+        if !self.shared.settings.faults_allowed {
             return error("ERR fault injection is disabled: start the node with --chaos");
         }
         match rest {
             [what] if what.eq_ignore_ascii_case("HEAL") => {
-                self.request(RequestKind::Chaos(Chaos::Heal))
+                self.request(RequestKind::Chaos(Chaos::Heal)).await
             }
             [what, percent] if what.eq_ignore_ascii_case("LOSE") => match percent.parse() {
-                Ok(percent @ 0..=100) => self.request(RequestKind::Chaos(Chaos::Lose(percent))),
+                Ok(percent @ 0..=100) => {
+                    self.request(RequestKind::Chaos(Chaos::Lose(percent))).await
+                }
                 Ok(_) | Err(_) => error("ERR give a percentage from 0 to 100"),
             },
             [what, ms] if what.eq_ignore_ascii_case("DELAY") => match ms.parse() {
-                Ok(ms) => self.request(RequestKind::Chaos(Chaos::Delay(ms))),
+                Ok(ms) => self.request(RequestKind::Chaos(Chaos::Delay(ms))).await,
                 Err(_) => error("ERR give milliseconds, up to 65535"),
             },
             [what, ms] if what.eq_ignore_ascii_case("CLOCK") => match ms.parse() {
@@ -547,6 +714,7 @@ impl Connection<'_> {
                 match others {
                     Some(others) => {
                         self.request(RequestKind::Chaos(Chaos::Cut(others.into_iter().collect())))
+                            .await
                     }
                     None => error("ERR give the numbers of members, such as CHAOS CUT 1 2"),
                 }
@@ -557,68 +725,54 @@ impl Connection<'_> {
         }
     }
 
-    fn command(&self, command: Command) -> Value {
-        let mut foreign = self.foreign.borrow_mut();
-        let Some(retry) = foreign.as_mut().filter(|it| it.is_for(&command)) else {
-            return self.request(RequestKind::Command(command));
+    async fn command(&mut self, command: Command) -> Value {
+        let reply = self.execute(command).await;
+        self.value(reply)
+    }
+
+    async fn execute(&mut self, command: Command) -> Reply {
+        let Some(retry) = self.foreign.as_ref().filter(|it| it.is_for(&command)) else {
+            return self.ask(RequestKind::Command(command)).await;
         };
         let Some(key) = retry.entry.clone() else {
-            return self.value(Answer::Forgotten);
+            return Reply::Answer(Answer::Forgotten);
         };
-        let entry = self.request(RequestKind::Command(Command::Get { key }));
+        let entry = self
+            .request(RequestKind::Command(Command::Get { key }))
+            .await;
         if let Value::Error(_) = entry {
-            return entry;
+            return Reply::Value(entry);
         }
-        retry.entry = None;
-        let entry = if let Value::Bulk(text) = &entry {
-            text.as_str()
-        } else {
-            ""
-        };
-        self.value(imported::answer(command, entry))
+        self.foreign.iter_mut().for_each(|retry| retry.entry = None);
+        Reply::Answer(imported::answer(
+            command,
+            &entry.bytes().unwrap_or_default(),
+        ))
     }
 
-    fn request(&self, ask: RequestKind) -> Value {
-        let without_answer = match &ask {
-            RequestKind::Command(command) if command.is_read() => Answer::Unanswered,
-            RequestKind::Command(_) => Answer::Unknown,
-            RequestKind::Session(_)
-            | RequestKind::Resume(_)
-            | RequestKind::Consistency(_)
-            | RequestKind::Status
-            | RequestKind::Metrics
-            | RequestKind::Ready
-            | RequestKind::Forget(_)
-            | RequestKind::Fence(..)
-            | RequestKind::FetchDisk(..)
-            | RequestKind::FetchRequests
-            | RequestKind::FetchNext
-            | RequestKind::Export(_)
-            | RequestKind::Chaos(_)
-            | RequestKind::Disconnected => Answer::Busy,
-        };
-        let (answer, reply) = sync_channel(1);
-        let request = Request {
-            connection: self.id.get(),
-            kind: ask,
-            reply_to: answer,
-        };
-        match self.requests.try_send(request) {
-            Ok(()) => (self.wake)(),
-            Err(TrySendError::Full(_)) => return self.value(Answer::Busy),
-            Err(TrySendError::Disconnected(_)) => return error("ERR the node has stopped"),
-        }
-        match reply.recv_timeout(CALL_TIMEOUT) {
-            Ok(Reply::Answer(answer)) => self.value(answer),
-            Ok(Reply::Value(value)) => value,
-            Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
-                self.value(without_answer)
-            }
-        }
+    async fn request(&mut self, kind: RequestKind) -> Value {
+        let reply = self.ask(kind).await;
+        self.value(reply)
     }
 
-    fn value(&self, answer: Answer) -> Value {
+    async fn ask(&mut self, kind: RequestKind) -> Reply {
+        let reply = self.shared.queue.borrow_mut().request(self.id, kind);
+        self.link.wait(|_| reply.take()).await
+    }
+
+    fn value(&self, reply: Reply) -> Value {
+        let answer = match reply {
+            Reply::Answer(answer) => answer,
+            Reply::Value(value) => return value,
+        };
         match answer {
+            // The imported reply to a command on one key.
+            Answer::Batch(verdicts) => verdicts
+                .iter()
+                .flatten()
+                .flatten()
+                .next()
+                .map_or_else(|| error(FORGOTTEN), commands::plain),
             Answer::Done => done(),
             Answer::Stored => Value::Simple("STORED".into()),
             Answer::Aged { value, age_ms } => {
@@ -640,7 +794,10 @@ impl Connection<'_> {
             Answer::Swapped(swapped) => Value::Number(i64::from(swapped)),
             Answer::NotLeader(leader) => {
                 let place = leader.and_then(|leader| {
-                    locked(&self.settings.cluster).clients.get(&leader).copied()
+                    locked(&self.shared.settings.cluster)
+                        .clients
+                        .get(&leader)
+                        .copied()
                 });
                 error(&match (leader, place) {
                     (Some(leader), Some(place)) => format!("NOTLEADER {leader} {place}"),
@@ -662,33 +819,16 @@ impl Connection<'_> {
     }
 }
 
-fn done() -> Value {
-    Value::Simple("OK".into())
-}
-
-fn error(what: &str) -> Value {
-    Value::Error(what.into())
-}
-
-fn client(what: &str, connection: u64) -> Value {
-    match what.to_ascii_uppercase().as_str() {
-        "ID" => Value::Number(i64::try_from(connection).unwrap_or(i64::MAX)),
-        "SETNAME" | "SETINFO" | "NO-EVICT" | "NO-TOUCH" => done(),
-        "GETNAME" => Value::Nil,
-        _ => error("ERR CLIENT supports ID, SETNAME, GETNAME and SETINFO"),
-    }
-}
-
-fn command(name: &str, rest: &[&str]) -> Result<Command, String> {
+fn command(name: &str, rest: &[&str]) -> Result<Option<Command>, String> {
     let number = |text: &str| {
         let number: Option<i64> = text.parse().ok();
-        number.ok_or_else(|| "ERR value is not an integer or out of range".to_string())
+        number.ok_or(NOT_A_NUMBER)
     };
     let add = |key: &str, by: i64| Command::Add {
         key: key.into(),
         by,
     };
-    Ok(match (name, rest) {
+    Ok(Some(match (name, rest) {
         ("CALL", words) => Command::Call(words.join(" ")),
         ("GET", [key]) => Command::Get { key: (*key).into() },
         ("SET", [key, value]) => Command::Set {
@@ -697,38 +837,21 @@ fn command(name: &str, rest: &[&str]) -> Result<Command, String> {
         },
         ("SETNX", [key, value]) => swap(key, None, value),
         ("CAS", [key, old, new]) => swap(key, Some(old), new),
-        ("DEL", [key]) => Command::Delete { key: (*key).into() },
+        ("DEL" | "UNLINK", [key]) => Command::Delete { key: (*key).into() },
         ("INCR", [key]) => add(key, 1),
         ("DECR", [key]) => add(key, -1),
         ("INCRBY", [key, by]) => add(key, number(by)?),
         ("DECRBY", [key, by]) => {
             let by = number(by)?.checked_neg();
-            add(
-                key,
-                by.ok_or("ERR value is not an integer or out of range")?,
-            )
+            add(key, by.ok_or(NOT_A_NUMBER)?)
         }
         ("RPUSH", [key, value]) => Command::Append {
             key: (*key).into(),
             value: (*value).into(),
         },
         ("LRANGE", [key, first, last]) => page(key, number(first)?, number(last)?)?,
-        (
-            "GET" | "SET" | "SETNX" | "CAS" | "DEL" | "INCR" | "DECR" | "INCRBY" | "DECRBY"
-            | "MEMBERS" | "TRANSFER" | "RPUSH" | "LRANGE" | "EXISTS" | "MGET",
-            _,
-        ) => {
-            return Err(format!(
-                "ERR wrong number of arguments for '{name}', or unsupported options"
-            ));
-        }
-        _ => {
-            return Err(format!(
-                "ERR unknown command '{}': use GET, SET, DEL, CAS, EXISTS, INCR, INCRBY, MGET, RPUSH, LRANGE, CALL, MEMBERS, TRANSFER, CONSISTENCY, SESSION, INFO",
-                name.chars().take(40).collect::<String>()
-            ));
-        }
-    })
+        _ => return Ok(None),
+    }))
 }
 
 /// Converts an answer to the one that Redis gives to the same command.
@@ -737,7 +860,7 @@ fn redis_value(name: &str, value: Value) -> Value {
         ("SET", Value::Number(0)) => Value::Nil,
         ("SET", Value::Number(_)) => done(),
         // Not every protocol knows whether the key existed.
-        ("DEL", Value::Simple(_)) => Value::Number(1),
+        ("DEL" | "UNLINK", Value::Simple(_)) => Value::Number(1),
         (_, value) => value,
     }
 }

@@ -144,6 +144,11 @@ impl Protocol {
         }
     }
 
+    /// True if the protocol replicates a keyspace: bytes, transactions and deadlines.
+    pub fn has_keyspace(self) -> bool {
+        matches!(self, Self::Raft | Self::Pbft)
+    }
+
     /// The number of members unless somebody chooses: of a registered protocol the least, else at least three.
     pub fn usual_size(self) -> usize {
         let least = *self.members().start();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::configuration::Cluster;
 use super::keys::Password;
-use super::resp::{Malformed, REQUEST_BYTES_MAX, Value, reply, write_request};
+use super::resp::{Malformed, REPLY_BYTES_MAX, Value, reply, write_request};
 use quorate_machine::NodeId;
 use std::io::{self, Read, Write};
 
@@ -90,7 +90,9 @@ impl Remote {
             | Value::Bulk(_)
             | Value::Nil
             | Value::Array(_)
-            | Value::Map(_) => Ok(self),
+            | Value::Map(_)
+            | Value::Bytes(_)
+            | Value::NilArray => Ok(self),
         }
     }
 
@@ -99,7 +101,7 @@ impl Remote {
     /// # Errors
     ///
     /// If there is no reply in time. The connection cannot be used any more.
-    pub fn ask(&mut self, words: &[&str]) -> Result<Value, RemoteError> {
+    pub fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, RemoteError> {
         let mut request = Vec::new();
         write_request(words, &mut request);
         self.stream.write_all(&request).map_err(RemoteError::Lost)?;
@@ -109,7 +111,7 @@ impl Remote {
                 self.received.drain(..taken);
                 return Ok(value);
             }
-            if self.received.len() > REQUEST_BYTES_MAX {
+            if self.received.len() > REPLY_BYTES_MAX {
                 return Err(RemoteError::Malformed(Malformed::TooLong));
             }
             match self.stream.read(&mut buffer).map_err(RemoteError::Lost)? {
@@ -125,7 +127,8 @@ pub fn display(value: &Value) -> String {
     match value {
         Value::Simple(text) | Value::Error(text) | Value::Bulk(text) => text.clone(),
         Value::Number(number) => number.to_string(),
-        Value::Nil => "(nothing)".into(),
+        Value::Bytes(bytes) => bytes.escape_ascii().to_string(),
+        Value::Nil | Value::NilArray => "(nothing)".into(),
         Value::Array(values) => {
             let values: Vec<String> = values.iter().map(display).collect();
             values.join("\n")

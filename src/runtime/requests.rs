@@ -10,8 +10,11 @@ use super::resp::Value;
 use super::served::{Answer, Command, Served};
 use super::transport::Chaos;
 use quorate_machine::{CallId, NodeId, State};
+use quorate_protocols::values::{bytes::Bytes, transaction::Batch};
 use std::sync::mpsc::SyncSender;
 
+/// The maximum number of requests that wait for the node. Further ones are answered `-BUSY`.
+pub const REQUESTS_MAX: usize = 1024;
 /// Calls that may wait for their replies. One more is refused before it starts.
 pub const WAITING_MAX: usize = 4096;
 /// Time after which a call is given up. Its outcome is then unknown to the client.
@@ -56,7 +59,7 @@ pub enum RequestKind {
     /// Fetches the next page, or nothing after the last.
     FetchNext,
     /// Lists a page of keys: the first of the present state, or the one after this key in that same state.
-    Export(Option<String>),
+    Export(Option<Bytes>),
     /// Injects faults into this node's datagrams.
     Chaos(Chaos),
     /// Ends the connection's session.
@@ -89,6 +92,8 @@ pub struct PendingReply {
     pub call_id: CallId,
     /// The answer.
     pub answer: Answer,
+    /// The command, if it was a batch.
+    pub(crate) batch: Option<Batch>,
     to: SyncSender<Reply>,
 }
 
@@ -101,6 +106,7 @@ impl PendingReply {
 
 #[derive(Debug)]
 struct Waiting {
+    batch: Option<Batch>,
     connection: u64,
     until: Duration,
     reply_to: SyncSender<Reply>,
@@ -148,10 +154,16 @@ impl<M: Served> RequestTable<M> {
         }
         self.next += 1;
         let call_id = self.next;
+        let batch = if let Command::Batch(batch) = &command {
+            Some(batch.clone())
+        } else {
+            None
+        };
         let call = machine.call(call_id, self.session(connection), state, command);
         match call {
             Ok(call) => {
                 let waiting = Waiting {
+                    batch,
                     connection,
                     until: now.saturating_add(CALL_TIMEOUT),
                     reply_to,
@@ -176,6 +188,7 @@ impl<M: Served> RequestTable<M> {
         Some(PendingReply {
             call_id,
             answer: M::answer(event, session, state),
+            batch: waiting.batch,
             to: waiting.reply_to,
         })
     }

@@ -7,12 +7,15 @@
 //! This is not a library because those available parse nested arrays recursively, and 64 KiB of `*1` from an
 //! untrusted client would overflow the stack. Requests here do not nest.
 
-/// The maximum number of words in a request.
-pub const WORDS_MAX: usize = 128;
-/// The maximum length of a word in bytes.
-pub const WORD_BYTES_MAX: usize = 4096;
-/// The maximum length of a request in bytes.
-pub const REQUEST_BYTES_MAX: usize = 64 * 1024;
+use quorate_protocols::values::bytes::Bytes;
+use quorate_protocols::values::transaction::{BYTES_MAX, VALUE_BYTES_MAX};
+
+/// The maximum length of a request that is a line, in bytes.
+pub const LINE_BYTES_MAX: usize = 64 << 10;
+/// The maximum length of a reply that a client reads, in bytes.
+pub const REPLY_BYTES_MAX: usize = 4 * BYTES_MAX;
+/// The largest length or count that is not malformed: Redis's own limit of a string.
+const LENGTH_MAX: usize = 512 << 20;
 /// The maximum nesting of replies that a client reads.
 const NESTED_MAX: usize = 4;
 
@@ -36,6 +39,10 @@ pub enum Value {
     Number(i64),
     /// A string.
     Bulk(String),
+    /// A string of any bytes. A parsed reply has it only for those that are not UTF-8.
+    Bytes(Bytes),
+    /// The nil of an aborted transaction. It is parsed as [`Value::Nil`].
+    NilArray,
     /// Nil.
     Nil,
     /// An array.
@@ -59,9 +66,12 @@ pub enum Malformed {
     /// A request or reply exceeds the maximum length.
     #[error("the request is too long")]
     TooLong,
-    /// The text is not UTF-8.
-    #[error("keys and values must be UTF-8")]
+    /// A status or an error is not UTF-8.
+    #[error("a line is not UTF-8")]
     NotText,
+    /// A line has a quote that is not closed, or is followed by text.
+    #[error("unbalanced quotes in request")]
+    Quotes,
     /// A reply nests too deeply.
     #[error("a reply nests too deeply")]
     Nested,
@@ -73,62 +83,119 @@ pub enum Malformed {
 /// A parsed value and its length in bytes, or `None` if it is still incomplete.
 pub type Read<T> = Result<Option<(T, usize)>, Malformed>;
 
-/// Parses a request at the start of `bytes`. It may be empty: some clients send such.
-///
-/// # Errors
-///
-/// If the bytes cannot be the start of a request.
-pub fn request(bytes: &[u8]) -> Read<Vec<String>> {
-    let read = if bytes.first() == Some(&b'*') {
-        words(bytes)?
-    } else {
-        inline(bytes)?
-    };
-    if read.is_none() && bytes.len() >= REQUEST_BYTES_MAX {
-        return Err(Malformed::TooLong);
-    }
-    Ok(read)
+/// The words of a request, or `None` if it was too long and was skipped. Some clients send empty ones.
+pub type Words = Option<Vec<Bytes>>;
+
+/// A parser of requests that arrive piece by piece.
+#[derive(Debug, Default)]
+pub struct Parser {
+    /// The first word of the last request that was skipped.
+    pub skipped: Bytes,
+    words: Words,
+    bytes: usize,
+    words_left: usize,
+    bytes_to_skip: usize,
 }
 
-fn words(bytes: &[u8]) -> Read<Vec<String>> {
-    let Some((count, mut at)) = number(bytes)? else {
-        return Ok(None);
-    };
-    let count = length(count, WORDS_MAX)?.unwrap_or(0);
-    let mut words = Vec::with_capacity(count);
-    for _ in 0..count {
-        let rest = bytes.get(at..).unwrap_or_default();
-        match rest.first() {
-            None => return Ok(None),
-            Some(b'$') => {}
-            Some(_) => return Err(Malformed::Sign),
+impl Parser {
+    /// Consumes `input` up to the end of the next request, or as far as it can.
+    ///
+    /// # Errors
+    ///
+    /// If the bytes cannot be a request.
+    pub fn request(&mut self, input: &mut &[u8]) -> Result<Option<Words>, Malformed> {
+        if self.words_left + self.bytes_to_skip == 0 {
+            if input.first() != Some(&b'*') {
+                return Ok(inline(input)?.map(Some));
+            }
+            let Some((count, taken)) = number(input)? else {
+                return Ok(None);
+            };
+            self.words_left = length(count, LENGTH_MAX)?.unwrap_or(0);
+            (self.words, self.bytes, *input) = (Some(Vec::new()), 0, &input[taken..]);
         }
-        let Some((word, taken)) = bulk(rest, WORD_BYTES_MAX)? else {
-            return Ok(None);
-        };
-        words.push(word.ok_or(Malformed::Length)?);
-        at += taken;
+        loop {
+            let skipped = self.bytes_to_skip.min(input.len());
+            (self.bytes_to_skip, *input) = (self.bytes_to_skip - skipped, &input[skipped..]);
+            if self.words_left + self.bytes_to_skip == 0 {
+                return Ok(Some(self.words.take()));
+            } else if input.first().is_some_and(|sign| *sign != b'$') {
+                return Err(Malformed::Sign);
+            }
+            let Some((count, head)) = number(input)? else {
+                return Ok(None);
+            };
+            let count = length(count, LENGTH_MAX)?.ok_or(Malformed::Length)?;
+            if let Some(words) = self
+                .words
+                .take_if(|_| VALUE_BYTES_MAX < count || BYTES_MAX < self.bytes + count)
+            {
+                self.skipped = words.into_iter().next().unwrap_or_default();
+            }
+            if let Some(words) = &mut self.words {
+                let Some((word, _)) = bulk(input, count)? else {
+                    return Ok(None);
+                };
+                words.extend(word.map(Bytes::from));
+                self.bytes += count + 8;
+            }
+            (self.words_left, self.bytes_to_skip) = (self.words_left - 1, head + count + 2);
+        }
     }
-    Ok(Some((words, at)))
 }
 
-/// A request as typed by hand, such as `PING`.
-fn inline(bytes: &[u8]) -> Read<Vec<String>> {
-    let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else {
-        return Ok(None);
+/// A request as typed by hand, such as `SET greeting "hello\n"`.
+fn inline(input: &mut &[u8]) -> Result<Option<Vec<Bytes>>, Malformed> {
+    let Some(end) = input.iter().position(|byte| *byte == b'\n') else {
+        return if input.len() < LINE_BYTES_MAX {
+            Ok(None)
+        } else {
+            Err(Malformed::TooLong)
+        };
     };
-    if end > WORD_BYTES_MAX {
-        return Err(Malformed::Length);
-    }
-    let line = std::str::from_utf8(&bytes[..end]).map_err(|_| Malformed::NotText)?;
-    let words: Vec<String> = line.split_whitespace().map(ToOwned::to_owned).collect();
-    if words.len() > WORDS_MAX {
-        return Err(Malformed::Length);
+    let (mut line, mut words) = (input[..end].trim_ascii(), Vec::new());
+    *input = &input[end + 1..];
+    while !line.is_empty() {
+        words.push(Bytes::from(&word(&mut line)?));
+        line = line.trim_ascii_start();
     }
     match words.as_slice() {
-        [_, _, version] if version.starts_with("HTTP/") => Err(Malformed::Http),
-        [header, ..] if header.eq_ignore_ascii_case("Host:") => Err(Malformed::Http),
-        _ => Ok(Some((words, end + 1))),
+        [_, _, version] if version.starts_with(b"HTTP/") => Err(Malformed::Http),
+        [header, ..] if header.eq_ignore_ascii_case(b"Host:") => Err(Malformed::Http),
+        _ => Ok(Some(words)),
+    }
+}
+
+/// Takes a word from a line, with the quotes and escapes of redis-cli.
+fn word(line: &mut &[u8]) -> Result<Vec<u8>, Malformed> {
+    let (mut word, mut quote) = (Vec::new(), None);
+    let ends = |rest: &[u8]| rest.first().is_none_or(u8::is_ascii_whitespace);
+    loop {
+        let mut coded = [0];
+        let (byte, rest) = match (quote, *line) {
+            (None, rest) if ends(rest) => return Ok(word),
+            (_, []) => return Err(Malformed::Quotes),
+            (None, [opens @ (b'"' | b'\''), rest @ ..]) => {
+                (quote, *line) = (Some(*opens), rest);
+                continue;
+            }
+            (Some(quote), [closes, rest @ ..]) if quote == *closes => {
+                *line = rest;
+                return ends(rest).then_some(word).ok_or(Malformed::Quotes);
+            }
+            (Some(b'"'), [b'\\', b'x', high, low, rest @ ..])
+                if hex::decode_to_slice([*high, *low], &mut coded).is_ok() =>
+            {
+                (coded[0], rest)
+            }
+            (Some(b'"'), [b'\\', letter, rest @ ..]) => {
+                let named = b"nrtba".iter().position(|it| it == letter);
+                (named.map_or(*letter, |at| b"\n\r\t\x08\x07"[at]), rest)
+            }
+            (Some(_), [b'\\', byte @ b'\'', rest @ ..]) | (_, [byte, rest @ ..]) => (*byte, rest),
+        };
+        word.push(byte);
+        *line = rest;
     }
 }
 
@@ -169,7 +236,7 @@ fn length(number: i64, most: usize) -> Result<Option<usize>, Malformed> {
     }
 }
 
-fn bulk(bytes: &[u8], most: usize) -> Read<Option<String>> {
+fn bulk(bytes: &[u8], most: usize) -> Read<Option<&[u8]>> {
     let Some((number, begin)) = number(bytes)? else {
         return Ok(None);
     };
@@ -183,8 +250,7 @@ fn bulk(bytes: &[u8], most: usize) -> Read<Option<String>> {
     if after != b"\r\n" {
         return Err(Malformed::End);
     }
-    let text = std::str::from_utf8(&bytes[begin..end]).map_err(|_| Malformed::NotText)?;
-    Ok(Some((Some(text.to_owned()), end + 2)))
+    Ok(Some((Some(&bytes[begin..end]), end + 2)))
 }
 
 /// Parses a reply at the start of `bytes`, for clients.
@@ -199,7 +265,7 @@ pub fn reply(bytes: &[u8]) -> Read<Value> {
 fn nested(bytes: &[u8], depth: usize) -> Read<Value> {
     let several = |count: i64, mut at: usize, each: usize| -> Read<Option<Vec<Value>>> {
         let depth = depth.checked_sub(1).ok_or(Malformed::Nested)?;
-        let Some(count) = length(count, REQUEST_BYTES_MAX)? else {
+        let Some(count) = length(count, REPLY_BYTES_MAX)? else {
             return Ok(Some((None, at)));
         };
         let mut values = Vec::new();
@@ -212,14 +278,20 @@ fn nested(bytes: &[u8], depth: usize) -> Read<Value> {
         }
         Ok(Some((Some(values), at)))
     };
+    let string = |bytes: &[u8]| {
+        str::from_utf8(bytes).map_or_else(
+            |_| Value::Bytes(bytes.into()),
+            |text| Value::Bulk(text.into()),
+        )
+    };
     let read = match bytes.first() {
         None => None,
         Some(b'+') => line(bytes)?.map(|(text, taken)| (Value::Simple(text.into()), taken)),
         Some(b'-') => line(bytes)?.map(|(text, taken)| (Value::Error(text.into()), taken)),
         Some(b':') => number(bytes)?.map(|(number, taken)| (Value::Number(number), taken)),
         Some(b'_') => line(bytes)?.map(|(_, taken)| (Value::Nil, taken)),
-        Some(b'$') => bulk(bytes, REQUEST_BYTES_MAX)?
-            .map(|(text, taken)| (text.map_or(Value::Nil, Value::Bulk), taken)),
+        Some(b'$') => bulk(bytes, REPLY_BYTES_MAX)?
+            .map(|(text, taken)| (text.map_or(Value::Nil, string), taken)),
         Some(b'*') => match number(bytes)? {
             None => None,
             Some((count, at)) => several(count, at, 1)?
@@ -242,22 +314,39 @@ fn nested(bytes: &[u8], depth: usize) -> Read<Value> {
 }
 
 /// Appends the encoding of a request to `bytes`.
-pub fn write_request(words: &[&str], bytes: &mut Vec<u8>) {
+pub fn write_request(words: &[impl AsRef<[u8]>], bytes: &mut Vec<u8>) {
     head(b'*', words.len(), bytes);
     for word in words {
-        write_bulk(word, bytes);
+        write_bulk(word.as_ref(), bytes);
     }
 }
 
 impl Value {
+    /// The bytes of a string.
+    pub fn bytes(&self) -> Option<Bytes> {
+        match self {
+            Self::Bulk(text) => Some(text.into()),
+            Self::Bytes(bytes) => Some(bytes.clone()),
+            Self::Simple(_)
+            | Self::Error(_)
+            | Self::Number(_)
+            | Self::Nil
+            | Self::NilArray
+            | Self::Array(_)
+            | Self::Map(_) => None,
+        }
+    }
+
     /// Appends the encoding of the value to `bytes`.
     pub fn write(&self, version: Version, bytes: &mut Vec<u8>) {
         match self {
             Self::Simple(text) => write_line(b'+', text, bytes),
             Self::Error(text) => write_line(b'-', text, bytes),
             Self::Number(number) => write_line(b':', &number.to_string(), bytes),
-            Self::Bulk(text) => write_bulk(text, bytes),
-            Self::Nil => bytes.extend(match version {
+            Self::Bulk(text) => write_bulk(text.as_bytes(), bytes),
+            Self::Bytes(text) => write_bulk(text, bytes),
+            Self::NilArray if version == Version::Two => bytes.extend(b"*-1\r\n"),
+            Self::Nil | Self::NilArray => bytes.extend(match version {
                 Version::Two => b"$-1\r\n".as_slice(),
                 Version::Three => b"_\r\n",
             }),
@@ -295,8 +384,8 @@ fn write_line(sign: u8, text: &str, bytes: &mut Vec<u8>) {
     bytes.extend(b"\r\n");
 }
 
-fn write_bulk(text: &str, bytes: &mut Vec<u8>) {
+fn write_bulk(text: &[u8], bytes: &mut Vec<u8>) {
     head(b'$', text.len(), bytes);
-    bytes.extend(text.as_bytes());
+    bytes.extend(text);
     bytes.extend(b"\r\n");
 }

@@ -17,10 +17,10 @@ use super::keys::SecretKey;
 use super::log::{self, Events};
 use super::member::{Member, Seeds};
 use super::recording::Recorder;
-use super::redis_listener::{self, CONNECTIONS_MAX, ConnectionSettings, REQUESTS_MAX, Wake};
+use super::redis_listener::{CONNECTIONS_MAX, ConnectionSettings, Listener, Wake};
 use super::reload::{Reloader, Source};
 use super::replace::Replacer;
-use super::requests::Request;
+use super::requests::{REQUESTS_MAX, Request};
 use super::roster::Roster;
 use super::served::{Served, ServedVisitor, functions};
 use super::transport::{CLIENTS_MAX, Transport, Udp};
@@ -245,12 +245,9 @@ impl Serving<'_> {
         let mut member: Deployed<M> = self.boot(machine, socket, secret.as_ref(), started)?;
         settle(&mut member, started).map_err(stopped)?;
         stop_on_signals(stop).map_err(ServeError::System)?;
-        let waker = member.event_loop().io().transport.waker();
-        // If waking fails, the loop still wakes after its timeout.
-        let wake: Wake = Arc::new(move || drop(waker.wake()));
         let heartbeat = Arc::new(AtomicU64::new(0));
-        let requests = ports
-            .listen(name, wake, &heartbeat)
+        let (requests, mut listener) = ports
+            .listen(name, &member.event_loop().io().transport, &heartbeat)
             .map_err(ServeError::System)?;
         await_sessions(&mut member, started).map_err(stopped)?;
         print_line(&ready_line(cluster, local, &member));
@@ -262,7 +259,7 @@ impl Serving<'_> {
             heartbeat: &heartbeat,
             stop,
         };
-        driver.run(&mut member).map_err(stopped)?;
+        driver.run(&mut member, &mut listener).map_err(stopped)?;
         let counters = &member.event_loop().io().transport.counters;
         log::line(
             name,
@@ -311,28 +308,30 @@ impl Ports {
         })
     }
 
-    /// Serves both ports on other threads, and returns their requests.
+    /// Opens both ports. Returns the requests of the admin port, and the clients.
     fn listen(
         self,
         node: NodeId,
-        wake: Wake,
+        transport: &Transport,
         iterations: &Arc<AtomicU64>,
-    ) -> io::Result<Receiver<Request>> {
+    ) -> io::Result<(Receiver<Request>, Listener)> {
+        let waker = transport.waker();
+        // If waking fails, the loop still wakes after its timeout.
+        let wake: Wake = Arc::new(move || drop(waker.wake()));
         let (sender, requests) = sync_channel(REQUESTS_MAX);
         let clients = Connections::new(node, "client", self.clients_max);
         if let Some(listener) = self.admin {
             let admin = Admin {
-                requests: sender.clone(),
+                requests: sender,
                 wake: Arc::clone(&wake),
                 iterations: Arc::clone(iterations),
                 clients: Arc::clone(&clients),
             };
             admin.listen(node, listener)?;
         }
-        if let Some(listener) = self.clients {
-            redis_listener::listen(listener, clients, self.settings, sender, wake)?;
-        }
-        Ok(requests)
+        let registry = transport.polled().0.try_clone()?;
+        let listener = Listener::start(self.clients, clients, self.settings, registry, wake)?;
+        Ok((requests, listener))
     }
 }
 
@@ -368,16 +367,25 @@ struct Driver<'a> {
 
 impl Driver<'_> {
     /// Runs batches until the member is asked to stop and everything pending is durable and sent.
-    fn run<M: Served>(&self, member: &mut Deployed<M>) -> Result<(), Stop> {
+    fn run<M: Served>(
+        &self,
+        member: &mut Deployed<M>,
+        listener: &mut Listener,
+    ) -> Result<(), Stop> {
         let name = self.name;
         let mut exclusion = None;
         let mut has_warned = false;
         while !self.stop.load(Ordering::Relaxed) {
             self.heartbeat.fetch_add(1, Ordering::Relaxed);
+            listener.poll();
             let batches = member.event_loop().io().transport.counters.batches;
             let now = self.started.elapsed();
             let clock = || self.started.elapsed();
-            if let Some(chaos) = member.run_batch(now, self.requests.try_iter(), clock)? {
+            if let Some(chaos) = member.run_batch(
+                now,
+                self.requests.try_iter().chain(listener.requests()),
+                clock,
+            )? {
                 log::line(name, "chaos", &format!("a client asked to {chaos}"));
             }
             if batches < member.event_loop().io().transport.counters.batches {
@@ -418,17 +426,31 @@ impl Driver<'_> {
                     ),
                 );
             }
-            if !event_loop.has_room() {
-                event_loop.io_mut().transport.wait_until_woken(WAIT_MAX)?;
-                continue;
-            }
-            let due = event_loop.wakes_at().unwrap_or(Duration::MAX);
-            let wait = due.saturating_sub(self.started.elapsed()).min(WAIT_MAX);
-            if !wait.is_zero() {
-                event_loop.io_mut().transport.wait(wait)?;
-            }
+            self.wait(member, listener)?;
         }
-        settle(member, self.started)
+        settle(member, self.started)?;
+        listener.poll();
+        Ok(())
+    }
+
+    /// Answers clients, and waits until there is more to do.
+    fn wait<M: Served>(&self, member: &mut Deployed<M>, listener: &mut Listener) -> io::Result<()> {
+        let event_loop = member.event_loop_mut();
+        let (has_room, due) = (event_loop.has_room(), event_loop.wakes_at());
+        let transport = &mut event_loop.io_mut().transport;
+        if listener.poll() || has_room && listener.has_requests() {
+            transport.wait(Duration::ZERO)?;
+        } else if has_room {
+            transport.wait(
+                due.unwrap_or(Duration::MAX)
+                    .saturating_sub(self.started.elapsed())
+                    .min(WAIT_MAX),
+            )?;
+        } else {
+            transport.wait_until_woken(WAIT_MAX)?;
+        }
+        listener.note(transport.polled().1);
+        Ok(())
     }
 }
 

@@ -12,7 +12,7 @@ use quorate_machine::{CallId, NodeId, State};
 use quorate_protocols::clients::batch::Batch;
 use quorate_protocols::clients::cache::Cache;
 use quorate_protocols::consensus::pbft::Pbft;
-use quorate_protocols::consensus::raft::{MemberChange, Raft};
+use quorate_protocols::consensus::raft::{MemberChange, server::Server};
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::cap::Cap;
 use quorate_protocols::storage::causal::Causal;
@@ -22,12 +22,13 @@ use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::storage::register::Register;
 use quorate_protocols::storage::store::Store;
 use quorate_protocols::values::clock::Vector;
+use quorate_protocols::values::transaction::{self, Verdict};
 
 mod cache;
 pub mod calls;
 mod cap;
 mod causal;
-mod database;
+pub(crate) mod database;
 mod gossip;
 mod log;
 mod membership;
@@ -114,6 +115,11 @@ pub trait Served: Operated {
     fn executed(_: &Self::Event) -> Option<(u64, String)> {
         None
     }
+    /// True of a short message that is worth repeating while the disk holds back new ones.
+    fn is_heartbeat(_: &Self::Message) -> bool {
+        false
+    }
+
     /// True if the writes of each key are totally ordered, and quorum reads never return an older write than
     /// before.
     const ORDERED: bool = false;
@@ -204,6 +210,8 @@ pub enum Command {
     },
     /// A call of a registered protocol, as text: see [`calls::parse`].
     Call(String),
+    /// Transactions on a keyspace.
+    Batch(transaction::Batch),
 }
 
 impl Command {
@@ -211,6 +219,7 @@ impl Command {
     pub fn is_read(&self) -> bool {
         match self {
             Self::Get { .. } | Self::Page { .. } => true,
+            Self::Batch(batch) => !batch.is_logged,
             Self::Set { .. }
             | Self::CompareAndSwap { .. }
             | Self::Delete { .. }
@@ -234,6 +243,7 @@ impl Command {
             Self::TransferLeadership(_) => "transfer of leadership",
             Self::Append { .. } | Self::Page { .. } => "log",
             Self::Call(_) => "CALL",
+            Self::Batch(_) => "transaction",
         }
     }
 }
@@ -276,6 +286,8 @@ pub enum Answer {
     Forgotten,
     /// Items of a log.
     Items(Vec<String>),
+    /// The verdicts of the transactions that were executed.
+    Batch(std::sync::Arc<[Verdict]>),
 }
 
 /// A generic operation on the machine of a protocol that is chosen at run time.
@@ -306,7 +318,7 @@ pub fn functions<V: ServedVisitor<Output: Copy + 'static>>(
 pub fn visit<V: ServedVisitor>(protocol: Protocol, visitor: V) -> V::Output {
     match protocol {
         Protocol::Register => visitor.visit::<Register>(),
-        Protocol::Raft => visitor.visit::<Raft>(),
+        Protocol::Raft => visitor.visit::<Server>(),
         Protocol::Pbft => visitor.visit::<Pbft<KeyRing>>(),
         Protocol::Store => visitor.visit::<Store>(),
         Protocol::CapCp | Protocol::CapAp => visitor.visit::<Cap>(),

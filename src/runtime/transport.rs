@@ -8,16 +8,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Identity;
+use super::bulk::{self, Bulk};
 use super::channel::Channels;
 use super::configuration::Cluster;
 pub use super::datagram::MEMBERS_MAX;
 use super::metrics::{Page, TypeCounts};
-use super::parts::{Joiner, Sender};
+use super::parts::{self, Joiner, Sender};
 use super::random;
 use super::roster::{Admission, Roster};
 use super::wire::{
     Content, DATAGRAM_BYTES_MAX, FRAME_BYTES, Form, LENGTH_BYTES, Refusal, Unsendable, Wire,
-    decode, is_protected, pack, pack_parts,
+    decode, is_protected, pack,
 };
 use mio::{Events, Interest, Poll, Token, Waker};
 use quorate_machine::{NodeId, NodeSet};
@@ -29,8 +30,8 @@ use std::sync::Arc;
 /// enough alone.
 const COALESCED_BYTES_MAX: usize = 512;
 
-const DATAGRAM: Token = Token(0);
-const WOKEN: Token = Token(1);
+const DATAGRAM: Token = Token(usize::MAX - 1);
+const WOKEN: Token = Token(usize::MAX - 2);
 
 /// Client addresses that a node remembers. The least recently active is evicted first, and known again with
 /// its next message.
@@ -195,6 +196,8 @@ impl Udp {
     /// If the operating system refuses.
     pub fn new(socket: UdpSocket) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
+        // The system grants what it allows. Less only loses more datagrams in bursts.
+        let _ = socket2::SockRef::from(&socket).set_recv_buffer_size(1 << 20);
         let mut socket = mio::net::UdpSocket::from_std(socket);
         let poll = Poll::new()?;
         poll.registry()
@@ -203,7 +206,7 @@ impl Udp {
         Ok(Self {
             socket,
             poll,
-            events: Events::with_capacity(2),
+            events: Events::with_capacity(1024),
             waker,
             drained: false,
         })
@@ -297,6 +300,7 @@ pub struct Transport<S = Udp> {
     /// None if messages are not protected.
     channels: Option<Channels>,
     joiner: Joiner,
+    bulk: BTreeMap<NodeId, Bulk>,
     /// Number of the next message sent in parts.
     next_number: u64,
     me: NodeId,
@@ -337,10 +341,8 @@ impl Transport {
     ///
     /// If polling fails.
     pub fn wait(&mut self, longest: Duration) -> io::Result<()> {
-        if self.socket.drained && self.ready.is_empty() {
-            self.wait_until_woken(longest)?;
-        }
-        Ok(())
+        let is_idle = self.socket.drained && self.ready.is_empty();
+        self.wait_until_woken(if is_idle { longest } else { Duration::ZERO })
     }
 
     /// As [`Transport::wait`], but not ended by datagrams that wait already, for callers that would not read
@@ -355,6 +357,11 @@ impl Transport {
             Err(error) if error.kind() != ErrorKind::Interrupted => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
+    }
+
+    /// The registry for further sockets that end a wait, and the events of the last wait.
+    pub(crate) fn polled(&self) -> (&mio::Registry, &Events) {
+        (self.socket.poll.registry(), &self.socket.events)
     }
 
     /// A handle that ends a wait from any thread.
@@ -380,6 +387,7 @@ impl<S: Socket> Transport<S> {
             wire: Wire::new(identity),
             channels: None,
             joiner: Joiner::default(),
+            bulk: BTreeMap::new(),
             next_number: 0,
             me: identity.node,
             members,
@@ -425,6 +433,7 @@ impl<S: Socket> Transport<S> {
     /// Ends the sessions with some members: nothing that was sent in them arrives any more.
     pub(crate) fn end_sessions(&mut self, with: impl Fn(NodeId) -> bool) {
         self.ready.retain(|(from, _)| !with(*from));
+        self.bulk.retain(|node, _| !with(*node));
         if let Some(channels) = &mut self.channels {
             let nodes = self.members.keys().filter(|node| with(**node));
             nodes.for_each(|node| channels.reconnect(*node));
@@ -447,6 +456,9 @@ impl<S: Socket> Transport<S> {
     /// Advances the time: retries handshakes that are due, and sends datagrams whose delay is over.
     pub fn advance(&mut self, now: Duration) {
         self.now = now;
+        for to in self.bulk.keys().copied().collect::<NodeSet>() {
+            self.with_bulk(to, |bulk| bulk.advance(now));
+        }
         while let Some(entry) = self.faults.held.first_entry()
             && entry.key().0 <= now
         {
@@ -458,6 +470,22 @@ impl<S: Socket> Transport<S> {
             channels.advance(now);
             self.send_from_channels();
         }
+    }
+
+    /// Changes the transfers with a member, and sends what they have ready.
+    fn with_bulk<T>(&mut self, to: NodeId, change: impl FnOnce(&mut Bulk) -> T) -> T {
+        let bulk = self.bulk.entry(to).or_default();
+        let (result, ready) = (change(bulk), std::mem::take(&mut bulk.ready));
+        if !ready.is_empty() && !self.is_cut(to) {
+            self.counters.parts_out += ready.iter().filter(|it| it.0 == Form::Part).count() as u64;
+            self.transmit(to, 0, &ready);
+        }
+        result
+    }
+
+    fn is_cut(&self, to: NodeId) -> bool {
+        let rejects = self.roster().is_some_and(|it| it.rejected().contains(to));
+        rejects || self.is_muted || self.faults.cut.contains(to)
     }
 
     /// Sends handshakes, and messages that waited for one.
@@ -477,7 +505,8 @@ impl<S: Socket> Transport<S> {
     /// The time when the next delayed datagram leaves, if any.
     pub fn wakes_at(&self) -> Option<Duration> {
         let first = self.faults.held.first_key_value();
-        first.map(|((due, _), _)| *due)
+        let resends = self.bulk.values().filter_map(Bulk::wakes_at);
+        resends.chain(first.map(|((due, _), _)| *due)).min()
     }
 
     /// The socket.
@@ -621,7 +650,13 @@ impl<S: Socket> Transport<S> {
         } else {
             Sender::Client(from)
         };
-        match self.joiner.join(sender, part)? {
+        let now = self.now;
+        let joined = if sender == Sender::Member(from) && bulk::is_bulk(part) {
+            self.with_bulk(from, |bulk| bulk.receive(now, part))
+        } else {
+            self.joiner.join(sender, part)
+        };
+        match joined? {
             Some(payload) => Ok(Some((from, decode(&payload)?))),
             None => Ok(None),
         }
@@ -636,8 +671,7 @@ impl<S: Socket> Transport<S> {
     /// Sends a message, or loses it. Short messages to one node share a datagram, which leaves with
     /// [`Transport::flush`].
     pub fn send<T: Debug + Serialize>(&mut self, to: NodeId, message: &T) {
-        let rejects = self.roster().is_some_and(|it| it.rejected().contains(to));
-        if self.is_muted || rejects || self.faults.cut.contains(to) {
+        if self.is_cut(to) {
             self.counters.messages_cut += 1;
             return;
         }
@@ -649,8 +683,21 @@ impl<S: Socket> Transport<S> {
         let packed = match pack(message) {
             Err(Unsendable::TooLong) => {
                 self.next_number = self.next_number.wrapping_add(1);
-                let parts = pack_parts(self.next_number, message);
-                parts.map(|parts| parts.into_iter().map(|part| (Form::Part, part)).collect())
+                match postcard::to_stdvec(message) {
+                    Ok(bytes)
+                        if address.is_some()
+                            && (bulk::BYTES_MIN..=bulk::BYTES_MAX).contains(&bytes.len()) =>
+                    {
+                        self.counters.sent.count(message);
+                        return self.send_long(to, bytes);
+                    }
+                    Ok(bytes) if bytes.len() <= parts::MESSAGE_BYTES_MAX => {
+                        Ok(parts::cut(self.next_number, &bytes)
+                            .map(|part| (Form::Part, part))
+                            .collect())
+                    }
+                    Ok(_) | Err(_) => Err(Unsendable::TooLong),
+                }
             }
             packed => packed.map(|packed| std::vec![packed]),
         };
@@ -670,6 +717,16 @@ impl<S: Socket> Transport<S> {
             self.counters.parts_out += packed.len() as u64;
         }
         self.send_datagrams(to, 1, &packed);
+    }
+
+    fn send_long(&mut self, to: NodeId, bytes: Vec<u8>) {
+        self.send_coalesced(to);
+        let (now, number) = (self.now, self.next_number);
+        if self.with_bulk(to, |bulk| bulk.send(now, number, bytes)) {
+            self.counters.messages_out += 1;
+        } else {
+            self.counters.messages_lost += 1;
+        }
     }
 
     /// Sends the datagrams that short messages share.
@@ -712,6 +769,18 @@ impl<S: Socket> Transport<S> {
 
     /// Sends `count` messages to a node, as these payloads.
     fn send_datagrams(&mut self, to: NodeId, count: u64, packed: &[(Form, Vec<u8>)]) {
+        if self
+            .bulk
+            .get_mut(&to)
+            .is_some_and(|bulk| bulk.holds_back(self.now, packed))
+        {
+            self.counters.messages_out += count;
+        } else {
+            self.transmit(to, count, packed);
+        }
+    }
+
+    fn transmit(&mut self, to: NodeId, count: u64, packed: &[(Form, Vec<u8>)]) {
         let address = self.members.get(&to).copied();
         let Some(address) = address.or_else(|| self.clients.address(to)) else {
             self.counters.messages_unaddressed += count;

@@ -1,40 +1,37 @@
-//! Writes to three members of Raft and to three of etcd, alternately, on loopback. Each process flushes a
-//! disk of its own before it answers, and clients wait for each reply and ask the leader.
+//! Three members of Raft, alternately with three of etcd and three of an older quorate, on loopback. Each process
+//! flushes a disk of its own before it answers.
 //!
 //! ```sh
-//! cargo bench -p quorate --bench etcd        # with `etcd` on the path: Debian's etcd-server
+//! cargo bench --bench etcd -- [OLD_PROGRAM [NEW_PROGRAM]]      # with `etcd` on the path: Debian's etcd-server
 //! ```
 //!
-//! etcd's clients use its JSON gateway, which needs no library. It converts each request to gRPC within the
-//! process, and that has a cost: with a gRPC client that is not kept here, on the same members in the same
-//! rounds, etcd 3.4.23 executed 1.2 times as many writes a second for one client, and 1.4 times as many for
-//! 64, with 0.7 times the p50 and the p99. Divide the ratio by these numbers, and say so where you quote it.
-//! Our clients use the Redis protocol.
+//! Each client has a thread and a connection, and waits for each reply or pipeline: by gRPC with etcd, otherwise
+//! by the Redis protocol. Writers ask the leader. Readers spread over all members that answer them.
 //!
 //! Our members encrypt their messages, and etcd's do not. The clients run on the same machine and take time
 //! from the members. Report the load with the results, and keep temporary files on a disk: memory has nothing
 //! to flush.
 
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
+use std::time::Duration;
+
+use quorate_runtime::resp::write_request;
 use tempfile::TempDir;
 
 #[expect(dead_code, reason = "other benchmarks need more of it")]
 mod measure;
 
-use measure::members::{Members, Process, TIMEOUT};
-use measure::{COLUMNS, Latencies, median, succeed};
+use measure::members::{Members, Process, TIMEOUT, ask, eventually};
+use measure::{COLUMNS, Latencies, median};
 
-const MEASURED: Duration = Duration::from_secs(4);
+const MEASURED: Duration = Duration::from_secs(3);
 const ROUNDS: usize = 3;
-/// The same value in both encodings.
+
 const VALUE: &str = "0123456789abcdef";
-const VALUE_BASE64: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
 
 /// Three members of etcd. They are killed when this value is dropped.
 struct Etcd {
@@ -77,24 +74,30 @@ impl Etcd {
     }
 
     fn leader(&self) -> SocketAddr {
-        let started = Instant::now();
-        loop {
-            for client in &self.clients {
-                let status = Http::connect(*client).and_then(|mut http| {
-                    http.post("/v3/maintenance/status", "{}")
-                        .map_err(io::Error::other)
-                });
-                if let Ok(status) = status
-                    && let (Some(me), Some(leader)) =
-                        (field(&status, "member_id"), field(&status, "leader"))
-                    && me == leader
-                {
-                    return *client;
-                }
-            }
-            assert!(started.elapsed() < TIMEOUT, "a member of etcd leads");
-            thread::sleep(Duration::from_millis(50));
-        }
+        let leads = |client: &SocketAddr| {
+            let status =
+                Grpc::connect(*client, "Maintenance/Status").and_then(|mut it| it.call(&[]));
+            // The member's id in the header, and the leader's.
+            status.is_ok_and(|status| field(field(&status, 1), 2) == field(&status, 4))
+        };
+        let mut leader = None;
+        eventually("a leader of etcd", || {
+            leader = self.clients.iter().copied().find(leads);
+            leader.is_some()
+        });
+        leader.expect("a leader")
+    }
+
+    fn measure(&self, clients: usize) -> Latencies {
+        let leader = self.leader();
+        let latencies = Latencies::measure(clients, MEASURED, |client| {
+            let mut grpc = Grpc::connect(leader, "KV/Put").expect("a connection");
+            let put = format!("\x0a\x06key{client:03}\x12\x10{VALUE}");
+            move || drop(grpc.call(put.as_bytes()).expect("a response"))
+        });
+        // A follower forwards requests, which is slower.
+        assert_eq!(leader, self.leader(), "the leader does not change");
+        latencies
     }
 }
 
@@ -118,169 +121,246 @@ fn member(id: usize, client: SocketAddr, peer: SocketAddr, cluster: &str, data: 
     command
 }
 
-/// The value of a string field in flat JSON.
-fn field<'json>(json: &'json str, name: &str) -> Option<&'json str> {
-    let (_, after) = json.split_once(&format!("\"{name}\":\""))?;
-    after.split_once('"').map(|(value, _)| value)
-}
-
-/// An open connection.
-struct Http {
-    reader: BufReader<TcpStream>,
-    host: SocketAddr,
-}
-
-impl Http {
-    fn connect(host: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&host, TIMEOUT)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.set_write_timeout(Some(TIMEOUT))?;
-        let reader = BufReader::new(stream);
-        Ok(Self { reader, host })
-    }
-
-    /// Posts a request. Returns the body of a successful response.
-    fn post(&mut self, path: &str, body: &str) -> Result<String, String> {
-        let (host, length) = (self.host, body.len());
-        let request = format!(
-            "POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n{body}"
-        );
-        let stream = self.reader.get_mut();
-        stream
-            .write_all(request.as_bytes())
-            .map_err(|error| error.to_string())?;
-        self.response().map_err(|error| error.to_string())?
-    }
-
-    fn response(&mut self) -> io::Result<Result<String, String>> {
-        let status = self.line()?;
-        let mut length = None;
-        loop {
-            let line = self.line()?.to_ascii_lowercase();
-            if line.is_empty() {
-                break;
-            }
-            if let Some(value) = line.strip_prefix("content-length:") {
-                length = value.trim().parse().ok();
-            }
-        }
-        let length: usize = length.ok_or_else(|| io::Error::other("a response has a length"))?;
-        let mut body = vec![0; length];
-        self.reader.read_exact(&mut body)?;
-        let body = String::from_utf8_lossy(&body).into_owned();
-        if status.contains(" 200 ") {
-            Ok(Ok(body))
+/// The bytes of a field of a protocol buffer that has only numbers and strings; none if it is absent.
+fn field(mut message: &[u8], number: u8) -> &[u8] {
+    while let [tag, rest @ ..] = message {
+        let (value, after) = postcard::take_from_bytes::<usize>(rest).expect("a varint");
+        let (content, rest) = if tag & 7 == 2 {
+            after.split_at(value)
         } else {
-            Ok(Err(format!("{status}: {body}")))
+            rest.split_at(rest.len() - after.len())
+        };
+        if tag >> 3 == number {
+            return content;
         }
+        message = rest;
     }
+    &[]
+}
 
-    fn line(&mut self) -> io::Result<String> {
-        let mut line = String::new();
-        if self.reader.read_line(&mut line)? == 0 {
-            return Err(io::Error::other("the connection was closed"));
+fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(address)?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    Ok(stream)
+}
+
+/// As much of HTTP/2 (RFC 9113) and HPACK (RFC 7541) as one short call of gRPC at a time needs. It takes less of the
+/// shared processors than a library would.
+struct Grpc {
+    socket: BufReader<TcpStream>,
+    stream: u32,
+    headers: Vec<u8>,
+    output: Vec<u8>,
+}
+
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+const WINDOW_UPDATE: u8 = 8;
+/// The flag that ends a stream, or acknowledges.
+const END: u8 = 1;
+const END_HEADERS: u8 = 4;
+
+impl Grpc {
+    fn connect(address: SocketAddr, method: &str) -> io::Result<Self> {
+        // POST and http; then authority, path and content type, which enter the dynamic table.
+        let mut headers = vec![0x83, 0x86];
+        for (name, value) in [
+            (1, "etcd"),
+            (4, &format!("/etcdserverpb.{method}")),
+            (31, "application/grpc"),
+        ] {
+            headers.extend([0x40 | name, value.len().try_into().expect("a short value")]);
+            headers.extend(value.bytes());
         }
-        Ok(line.trim_end().to_owned())
-    }
-}
-
-fn ours(members: &Members, clients: usize) -> Latencies {
-    let leader = members.leader();
-    Latencies::measure(clients, MEASURED, |client| {
-        let mut remote = members.connect(leader);
-        let key = format!("key{client:03}");
-        move || succeed(&mut remote, &["SET", &key, VALUE])
-    })
-}
-
-fn theirs(etcd: &Etcd, clients: usize) -> Latencies {
-    let leader = etcd.leader();
-    let latencies = Latencies::measure(clients, MEASURED, |client| {
-        let mut http = Http::connect(leader).expect("a connection");
-        // Six bytes need no padding in base 64.
-        let key = base64(format!("key{client:03}").as_bytes());
-        let body = format!("{{\"key\":\"{key}\",\"value\":\"{VALUE_BASE64}\"}}");
-        move || {
-            http.post("/v3/kv/put", &body).expect("a response");
-        }
-    });
-    // A follower forwards requests, which is slower.
-    assert_eq!(leader, etcd.leader(), "the leader does not change");
-    latencies
-}
-
-/// The base 64 encoding of a multiple of three bytes.
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let digits = bytes.chunks(3).flat_map(|chunk| {
-        let all = chunk
-            .iter()
-            .fold(0, |all, byte| all << 8 | usize::from(*byte));
-        [18, 12, 6, 0].map(|shift| char::from(DIGITS[all >> shift & 63]))
-    });
-    digits.collect()
-}
-
-/// Throughput, median and 99th percentile of each round, in seconds.
-#[derive(Default)]
-struct Rounds {
-    rates: Vec<f64>,
-    halves: Vec<f64>,
-    tails: Vec<f64>,
-}
-
-impl Rounds {
-    fn add(&mut self, label: &str, latencies: &Latencies) {
-        println!("{label:24} {}", latencies.columns());
-        self.rates.push(latencies.per_second());
-        let percentile = |percent| latencies.percentile(percent).as_secs_f64();
-        self.halves.push(percentile(50));
-        self.tails.push(percentile(99));
+        let (socket, output) = (
+            BufReader::new(connect(address)?),
+            b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".into(),
+        );
+        let mut grpc = Self {
+            socket,
+            stream: 1,
+            headers,
+            output,
+        };
+        grpc.frame([SETTINGS, 0], 0, &[]);
+        grpc.frame([WINDOW_UPDATE, 0], 0, &(1_u32 << 30).to_be_bytes());
+        Ok(grpc)
     }
 
-    fn medians(self) -> [f64; 3] {
-        [self.rates, self.halves, self.tails].map(median)
-    }
-}
-
-/// Prints the medians of all rounds, and their ratios.
-fn compare(ours: Rounds, theirs: Option<Rounds>) {
-    let show = |label: &str, [rate, half, tail]: [f64; 3]| {
-        let [half, tail] = [half, tail].map(Duration::from_secs_f64);
-        println!("{label:24} {rate:>9.0} {half:>9.1?} {tail:>9.1?}");
-    };
-    let ours = ours.medians();
-    show("our medians", ours);
-    if let Some(theirs) = theirs.map(Rounds::medians) {
-        show("etcd's medians", theirs);
-        let [rate, half, tail] = [0, 1, 2].map(|of| ours[of] / theirs[of]);
-        println!(
-            "{:24} {rate:>9.2} {half:>9.2} {tail:>9.2}",
-            "ours by etcd's"
+    fn frame(&mut self, kind: [u8; 2], stream: u32, content: &[u8]) {
+        self.output.extend(
+            [
+                &(content.len() as u64).to_be_bytes()[5..],
+                &kind,
+                &stream.to_be_bytes(),
+                content,
+            ]
+            .concat(),
         );
     }
-    println!();
+
+    fn call(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+        let headers = std::mem::replace(&mut self.headers, vec![0x83, 0x86, 0xc0, 0xbf, 0xbe]);
+        self.frame([HEADERS, END_HEADERS], self.stream, &headers);
+        self.frame(
+            [DATA, END],
+            self.stream,
+            &[&(request.len() as u64).to_be_bytes()[3..], request].concat(),
+        );
+        self.stream += 2;
+        self.socket
+            .get_mut()
+            .write_all(&std::mem::take(&mut self.output))?;
+        let (mut head, mut response) = ([0; 9], None);
+        loop {
+            self.socket.read_exact(&mut head)?;
+            let mut content = vec![0; u16::from_be_bytes([head[1], head[2]]).into()];
+            self.socket.read_exact(&mut content)?;
+            match (head[3], head[4] & END) {
+                (DATA, _) => response = Some(content.split_off(5)),
+                (HEADERS, END) => {
+                    return response.ok_or_else(|| io::Error::other("the call failed"));
+                }
+                (SETTINGS, 0) => self.frame([SETTINGS, END], 0, &[]),
+                (PING, 0) => self.frame([PING, END], 0, &content),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Three members of any version of quorate.
+struct Quorate {
+    _processes: Vec<Process>,
+    members: Members,
+}
+
+impl Quorate {
+    fn start(program: &str) -> Self {
+        let members = Members::prepare("raft", 3, "");
+        let start = |(file, address)| {
+            let settings = std::fs::read_to_string(file).expect("settings");
+            std::fs::write(file, settings.replace("\noperator_password", "\n#")).expect("settings");
+            let process = Process::spawn(
+                Command::new(program)
+                    .args(["serve", "--bootstrap", "--config"])
+                    .arg(file),
+            );
+            eventually("a start", || connect(address).is_ok());
+            process
+        };
+        Self {
+            _processes: members
+                .settings
+                .iter()
+                .zip(members.addresses())
+                .map(start)
+                .collect(),
+            members,
+        }
+    }
+
+    /// The members whose reply to a command contains a text.
+    fn replying(&self, command: &str, text: &str) -> Vec<usize> {
+        let mut found = Vec::new();
+        eventually(text, || {
+            found.extend((0..3).filter(|id| {
+                ask(&mut self.members.connect_anonymously(*id), command).contains(text)
+            }));
+            !found.is_empty()
+        });
+        found
+    }
+
+    fn measure(&self, command: &str, clients: usize, pipeline: usize) -> Latencies {
+        let (members, value, reply) = match command {
+            "SET" => (
+                self.replying("INFO", "role:leader"),
+                &[VALUE][..],
+                "+OK\r\n".into(),
+            ),
+            _ => (
+                self.replying("GET key000", VALUE),
+                &[][..],
+                format!("$16\r\n{VALUE}\r\n"),
+            ),
+        };
+        Latencies::measure(clients, MEASURED, |client| {
+            let mut stream = connect(self.members.addresses()[members[client % members.len()]])
+                .expect("a connection");
+            let (mut request, expected) = (Vec::new(), reply.repeat(pipeline));
+            for key in client..client + pipeline {
+                write_request(
+                    &[&[command, &format!("key{key:03}")], value].concat(),
+                    &mut request,
+                );
+            }
+            let mut replies = vec![0; expected.len()];
+            move || {
+                stream
+                    .write_all(&request)
+                    .and_then(|()| stream.read_exact(&mut replies))
+                    .expect("replies");
+                assert_eq!(String::from_utf8_lossy(&replies), expected);
+            }
+        })
+    }
+}
+
+/// Prints the medians of several rounds: throughput, p50 and p99.
+fn medians(label: &str, rounds: &[Latencies], pipeline: u8) -> [f64; 3] {
+    let rate = median(rounds.iter().map(Latencies::per_second).collect()) * f64::from(pipeline);
+    let [half, tail] = [50, 99].map(|percent| {
+        median(
+            rounds
+                .iter()
+                .map(|it| it.percentile(percent).as_secs_f64() * 1e3)
+                .collect(),
+        )
+    });
+    println!("{label:32} {rate:>9.0} {half:>7.2}ms {tail:>7.2}ms");
+    [rate, half, tail]
 }
 
 fn main() {
-    let members = Members::start("raft", 3, "");
-    let etcd = Etcd::start();
-    if etcd.is_none() {
-        println!("etcd is not on the path (apt-get install etcd-server): only ours is measured");
-    }
-    println!("{:24} {COLUMNS}", "");
-    for clients in [1, 64] {
-        let (mut own, mut other) = (Rounds::default(), Rounds::default());
+    let mut programs = std::env::args().skip(1).filter(|it| it != "--bench");
+    let (old, etcd) = (programs.next().map(|it| Quorate::start(&it)), Etcd::start());
+    let ours = Quorate::start(
+        programs
+            .next()
+            .as_deref()
+            .unwrap_or(env!("CARGO_BIN_EXE_quorate")),
+    );
+    for (command, clients, pipeline, rival) in [
+        ("SET", 1, 1, "etcd"),
+        ("SET", 64, 1, "etcd"),
+        ("SET", 1, 16_u8, "old"),
+        ("GET", 64, 1, "old"),
+    ] {
+        println!(
+            "\n{:32} {COLUMNS}",
+            format!("{command}, clients {clients}, pipeline {pipeline}")
+        );
+        let measure = |cluster: &Quorate| cluster.measure(command, clients, pipeline.into());
+        let (mut own, mut other) = (Vec::new(), Vec::new());
         for _ in 0..ROUNDS {
-            own.add(
-                &format!("ours, clients: {clients}"),
-                &ours(&members, clients),
-            );
-            if let Some(etcd) = &etcd {
-                other.add(&format!("etcd, clients: {clients}"), &theirs(etcd, clients));
-            }
+            own.push(measure(&ours));
+            other.extend(if rival == "old" {
+                old.as_ref().map(measure)
+            } else {
+                etcd.as_ref().map(|it| it.measure(clients))
+            });
         }
-        compare(own, etcd.is_some().then_some(other));
+        let own = medians("ours", &own, pipeline);
+        if other.is_empty() {
+            println!("{rival}: no such program; see the top of {}", file!());
+        } else {
+            let other = medians(rival, &other, pipeline);
+            let [rate, half, tail] = [0, 1, 2].map(|of| own[of] / other[of]);
+            println!("{:32} {rate:>9.2} {half:>9.2} {tail:>9.2}", "ratio");
+        }
     }
 }

@@ -192,6 +192,8 @@ pub fn to_theirs(from: NodeId, to: NodeId, ours: &Message) -> eraftpb::Message {
         | Message::RequestVoteAsTransferee { .. }
         | Message::InstallSnapshot { .. }
         | Message::Received { .. }
+        | Message::Forward(_)
+        | Message::Answer(..)
         | Message::TimeoutNow { .. } => unreachable!("{ours:?} belongs to a disabled feature"),
     };
     addressed(theirs, from, to, (kind, *term))

@@ -13,6 +13,7 @@ mod database;
 mod detector;
 mod gossip;
 mod harness;
+mod keyspace;
 mod kv;
 mod lease;
 mod matrix;

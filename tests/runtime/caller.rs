@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::resp::request;
 use quorate_protocols::clients::service::{BreakerLimits, RetryLimits, Tenant};
 use quorate_runtime::caller::counters::{Breaker, Counters, Log};
 use quorate_runtime::caller::{CallError, Caller, Deduplication, Policy};
 use quorate_runtime::configuration::{Member, Settings};
-use quorate_runtime::resp::{Value, Version, request};
+use quorate_runtime::resp::{Value, Version};
 
 const LONG: Duration = Duration::from_secs(5);
 const SECOND: Duration = Duration::from_secs(1);

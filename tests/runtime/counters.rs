@@ -12,7 +12,7 @@ use quorate_protocols::clients::{
 use quorate_protocols::commit::{paxos_commit::PaxosCommit, two_phase_commit::Commit};
 use quorate_protocols::consensus::{
     pbft,
-    raft::{self, Raft},
+    raft::{self, server::Server},
 };
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::{
@@ -117,7 +117,7 @@ fn ends<M: Served>(protocol: &str, counter: fn(&mut M::Durable) -> &mut u64) -> 
 
 #[test]
 fn no_leader_follows_the_last_term() {
-    assert!(!ends::<Raft>("raft", |disk| &mut disk.term.0));
+    assert!(!ends::<Server>("raft", |disk| &mut disk.term.0));
     assert!(!ends::<Store>("store", |disk| &mut disk.term.0));
     assert!(!ends::<Cap>("cap-cp", |disk| &mut disk.epoch.number));
 }
@@ -231,8 +231,8 @@ fn the_counter_of_a_stamp_carries_until_its_48_bits_of_time_end() {
 
 #[test]
 fn the_last_serial_number_of_a_session_wraps() {
-    let cluster = Cluster::<Raft>::boot("raft", 1, |_| {});
-    let mut token = serde_json::to_value(Raft::session(1)).unwrap();
+    let cluster = Cluster::<Server>::boot("raft", 1, |_| {});
+    let mut token = serde_json::to_value(Server::session(1)).unwrap();
     token["serial"] = LAST.into();
     let mut session = serde_json::from_value(token).unwrap();
     cluster.machines[1].assign_request_id(&mut session, &cluster.states[1], None);

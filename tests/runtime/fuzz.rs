@@ -104,11 +104,12 @@ fn fuzz_port(file: &str, is_admin: bool, parse: impl Fn(&[u8]) -> bool) {
 #[test]
 fn the_client_port() {
     fuzz_port("client.txt", false, |mut input| {
-        while let Ok(Some((words, length))) = resp::request(input) {
-            assert!(words.iter().map(String::len).sum::<usize>() < length);
-            input = &input[length..];
+        let (mut parser, mut left) = (resp::Parser::default(), input.len());
+        while let Ok(Some(words)) = parser.request(&mut input) {
+            assert!(words.iter().flatten().map(|it| it.len()).sum::<usize>() < left - input.len());
+            left = input.len();
         }
-        input.is_empty()
+        left == 0
     });
 }
 

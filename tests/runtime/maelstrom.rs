@@ -6,9 +6,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+use quorate_checker::histories::transactions::{self, Access, Isolation, Transaction};
 use quorate_checker::histories::{
     CasCall, CasReply, Event, History, KeyValue, KeyValueCall, OperationId, linearizable,
 };
+use quorate_checker::histories::{Limits, Verdict};
 use quorate_runtime::maelstrom::LINE_BYTES_MAX;
 use serde_json::{Value, json};
 
@@ -76,7 +78,7 @@ fn every_outcome(operations: &[Operation]) -> Option<String> {
             return Some(format!("more successful operations at {}", name(node)));
         }
     }
-    for (kind, code, least) in [("cas", 22, 11), ("read", 20, 1), ("write", 11, 1)] {
+    for (kind, code, least) in [("cas", 22, 11), ("read", 20, 1)] {
         let failed = |it: &&Operation| matches!(it.outcome, Outcome::Failed(it) if it == code);
         if count(&|it| it.request["type"] == kind && failed(it)) < least {
             return Some(format!("{kind} operations that fail with {code}"));
@@ -138,6 +140,114 @@ fn lin_kv_is_linearizable_under_faults() {
     history.called(id, KeyValueCall { key: 0, call }).unwrap();
     history.returned(id, CasReply::Value(Some(99))).unwrap();
     assert!(linearizable(&KeyValue::default(), &history).is_err());
+}
+
+/// Runs clients through a partition, with a few lost messages.
+fn partitioned(
+    workload: &'static str,
+    request: impl FnMut(&mut Rng, Duration) -> Value,
+) -> Vec<Operation> {
+    let faults = Faults {
+        loss: 1,
+        delay_ms: 1,
+        ..FAULTS
+    };
+    let mut network = Network::start(
+        workload,
+        if workload.ends_with("pbft") { 4 } else { 5 },
+        faults,
+    );
+    run_clients(
+        &mut network,
+        Duration::from_secs(3),
+        request,
+        partition,
+        many,
+    )
+}
+
+#[test]
+fn lin_kv_is_linearizable_with_other_protocols() {
+    let request = |rng: &mut Rng, at: Duration| {
+        let (kind, key) = (
+            ["read", "write", "cas"][rng.usize(..3)],
+            at.as_secs() + rng.u64(..4),
+        );
+        json!({ "type": kind, "key": key, "value": rng.u8(..3), "from": rng.u8(..3), "to": rng.u8(..3) })
+    };
+    for workload in [
+        "lin-kv --protocol store",
+        "lin-kv --protocol pbft",
+        "lin-kv --protocol database",
+    ] {
+        let history = history(&partitioned(workload, request));
+        assert_eq!(
+            linearizable(&KeyValue::default(), &history).err(),
+            None,
+            "{workload}"
+        );
+    }
+}
+
+fn transaction(operation: &Operation) -> Transaction {
+    let (body, outcome) = match &operation.outcome {
+        Outcome::Done(body) => (body, transactions::Outcome::Committed(operation.returned)),
+        Outcome::Failed(_) => (&operation.request, transactions::Outcome::Aborted),
+        Outcome::Unknown => (&operation.request, transactions::Outcome::Unknown),
+    };
+    let number = |value: &Value| usize::try_from(value.as_u64().unwrap()).unwrap();
+    let access = |step: &Value| match (step[0].as_str().unwrap(), number(&step[1]), &step[2]) {
+        ("append", key, value) => Access::Append(key, number(value)),
+        ("w", key, value) => Access::Write(key, number(value)),
+        (_, key, Value::Null) => Access::Read(key, Vec::new()),
+        (_, key, Value::Array(list)) => Access::Read(key, list.iter().map(number).collect()),
+        (_, key, value) => Access::Read(key, vec![number(value)]),
+    };
+    Transaction {
+        accesses: body["txn"].as_array().unwrap().iter().map(access).collect(),
+        called_at: operation.called,
+        outcome,
+    }
+}
+
+#[test]
+fn transactions_are_strictly_serializable() {
+    for (workload, write) in [
+        ("txn-list-append", "append"),
+        ("txn-rw-register --protocol pbft", "w"),
+    ] {
+        let mut values = 1..;
+        let operations = partitioned(workload, |rng, at| {
+            let steps = [(); 3].map(|()| {
+                let (key, value) = (
+                    at.as_secs() + rng.u64(..4),
+                    values.next().filter(|_| rng.bool()),
+                );
+                json!([value.map_or("r", |_| write), key, value])
+            });
+            json!({ "type": "txn", "txn": steps })
+        });
+        let all: Vec<_> = operations.iter().map(transaction).collect();
+        let report =
+            transactions::check(&all, Isolation::StrictSerializable, Limits::default()).unwrap();
+        assert_eq!(report.verdict, Verdict::Valid, "{workload}: {report:?}");
+    }
+}
+
+#[test]
+fn the_first_request_waits_for_an_election_on_a_slow_network() {
+    for (workload, latency_ms) in [
+        ("lin-kv --timer-factor 5", 200),
+        ("lin-kv --protocol store --timer-factor 2", 0),
+    ] {
+        let mut network = Network::start(workload, 3, Faults { loss: 0, ..FAULTS });
+        network.latency_ms = latency_ms;
+        assert_eq!(
+            network.ask(1, json!({ "type": "write", "key": 1, "value": 2 }))["type"],
+            "write_ok",
+            "{workload}"
+        );
+    }
 }
 
 const FAULTS: Faults = Faults {
@@ -441,7 +551,7 @@ fn errors_have_maelstroms_codes() {
         (0, json!({ "type": "read", "key": "a" })),
         (20, json!({ "type": "read", "key": ["a"] })), // Keys are JSON values.
         (12, json!({ "type": "write", "key": "a" })),
-        (10, json!({ "type": "write", "key": "a", "value": long })),
+        (0, json!({ "type": "write", "key": "a", "value": long })),
         (10, json!({ "type": "txn", "txn": [] })),
     ];
     let g_set = [

@@ -284,11 +284,14 @@ impl Members {
         let mut serving = Vec::new();
         eventually("a member that serves", || {
             let running = (0..self.processes.len()).filter(|id| self.processes[*id].is_some());
+            let leads = |id: &usize| {
+                self.cluster.protocol.name() != "raft" || self.info(*id, "role") == "leader"
+            };
             let serves = |id: &usize| {
                 let reply = self.connect(*id).ask(&["GET", "nothing"]);
-                !matches!(reply, Ok(Value::Error(_)) | Err(_))
+                !matches!(reply, Ok(Value::Error(_)) | Err(_)) && leads(id)
             };
-            serving = running.filter(serves).collect();
+            serving = running.filter(leads).filter(serves).collect();
             !serving.is_empty()
         });
         serving

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_machine::{Machine, NodeId};
-use quorate_protocols::consensus::raft::Raft;
+use quorate_protocols::consensus::raft::server::Server;
 use quorate_runtime::loopback::free_addresses;
 use quorate_runtime::served::Served as _;
 use quorate_runtime::transport::{Received, Transport};
@@ -223,7 +223,7 @@ fn an_older_member_is_heard_and_gets_tokens_that_it_takes_until_it_is_upgraded()
         let socket = UdpSocket::bind(cluster.members[&id]).ok()?;
         Transport::new(
             socket,
-            &Raft::identity(&cluster, id),
+            &Server::identity(&cluster, id),
             cluster.members.clone(),
             0,
         )
@@ -233,7 +233,7 @@ fn an_older_member_is_heard_and_gets_tokens_that_it_takes_until_it_is_upgraded()
     members.serve(0, "");
     eventually("a token of the old form", || {
         if let Ok(Received::Message { from, message }) =
-            transport.receive::<<Raft as Machine>::Message>()
+            transport.receive::<<Server as Machine>::Message>()
         {
             transport.send(from, heard.insert(message));
             transport.flush();

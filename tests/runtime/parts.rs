@@ -2,6 +2,7 @@
 
 use fastrand::Rng;
 use quorate_machine::NodeId;
+use quorate_runtime::bulk::{self, Bulk};
 use quorate_runtime::parts::{
     CLIENT_MESSAGES_MAX, Joiner, MEMBER_MESSAGES_MAX, MESSAGE_BYTES_MAX, PART_BYTES_MAX,
     PART_HEADER_BYTES, Sender, cut,
@@ -108,4 +109,41 @@ fn a_part_is_not_a_message_and_its_checksum_detects_every_flipped_bit() {
             assert!(receiver.unframe(&flipped).is_err(), "bit {bit}");
         }
     }
+}
+
+#[test]
+fn long_messages_arrive_though_parts_are_lost_repeated_and_reordered() {
+    let (mut rng, mut now) = (Rng::with_seed(1), std::time::Duration::ZERO);
+    let messages = [bulk::BYTES_MIN, bulk::BYTES_MAX, 128 * PART_BYTES_MAX]
+        .map(|length| (0..length).map(|_| rng.u8(..)).collect::<Vec<_>>());
+    let (mut ends, mut arrived) = ([Bulk::default(), Bulk::default()], Vec::new());
+    for (number, message) in (0..).zip(&messages) {
+        assert!(ends[0].send(now, number, message.clone()));
+        assert!(!ends[0].send(now, 9, message.clone()), "a repetition");
+    }
+    while let Some(due) = ends[0].wakes_at() {
+        for from in [0, 1] {
+            let mut sent = std::mem::take(&mut ends[from].ready);
+            assert!(sent.len() <= 129);
+            rng.shuffle(&mut sent);
+            for (_, payload) in sent.iter().chain(&sent).filter(|_| rng.bool()) {
+                arrived.extend(ends[1 - from].receive(now, payload).unwrap());
+            }
+        }
+        now = due;
+        ends[0].advance(now);
+    }
+    assert!(arrived == messages);
+    assert!(
+        !ends[0].send(now, 9, messages[2].clone()),
+        "it has just arrived"
+    );
+    // A receiver that is silent holds nothing back for long.
+    let short = (Form::Whole, vec![1]);
+    assert!(
+        ends[0].send(now, 3, vec![0; bulk::BYTES_MIN])
+            && ends[0].holds_back(now, std::slice::from_ref(&short))
+    );
+    ends[0].advance(now + std::time::Duration::from_secs(1));
+    assert!(ends[0].ready.contains(&short) && ends[0].wakes_at().is_none());
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::members::{Members, eventually, quorate, run};
+use crate::members::{Members, ask, eventually, quorate, run};
 
 #[test]
 fn a_partitioned_leader_resigns() {
@@ -10,7 +10,7 @@ fn a_partitioned_leader_resigns() {
     let leader = members.leader();
     let [one, two] = [1, 2].map(|offset| (leader + offset) % 3);
     let reply = members.ask(one, "GET n");
-    assert!(reply.starts_with("NOTLEADER n"), "{reply}");
+    assert_eq!(reply, "(nothing)");
     let cut = format!("CHAOS CUT {one} {two}");
     assert_eq!(members.ask(leader, &cut), "OK");
     eventually("its resignation", || {
@@ -108,4 +108,27 @@ fn a_member_that_lags_behind_the_log_recovers_from_a_snapshot() {
         leader == late
     });
     assert_eq!(members.ask(late, "GET key1"), "6");
+}
+
+#[test]
+fn recordings_have_bytes_deadlines_and_transactions() {
+    let mut members = Members::prepare("raft", 2, "").recorded().bootstrapped();
+    let mut client = members.connect(1 - members.leader());
+    client
+        .ask(&[b"SET".as_slice(), b"a", &[0xff; 70_000]])
+        .unwrap();
+    for command in
+        "WATCH a,APPEND a x,MULTI,DEL a,EXEC,MULTI,INCR n,GET a,EXEC,PEXPIRE a 1".split(',')
+    {
+        ask(&mut client, command);
+    }
+    eventually("its expiry", || {
+        ask(&mut client, "MGET a n") == "(nothing)\n1"
+    });
+    let report =
+        quorate_simulator::recordings::check_history(&members.stop_recording(), 0).unwrap();
+    assert!(
+        report.ends_with("are linearizable") && !report.contains("which 0 "),
+        "{report}"
+    );
 }

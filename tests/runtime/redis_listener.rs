@@ -30,6 +30,9 @@ fn commands_are_executed_or_refused_with_a_reason() {
          n1: SET colour red EX -> ERR SET supports
          n1: SESSION zz -> ERR that is no session of register
          n1: CHAOS CUT 1 -> ERR fault injection is disabled:
+         n1: STRLEN colour -> 5
+         n1: TYPE shape -> none
+         n1: DEL colour shape -> ERR wrong number of arguments for 'DEL' with register
          n1: ECHO x -> x
          n1: CLIENT SETNAME x -> OK
          n1: SELECT 1 -> ERR the only database is number 0
@@ -47,7 +50,7 @@ fn without_a_quorum_reads_are_unanswered_and_writes_have_an_unknown_outcome() {
     members.kill(2);
     thread::scope(|scope| {
         let set = scope.spawn(|| members.ask(0, "SET key value"));
-        let get = scope.spawn(|| members.ask(0, "GET key"));
+        let get = scope.spawn(|| members.ask(0, "MGET key other"));
         // Other clients do not wait for them.
         assert_eq!(members.ask(0, "PING"), "PONG");
         assert!(!set.is_finished() && !get.is_finished());
@@ -175,7 +178,7 @@ fn the_body_of_an_http_request_is_not_executed() {
 
 #[test]
 fn clients_execute_neither_commands_of_operators_nor_parts_of_transactions() {
-    let members = Members::start("raft", 1, "--chaos");
+    let members = Members::start("store", 1, "--chaos");
     let mut client = members.connect_anonymously(members.leader());
     for (command, expected) in [
         ("members remove 0", "NOPERM MEMBERS is for operators"),

@@ -4,7 +4,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use quorate_machine::{NodeId, boot};
-use quorate_protocols::consensus::raft::{self, Raft};
+use quorate_protocols::consensus::raft::{self, server::Server};
 use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::storage::register::{self, Register};
 use quorate_runtime::clock::with_clock_at;
@@ -36,10 +36,10 @@ fn pending_calls_are_limited_in_number_and_time() {
 #[test]
 fn each_connection_has_a_session_until_it_closes() {
     let cluster = Members::prepare("raft", 1, "").cluster;
-    let machine = Raft::machine(&cluster, NodeId(0));
+    let machine = Server::machine(&cluster, NodeId(0));
     let state = boot(&machine, raft::Durable::default()).state;
     let node = (&machine, &state);
-    let mut requests: RequestTable<Raft> = RequestTable::new(1);
+    let mut requests: RequestTable<Server> = RequestTable::new(1);
     let one = requests.session_token(1, node, None);
     let two = requests.session_token(2, node, None);
     assert_ne!(one, two);

@@ -2,10 +2,25 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use quorate_protocols::values::transaction::VALUE_BYTES_MAX;
 use quorate_runtime::resp::{
-    Malformed, REQUEST_BYTES_MAX, Value, Version, WORD_BYTES_MAX, WORDS_MAX, reply, request,
-    write_request,
+    LINE_BYTES_MAX, Malformed, Parser, Read, Value, Version, reply, write_request,
 };
+
+/// The first request as text, and its length.
+pub(crate) fn request(bytes: &[u8]) -> Read<Vec<String>> {
+    let mut rest = bytes;
+    let words = Parser::default().request(&mut rest)?.flatten();
+    Ok(words.map(|words| {
+        (
+            words
+                .iter()
+                .map(|it| String::from_utf8_lossy(it).into())
+                .collect(),
+            bytes.len() - rest.len(),
+        )
+    }))
+}
 
 fn written(words: &[&str]) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -38,27 +53,42 @@ fn invalid_requests_are_refused_before_they_are_complete() {
     for (bytes, why) in [
         (b"*x\r\n".as_slice(), Malformed::Length),
         (b"*-2\r\n", Malformed::Length),
-        (b"*129\r\n", Malformed::Length),
+        (b"*1000000000\r\n", Malformed::Length),
         (b"*99999999999999999999\r\n", Malformed::Length),
         (b"*1111111111111111111111111111", Malformed::Length),
         (b"*1\n$1\r\n", Malformed::End),
         (b"*1\r\n*1\r\n*1\r\n", Malformed::Sign),
         (b"*1\r\n:1\r\n", Malformed::Sign),
-        (b"*1\r\n$4097\r\n", Malformed::Length),
+        (b"*1\r\n$1000000000\r\n", Malformed::Length),
         (b"*1\r\n$-1\r\n", Malformed::Length),
         (b"*1\r\n$1\r\nabc", Malformed::End),
-        (b"*1\r\n$1\r\n\xff\r\n", Malformed::NotText),
-        (b"GET \xff\r\n", Malformed::NotText),
-        (&[b'x'; REQUEST_BYTES_MAX], Malformed::TooLong),
+        (b"GET 'a\r\n", Malformed::Quotes),
+        (b"GET 'a'b\r\n", Malformed::Quotes),
+        (&[b'x'; LINE_BYTES_MAX], Malformed::TooLong),
     ] {
         let text = String::from_utf8_lossy(bytes);
         assert_eq!(request(bytes), Err(why), "{text}");
     }
-    // The limits of words allow a longer request than the limit of its bytes.
-    let word = "x".repeat(WORD_BYTES_MAX);
-    let longest = written(&vec![word.as_str(); WORDS_MAX]);
-    let begun = request(&longest[..REQUEST_BYTES_MAX]);
-    assert_eq!(begun, Err(Malformed::TooLong));
+}
+
+#[test]
+fn a_long_request_is_skipped_without_being_kept() {
+    let word = "x".repeat(VALUE_BYTES_MAX + 1);
+    let bytes = [
+        written(&["a", &word, "b"]),
+        written(&[&word[1..]; 3]),
+        written(&["PING"]),
+    ]
+    .concat();
+    let (mut parser, mut kept, mut requests) = (Parser::default(), Vec::new(), Vec::new());
+    for piece in bytes.chunks(999) {
+        kept.extend(piece);
+        let mut rest = &kept[..];
+        requests.extend(std::iter::from_fn(|| parser.request(&mut rest).unwrap()));
+        kept.drain(..kept.len() - rest.len());
+        assert!(!requests.is_empty() || kept.is_empty());
+    }
+    assert_eq!(requests, [None, None, Some(vec!["PING".into()])]);
 }
 
 #[test]

@@ -26,9 +26,10 @@ impl<'a> Frame<'a> {
     }
 
     /// A `Command`, if it is one of a key-value store.
-    fn command(&mut self) -> Result<Option<Record>, &'static str> {
+    fn command(&mut self, has_strings: bool) -> Result<Option<Record>, &'static str> {
         let function = match self.take::<usize>()? {
             variant @ 0..=4 => ["get", "put", "cas", "delete", "increment"][variant],
+            7 if has_strings => "append",
             5..=8 => return Ok(None),
             9 => {
                 return Err(
@@ -39,7 +40,7 @@ impl<'a> Frame<'a> {
         };
         let key = self.take::<&str>()?.into();
         let argument = match function {
-            "put" => self.take::<&str>()?.into(),
+            "put" | "append" => self.take::<&str>()?.into(),
             "cas" => Value::List(
                 [
                     self.take::<Option<&str>>()?.into(),
@@ -122,6 +123,9 @@ pub(crate) fn read(
         .into(),
     );
     history.faults.push((booted, format!("{member} starts")));
+    let has_strings = settings
+        .lines()
+        .any(|line| matches!(line, r#"protocol = "raft""# | r#"protocol = "pbft""#));
     let mut open = HashMap::new();
     let mut add = |mut frame: Frame<'_>| -> Result<(), &str> {
         let variant: u32 = frame.take()?;
@@ -130,7 +134,7 @@ pub(crate) fn read(
         }
         let (now, call) = (booted.saturating_add(frame.take()?), frame.take::<u64>()?);
         match (variant, open.remove(&call)) {
-            (REQUEST, _) => match frame.command()? {
+            (REQUEST, _) => match frame.command(has_strings)? {
                 Some(record) => {
                     open.insert(call, history.records.len());
                     let called = now.saturating_sub(clock_error_us);

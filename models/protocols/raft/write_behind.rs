@@ -57,6 +57,8 @@ impl Early {
             | Message::InstallSnapshot { .. }
             | Message::Received { .. }
             | Message::RequestVoteAsTransferee { .. }
+            | Message::Forward(_)
+            | Message::Answer(..)
             | Message::TimeoutNow { .. } => true,
         }
     }

@@ -435,6 +435,7 @@ fn log_operation(command: &Command) -> Option<Operation> {
         | Command::Add { .. }
         | Command::Members(_)
         | Command::Call(_)
+        | Command::Batch(_)
         | Command::TransferLeadership(_) => None,
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{io, iter};
 
 use quorate_checker::value::fingerprint;
-use quorate_protocols::consensus::raft::{Elections, Raft};
+use quorate_protocols::consensus::raft::{Elections, server::Server};
 use quorate_runtime::clock::with_clock_at;
 use quorate_runtime::configuration::{Protocol, Settings};
 use quorate_runtime::event_loop::{Io, Stop};
@@ -157,7 +157,7 @@ impl<M: Served> Simulation<M> {
         };
         let mut machine = M::machine(&self.cluster, id(node));
         if self.phase == Phase::Apart
-            && let Some(raft) = (&mut machine as &mut dyn Any).downcast_mut::<Raft>()
+            && let Some(Server(raft)) = (&mut machine as &mut dyn Any).downcast_mut()
         {
             // With PreVote the term of a member that is alone stands still.
             raft.elections = Elections::Direct;

@@ -8,7 +8,7 @@ use quorate_protocols::clients::batch::Batch;
 use quorate_protocols::clients::cache::Cache;
 use quorate_protocols::consensus::pbft::Pbft;
 use quorate_protocols::consensus::raft::MemberChange::{AddLearner, Remove};
-use quorate_protocols::consensus::raft::Raft;
+use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_runtime::configuration::{Protocol, Settings};
@@ -104,7 +104,7 @@ fn cluster<M: Served>(plan: Plan, members: usize, spares: &[u64]) -> Simulation<
     run
 }
 
-fn removed_leader(run: &mut Simulation<Raft>) -> Verdict {
+fn removed_leader(run: &mut Simulation<Server>) -> Verdict {
     let leader = leader(run)?;
     run.fail(1 - leader);
     run.expect(
@@ -116,7 +116,7 @@ fn removed_leader(run: &mut Simulation<Raft>) -> Verdict {
     run.serves()
 }
 
-fn snapshot_under_load(run: &mut Simulation<Raft>) -> Verdict {
+fn snapshot_under_load(run: &mut Simulation<Server>) -> Verdict {
     let leader = leader(run)?;
     let follower = (leader + 1) % 3;
     run.fail(follower);
@@ -124,7 +124,8 @@ fn snapshot_under_load(run: &mut Simulation<Raft>) -> Verdict {
     run.latency = Duration::from_millis(25);
     run.restart(follower);
     for _ in 0..150 {
-        let commit = |run: &Simulation<Raft>, node| run.status(node, "commit").parse::<u64>().ok();
+        let commit =
+            |run: &Simulation<Server>, node| run.status(node, "commit").parse::<u64>().ok();
         let before = commit(run, leader);
         for _ in 0..10 {
             (0..40).for_each(|key| drop(run.submit(leader, set(key, 1))));
@@ -139,7 +140,7 @@ fn snapshot_under_load(run: &mut Simulation<Raft>) -> Verdict {
     require(false, format!("n{follower} has not caught up after 150s"))
 }
 
-fn leader(run: &mut Simulation<Raft>) -> Result<usize, Violation> {
+fn leader(run: &mut Simulation<Server>) -> Result<usize, Violation> {
     run.serves()?;
     let leader = (0..run.nodes.len()).find(|node| run.status(*node, "role") == "leader");
     leader.ok_or_else(|| Violation::Unavailable("no member leads".into()))

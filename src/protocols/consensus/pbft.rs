@@ -40,6 +40,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::values::transaction;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 mod checkpoints;
@@ -65,14 +66,21 @@ pub const WAITING_MAX: usize = 1024;
 pub const PENDING_MAX: usize = 1024;
 /// The largest size of the key and value of one operation, in bytes.
 pub const OPERATION_BYTES_MAX: usize = 4096;
-/// The largest size of all keys and values in a batch, in bytes.
+/// The largest size of all keys and values in a batch of several requests, in bytes.
 pub const BATCH_BYTES_MAX: usize = 32 << 10;
-/// The largest size of the entries on a page of a state, in bytes.
+/// The largest size of the entries on a page of a state, in bytes. A larger one has a page of its own.
 pub const PAGE_BYTES_MAX: usize = 32 << 10;
 
-// Any operation fits into a batch, and any value onto a page.
-const _: () =
-    assert!(OPERATION_BYTES_MAX <= BATCH_BYTES_MAX && OPERATION_BYTES_MAX < PAGE_BYTES_MAX);
+/// True if no replica takes the operation. Transactions have a limit of their own.
+fn is_too_large(operation: &Operation) -> bool {
+    let is_batch = matches!(operation, Operation::Batch(_));
+    let limit = if is_batch {
+        transaction::BYTES_MAX
+    } else {
+        OPERATION_BYTES_MAX
+    };
+    limit < operation.bytes()
+}
 
 /// One node: a replica if it is a member, and an entry point for clients in any case.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -58,6 +58,7 @@ pub mod obsolete;
 mod reading;
 mod replicated;
 mod replication;
+pub mod server;
 mod settings;
 mod snapshot;
 mod store;
@@ -475,6 +476,7 @@ impl<A: Application> Machine for Raft<A> {
                 round,
             } => self.on_received(state, from, term, (position, offset), round, out),
             Message::TimeoutNow { term } => self.on_timeout_now(state, from, term, out),
+            Message::Forward(_) | Message::Answer(..) => {}
         }
     }
 

@@ -378,7 +378,8 @@ impl Machine for Cap {
                     operation @ (kv::Operation::Put { .. }
                     | kv::Operation::Delete { .. }
                     | kv::Operation::CompareAndSwap { .. }
-                    | kv::Operation::Increment { .. }) => Goal::Once {
+                    | kv::Operation::Increment { .. }
+                    | kv::Operation::Batch(_)) => Goal::Once {
                         request_id,
                         operation,
                     },
@@ -539,7 +540,8 @@ impl Cap {
             Goal::Once { operation, .. } => match operation {
                 kv::Operation::Get { .. }
                 | kv::Operation::Delete { .. }
-                | kv::Operation::Increment { .. } => too_long(key, ""),
+                | kv::Operation::Increment { .. }
+                | kv::Operation::Batch(_) => too_long(key, ""),
                 kv::Operation::Put { value, .. } => too_long(key, value),
                 kv::Operation::CompareAndSwap { expected, new, .. } => {
                     let expected = expected.as_deref().unwrap_or_default();

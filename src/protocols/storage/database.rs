@@ -501,7 +501,8 @@ impl Machine for Database {
                     kv::Operation::Put { .. }
                     | kv::Operation::Delete { .. }
                     | kv::Operation::CompareAndSwap { .. }
-                    | kv::Operation::Increment { .. } => Request::Command {
+                    | kv::Operation::Increment { .. }
+                    | kv::Operation::Batch(_) => Request::Command {
                         request_id,
                         attempt,
                         operation,

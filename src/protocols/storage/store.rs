@@ -395,7 +395,8 @@ impl Machine for Store {
                     operation @ (Operation::Put { .. }
                     | Operation::Delete { .. }
                     | Operation::CompareAndSwap { .. }
-                    | Operation::Increment { .. }) => Action::Once {
+                    | Operation::Increment { .. }
+                    | Operation::Batch(_)) => Action::Once {
                         request_id,
                         operation,
                     },

@@ -2,12 +2,14 @@
 //! by which a retried command takes effect once.
 
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::values::ring::murmur3;
+use crate::values::transaction::{self, Action, Batch, Condition, Expiry, Outcome, Verdict};
 use quorate_machine::Map;
 
 mod records;
@@ -34,7 +36,7 @@ pub struct RequestId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Digest(pub u64);
 
-/// A command on one key. Deterministic: equal stores become equal stores.
+/// A command on one key, or a batch. Deterministic: equal stores become equal stores.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Operation {
     /// Reads the value.
@@ -70,6 +72,8 @@ pub enum Operation {
         /// Summand.
         by: i64,
     },
+    /// Transactions, which only a [keyspace](super::keyspace) executes. To other stores they are a mismatch.
+    Batch(Batch),
 }
 
 /// Result of an operation.
@@ -88,6 +92,8 @@ pub enum Reply {
     /// Unknown outcome: the client has sent a later command since, or its record has expired. The command may
     /// have been executed; it will not be executed from now on.
     Forgotten,
+    /// The verdicts of a batch.
+    Batch(Arc<[Verdict]>),
 }
 
 impl quorate_machine::Data for Operation {}
@@ -105,9 +111,58 @@ impl RequestId {
 }
 
 impl Operation {
-    /// Key that the operation reads or writes.
+    /// True if the operation changes nothing.
+    pub fn is_read(&self) -> bool {
+        matches!(
+            self,
+            Self::Get { .. }
+                | Self::Batch(Batch {
+                    is_logged: false,
+                    ..
+                })
+        )
+    }
+
+    /// The write on one key that a batch amounts to, if any. Either counts as a retry of the other, so that
+    /// request ids outlast a move to another protocol.
+    pub fn single(&self) -> Option<Self> {
+        let Self::Batch(batch) = self else {
+            return None;
+        };
+        let [steps] = &*batch.transactions else {
+            return None;
+        };
+        let [(key, action)] = &**steps else {
+            return None;
+        };
+        let key = key.text()?.into();
+        #[expect(
+            clippy::wildcard_enum_match_arm,
+            reason = "no other action has an operation"
+        )]
+        let (expected, new) = match action {
+            Action::Increment(by) => return Some(Self::Increment { key, by: *by }),
+            Action::Delete(Condition::Always) => return Some(Self::Delete { key }),
+            Action::Set(new, Condition::Always, Expiry::Never) => {
+                return new
+                    .text()
+                    .map(String::from)
+                    .map(|value| Self::Put { key, value });
+            }
+            Action::Set(new, Condition::Absent, Expiry::Never) => (None, new),
+            Action::Set(new, Condition::Equals(old), Expiry::Never) => {
+                (Some(old.text()?.into()), new)
+            }
+            _ => return None,
+        };
+        let new = new.text()?.into();
+        Some(Self::CompareAndSwap { key, expected, new })
+    }
+
+    /// Key that the operation reads or writes; empty for a batch.
     pub fn key(&self) -> &String {
         match self {
+            Self::Batch(_) => const { &String::new() },
             Self::Get { key }
             | Self::Put { key, .. }
             | Self::Delete { key }
@@ -121,6 +176,7 @@ impl Operation {
         match self {
             Self::Get { .. } => (value.cloned(), Reply::Value(value.cloned())),
             Self::Put { value, .. } => (Some(value.clone()), Reply::Done),
+            Self::Batch(_) => (value.cloned(), Reply::Mismatched),
             Self::Delete { .. } => (None, Reply::Done),
             Self::CompareAndSwap { expected, new, .. } => {
                 if value == expected.as_ref() {
@@ -139,9 +195,16 @@ impl Operation {
         }
     }
 
-    /// Hashes kind, key and values.
+    /// Hashes kind, key and values, but not the time of a batch: a retry has a later one.
     pub fn digest(&self) -> Digest {
         let (kind, parts) = match self {
+            Self::Batch(batch) => {
+                let encoded =
+                    || postcard::to_allocvec(&(5_u8, &batch.transactions)).unwrap_or_default();
+                return self
+                    .single()
+                    .map_or_else(|| Digest(murmur3(&encoded()).0), |it| it.digest());
+            }
             Self::Get { key } => (0, [Some(key.as_str()), None, None]),
             Self::Put { key, value } => (1, [Some(key.as_str()), Some(value), None]),
             Self::Delete { key } => (2, [Some(key.as_str()), None, None]),
@@ -155,6 +218,7 @@ impl Operation {
             Self::Get { .. }
             | Self::Put { .. }
             | Self::Delete { .. }
+            | Self::Batch(_)
             | Self::CompareAndSwap { .. } => 0,
         };
         let mut bytes = Vec::with_capacity(self.bytes() + 40);
@@ -172,6 +236,11 @@ impl Operation {
     /// Length of key and values, in bytes.
     pub fn bytes(&self) -> usize {
         let values = match self {
+            Self::Batch(batch) => batch
+                .transactions
+                .iter()
+                .map(|it| transaction::size(it))
+                .sum(),
             Self::Get { .. } | Self::Delete { .. } | Self::Increment { .. } => 0,
             Self::Put { value, .. } => value.len(),
             Self::CompareAndSwap { expected, new, .. } => {
@@ -201,6 +270,10 @@ impl Reply {
     /// Length of the returned value, in bytes.
     pub fn bytes(&self) -> usize {
         match self {
+            Self::Batch(verdicts) => {
+                let outcomes = verdicts.iter().flatten().flatten();
+                4 * verdicts.len() + outcomes.map(Outcome::bytes).sum::<usize>()
+            }
             Self::Value(value) => value.as_ref().map_or(0, String::len),
             Self::Done | Self::Mismatched | Self::NotANumber | Self::Conflict | Self::Forgotten => {
                 0

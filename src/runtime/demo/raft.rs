@@ -1,7 +1,7 @@
 //! Raft: the leader is killed and partitioned during writes. No acknowledged write is lost.
 
 use super::{DemoCluster, Result, TIMEOUT, cannot, check_reply, eventually, verify, words};
-use crate::remote::Remote;
+use crate::remote::{Remote, display};
 use crate::resp::Value;
 use quorate_machine::NodeId;
 use std::time::Instant;
@@ -15,11 +15,12 @@ pub(super) fn show(cluster: &mut DemoCluster) -> Result {
     );
     cluster.start_all()?;
 
-    say!("\nThe members elect a leader, which executes commands. The others return its address.");
+    say!("\nThe members elect a leader, which executes commands. The others forward to it.");
     let mut first = leader(cluster)?;
     expect(cluster, &mut first, "SET colour green", "OK")?;
     expect(cluster, &mut first, "CAS colour green blue", "1")?;
-    redirect(cluster)?;
+    let mut follower = NodeId((first.0 + 1) % 3);
+    expect(cluster, &mut follower, "GET colour", "blue")?;
     count(cluster, &mut first, 0)?;
 
     say!("\nThe leader is killed (SIGKILL). The other two elect a new one, which continues.");
@@ -59,7 +60,9 @@ pub(super) fn leader_but(cluster: &DemoCluster, not: Option<NodeId>) -> Result<N
     let started = Instant::now();
     let leader = eventually("every member", "a leader", || {
         for node in cluster.members.keys().filter(|node| Some(**node) != not) {
-            if !matches!(cluster.ask(*node, "GET n")?, Value::Error(_)) {
+            if display(&cluster.ask(*node, "INFO")?).contains("role:leader")
+                && !matches!(cluster.ask(*node, "GET n")?, Value::Error(_))
+            {
                 return Ok(Ok(*node));
             }
         }

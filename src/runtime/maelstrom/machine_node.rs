@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::message::{Code, Failure, Message, Reply, Requester};
 use super::socket::{MaelstromSocket, NodeNames};
 use super::{Node, Output};
+use crate::configuration::Cluster;
 use crate::event_loop::{Io, Stop};
 use crate::flush::Inline;
 use crate::journal::{Disk, Journal, JournalError, NoDisk, Recovered};
@@ -25,6 +26,11 @@ pub(super) trait MachineWorkload {
     type Machine: Served;
     /// The data of a request that its reply needs.
     type RequestKind;
+
+    /// The machine of a node.
+    fn machine(&self, cluster: &Cluster, node: NodeId) -> Self::Machine {
+        Self::Machine::machine(cluster, node)
+    }
 
     /// Translates a request, for a machine in this state.
     ///
@@ -118,6 +124,7 @@ struct Waiting<A> {
     requester: Requester,
     request: Message,
     request_kind: A,
+    command: Command,
     until: Duration,
     reply: Receiver<requests::Reply>,
 }
@@ -163,7 +170,7 @@ impl<W: MachineWorkload> MachineNode<W> {
             timer_delays: number()?,
             client_ids: number()?,
         };
-        let member = Member::boot(&cluster, me, durable, io, seeds);
+        let member = Member::with_machine(workload.machine(&cluster, me), me, durable, io, seeds);
         Ok(Self {
             workload,
             member: member.map_err(|stop| failed(&stop))?,
@@ -189,6 +196,7 @@ impl<W: MachineWorkload> MachineNode<W> {
             requester,
             request,
             request_kind,
+            command: command.clone(),
             until: now.saturating_add(CALL_TIMEOUT),
             reply,
         };
@@ -209,8 +217,26 @@ impl<W: MachineWorkload> MachineNode<W> {
     fn settle(&mut self, now: Duration) -> Result<(), Stop> {
         let mut late = Vec::new();
         let mut over = Vec::new();
-        for (connection, waiting) in &self.waiting {
+        let mut again = Vec::new();
+        for (connection, waiting) in &mut self.waiting {
             let outcome = match waiting.reply.try_recv() {
+                // It waits for an election.
+                Ok(requests::Reply::Answer(Answer::NotLeader(None)))
+                    if now + CALL_TIMEOUT / 2 < waiting.until =>
+                {
+                    let (reply_to, reply) = sync_channel(1);
+                    let (connection, kind) = (
+                        *connection,
+                        requests::RequestKind::Command(waiting.command.clone()),
+                    );
+                    again.push(Request {
+                        connection,
+                        kind,
+                        reply_to,
+                    });
+                    waiting.reply = reply;
+                    continue;
+                }
                 Ok(requests::Reply::Answer(Answer::NotLeader(Some(leader))))
                     if !waiting.requester.is_forwarded =>
                 {
@@ -245,6 +271,9 @@ impl<W: MachineWorkload> MachineNode<W> {
         }
         for connection in late {
             self.disconnect(now, connection)?;
+        }
+        if !again.is_empty() {
+            self.member.run_batch(now, again.into_iter(), || now)?;
         }
         Ok(())
     }
@@ -346,6 +375,7 @@ pub(super) fn failure(answer: Answer) -> Failure {
         | Answer::Siblings(_)
         | Answer::Number(_)
         | Answer::Items(_)
+        | Answer::Batch(_)
         | Answer::Swapped(_) => return unexpected(),
     };
     Failure::new(code, text)
@@ -374,6 +404,7 @@ pub(super) fn done(answer: Answer, kind: &'static str) -> Result<Reply, Failure>
         | Answer::Refused(_)
         | Answer::Unanswered
         | Answer::Items(_)
+        | Answer::Batch(_)
         | Answer::Forgotten
         | Answer::Unknown => Err(failure(answer)),
     }

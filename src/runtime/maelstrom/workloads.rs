@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::machine_node::{MachineWorkload, Started, done, failure, unexpected};
+use super::machine_node::{MachineWorkload, Started, done};
 use super::message::{Code, Failure, Message, Reply, Requester};
 use super::{Node, Output};
 use crate::clock::now;
@@ -12,83 +12,9 @@ use crate::event_loop::Stop;
 use crate::served::{Answer, Command};
 use crate::wire::decode;
 use quorate_machine::{NodeId, State};
-use quorate_protocols::consensus::raft::Raft;
 use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::values::clock::{Exhausted, Hybrid};
 use quorate_protocols::values::crdt::{Join, PnCounter};
-
-/// `lin-kv`, on Raft.
-pub(super) struct LinKv;
-
-/// The kind of a request to the store.
-pub(super) enum RequestKind {
-    /// A read.
-    Read,
-    /// A write.
-    Write,
-    /// A compare-and-swap.
-    Cas {
-        /// The key, to distinguish an absent value from a different one.
-        key: String,
-    },
-}
-
-impl MachineWorkload for LinKv {
-    type Machine = Raft;
-    type RequestKind = RequestKind;
-
-    fn begin(&self, request: &Message, _: &State<Raft>) -> Result<Started<RequestKind>, Failure> {
-        let (command, request_kind) = match request.kind() {
-            "read" => {
-                let key = request.json("key")?;
-                (Command::Get { key }, RequestKind::Read)
-            }
-            "write" => {
-                let (key, value) = (request.json("key")?, request.json("value")?);
-                (Command::Set { key, value }, RequestKind::Write)
-            }
-            "cas" => {
-                let key = request.json("key")?;
-                let expected = Some(request.json("from")?);
-                let new = request.json("to")?;
-                let request_kind = RequestKind::Cas { key: key.clone() };
-                (Command::CompareAndSwap { key, expected, new }, request_kind)
-            }
-            _ => return Err(request.unknown()),
-        };
-        Ok(Started::Command(command, request_kind))
-    }
-
-    fn reply(
-        &self,
-        request_kind: &RequestKind,
-        answer: Answer,
-        state: &State<Raft>,
-    ) -> Result<Reply, Failure> {
-        let absent = || Failure::new(Code::KeyDoesNotExist, "the key has no value");
-        match (request_kind, answer) {
-            (RequestKind::Read, Answer::Value(Some(text))) => {
-                let value = serde_json::from_str(&text);
-                let value = value.map_err(|_| unexpected())?;
-                Ok(Reply::with("read_ok", "value", value))
-            }
-            (RequestKind::Read, Answer::Value(None)) => Err(absent()),
-            (RequestKind::Write, answer) => done(answer, "write_ok"),
-            (RequestKind::Cas { .. }, Answer::Swapped(true)) => Ok(Reply::of("cas_ok")),
-            // This workload deletes nothing, so a key without a value now had none then.
-            (RequestKind::Cas { key }, Answer::Swapped(false))
-                if !state.volatile.store.values.contains_key(key) =>
-            {
-                Err(absent())
-            }
-            (RequestKind::Cas { .. }, Answer::Swapped(false)) => {
-                let text = "the key has another value";
-                Err(Failure::new(Code::PreconditionFailed, text))
-            }
-            (RequestKind::Read | RequestKind::Cas { .. }, answer) => Err(failure(answer)),
-        }
-    }
-}
 
 /// `broadcast` and `g-set`, on gossip: the keys are the elements.
 pub(super) struct Elements {

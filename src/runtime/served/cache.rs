@@ -173,7 +173,8 @@ impl Served for Cache {
             | Command::TransferLeadership(_)
             | Command::Append { .. }
             | Command::Page { .. }
-            | Command::Call(_) => return Err(unsupported::<Self>(&command, "use raft")),
+            | Command::Call(_)
+            | Command::Batch(_) => return Err(unsupported::<Self>(&command, "use raft")),
         };
         // Only caches call the store.
         if self.me == self.store {

@@ -88,7 +88,8 @@ impl Served for Cap {
             operation @ (Operation::Put { .. }
             | Operation::Delete { .. }
             | Operation::CompareAndSwap { .. }
-            | Operation::Increment { .. }) => Call::Command {
+            | Operation::Increment { .. }
+            | Operation::Batch(_)) => Call::Command {
                 call_id,
                 request_id: session.issue(&operation, known),
                 operation,

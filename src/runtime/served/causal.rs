@@ -70,7 +70,8 @@ impl Served for Causal {
             | Command::TransferLeadership(_)
             | Command::Append { .. }
             | Command::Page { .. }
-            | Command::Call(_) => Err(unsupported::<Self>(&command, "use raft")),
+            | Command::Call(_)
+            | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! A key may end in `@` and a consistency level, such as `colour@ONE`; the default is a quorum. An unknown
 //! level in capitals is an error, and so is any level on a command that a majority must agree on: one that
-//! compares, adds or carries a request id.
+//! compares, adds or carries a request id. With `@SERIAL` a majority agrees on a get or a set, too: a key that has
+//! no others is linearizable.
 //!
 //! All members but the spares are in the initial ring; the spares may join it. A majority of the members
 //! chooses the steps of a change. Without spares the ring never changes, and tombstones are collected.
@@ -27,6 +28,8 @@ use quorate_protocols::values::kv::{self, Operation};
 use quorate_protocols::values::merkle::keyed::Shape;
 use quorate_protocols::values::ring::{Member, Rack, Ring};
 
+/// The end of a key whose get or set a majority agrees on.
+pub(crate) const SERIAL: &str = "@SERIAL";
 /// The replication factor, if the initial ring has at least as many members.
 const FACTOR: u32 = 3;
 /// The number of virtual nodes per member.
@@ -76,6 +79,9 @@ fn split(key: String) -> Result<(String, Option<Level>), Answer> {
 
 /// The key of a command that a majority must agree on, which has no level.
 fn key_of_agreed(key: String) -> Result<String, Answer> {
+    if let Some(name) = key.strip_suffix(SERIAL) {
+        return Ok(name.into());
+    }
     let (name, _) = split(key.clone())?;
     if name != key {
         return Err(Answer::Refused(
@@ -217,6 +223,12 @@ impl Served for Rebalance {
         };
         let propose = |proposal| Ok(Call::Change { call_id, proposal });
         let call = match command {
+            Command::Get { key } if key.ends_with(SERIAL) => database::Call::Transact {
+                call_id,
+                now,
+                key: key_of_agreed(key)?,
+                change: None,
+            },
             Command::Get { key } => {
                 let (key, level) = split(key)?;
                 database::Call::Read {
@@ -226,7 +238,7 @@ impl Served for Rebalance {
                     token: client.token.clone(),
                 }
             }
-            Command::Set { key, value } if has_id(client, &key) => {
+            Command::Set { key, value } if key.ends_with(SERIAL) || has_id(client, &key) => {
                 let key = key_of_agreed(key)?;
                 client.agreed_call(call_id, state, Operation::Put { key, value })
             }
@@ -279,7 +291,8 @@ impl Served for Rebalance {
             Command::TransferLeadership(_)
             | Command::Append { .. }
             | Command::Page { .. }
-            | Command::Call(_) => {
+            | Command::Call(_)
+            | Command::Batch(_) => {
                 return Err(unsupported::<Self>(&command, "use raft"));
             }
         };

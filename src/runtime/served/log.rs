@@ -85,9 +85,10 @@ impl Served for Batch {
                 &command,
                 "use RPUSH log and LRANGE log",
             )),
-            Command::Call(_) | Command::Members(_) | Command::TransferLeadership(_) => {
-                Err(unsupported::<Self>(&command, "use raft"))
-            }
+            Command::Call(_)
+            | Command::Members(_)
+            | Command::Batch(_)
+            | Command::TransferLeadership(_) => Err(unsupported::<Self>(&command, "use raft")),
         }
     }
 

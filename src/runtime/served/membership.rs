@@ -95,7 +95,8 @@ impl Served for Membership {
             | Command::TransferLeadership(_)
             | Command::Append { .. }
             | Command::Page { .. }
-            | Command::Call(_) => Err(unsupported::<Self>(&command, "use raft")),
+            | Command::Call(_)
+            | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
         }
     }
 

@@ -5,22 +5,23 @@ use std::ops::Bound;
 use quorate_machine::{Element, Machine, Map, NodeId, NodeSet, State};
 use quorate_protocols::clients::{batch::Batch, cache::Cache};
 use quorate_protocols::consensus::pbft::{Keys, Pbft, ViewStatus};
-use quorate_protocols::consensus::raft::{self, Raft};
+use quorate_protocols::consensus::raft::{self, server::Server};
 use quorate_protocols::membership;
 use quorate_protocols::storage::cap::{Cap, Setting};
 use quorate_protocols::storage::rebalance::{Rebalance, View};
 use quorate_protocols::storage::replace::{Copies, Rebuild as _, Refusal};
 use quorate_protocols::storage::store::{self, Store};
 use quorate_protocols::storage::{causal::Causal, gossip::Gossip, register::Register};
+use quorate_protocols::values::keyspace::Keyspace;
 use quorate_protocols::values::kv::{Record, Records};
 
 use crate::roster::Membership;
 
-/// The number of keys in a page. With their values they fit one reply.
+/// The number of keys in a page.
 const PAGE_KEYS: usize = 48;
 
-/// Keys in order; with their values, if one member can vouch for them.
-pub type Entries = Vec<(String, Option<String>)>;
+/// Keys in order.
+pub type Entries = Vec<String>;
 
 /// Clients with their last commands, each with the ballot under which a member stores it.
 pub type Requests = Vec<(u64, Record, (u64, Option<NodeId>))>;
@@ -39,6 +40,11 @@ pub trait Operated: Machine {
     /// A page of the stored keys from `start` on, which may include deleted ones. None if the protocol is no
     /// replicated key-value store.
     fn entries(_: &State<Self>, _start: Bound<String>) -> Option<Entries> {
+        None
+    }
+
+    /// The keyspace, in place of such pages, if the protocol has one.
+    fn keyspace(_: &State<Self>) -> Option<&Keyspace> {
         None
     }
 
@@ -65,7 +71,7 @@ pub trait Operated: Machine {
 
 fn keys<V: Element>(map: &Map<String, V>, start: Bound<String>) -> Entries {
     let page = map.range((start, Bound::Unbounded)).take(PAGE_KEYS);
-    page.map(|(key, _)| (key.clone(), None)).collect()
+    page.map(|(key, _)| key.clone()).collect()
 }
 
 fn requests(records: &Records<u64>, ballot: (u64, Option<NodeId>)) -> Requests {
@@ -91,34 +97,29 @@ impl Operated for Register {
     }
 }
 
-impl Operated for Raft {
+impl Operated for Server {
     fn requests(state: &State<Self>) -> Requests {
-        requests(&state.volatile.store.sessions, (0, None))
+        requests(&state.volatile.raft.store.sessions, (0, None))
     }
 
     /// A leader without a quorum steps down, and its followers then time out.
     fn is_ready(&self, state: &State<Self>, _: NodeSet) -> bool {
         matches!(
-            state.volatile.role,
+            state.volatile.raft.role,
             raft::Role::Leader(_) | raft::Role::Follower { leader: Some(_) }
         )
     }
 
-    fn entries(state: &State<Self>, start: Bound<String>) -> Option<Entries> {
-        let values = &state.volatile.store.values;
-        let page = values.range((start, Bound::Unbounded)).take(PAGE_KEYS);
-        Some(
-            page.map(|(key, value)| (key.clone(), Some(value.clone())))
-                .collect(),
-        )
+    fn keyspace(state: &State<Self>) -> Option<&Keyspace> {
+        Some(&state.volatile.raft.store.values)
     }
 
     fn membership(state: &State<Self>) -> Option<Membership> {
-        let members = state.volatile.members;
+        let members = state.volatile.raft.members;
         Some(Membership {
             index: members.index.0,
             nodes: members.membership.everyone(),
-            is_committed: members.index <= state.volatile.commit,
+            is_committed: members.index <= state.volatile.raft.commit,
         })
     }
 }
@@ -140,8 +141,8 @@ impl<K: Keys> Operated for Pbft<K> {
         self.sizes.commits <= replicas.len()
     }
 
-    fn entries(state: &State<Self>, start: Bound<String>) -> Option<Entries> {
-        Some(keys(&state.durable.service.values, start))
+    fn keyspace(state: &State<Self>) -> Option<&Keyspace> {
+        Some(&state.durable.service.values)
     }
 
     fn byzantine_max(&self) -> usize {

@@ -188,19 +188,21 @@ impl<K: MemberKeys> Served for Pbft<K> {
                 "this session belongs to {by}, which signs its requests: continue there, or begin a new session"
             )));
         }
-        let operation = request_ids::operation(command).map_err(|other| {
+        let mut operation = request_ids::operation_or_batch(command).map_err(|other| {
             let why = "its members never change, and its view determines the primary";
             unsupported::<Self>(&other, why)
         })?;
         let executed = state.durable.service.executed.0;
-        let request_id = match &operation {
-            // The assigned id is for the next command that changes something.
-            Operation::Get { .. } => session.client.issue_new(&operation, executed),
-            Operation::Put { .. }
-            | Operation::Delete { .. }
-            | Operation::CompareAndSwap { .. }
-            | Operation::Increment { .. } => session.client.issue(&operation, executed),
+        // The assigned id is for the next command that changes something.
+        let request_id = if operation.is_read() {
+            session.client.issue_new(&operation, executed)
+        } else {
+            session.client.issue(&operation, executed)
         };
+        if let Operation::Batch(batch) = &mut operation {
+            // One concurrent write would make all these clients wait until the read is ordered after all.
+            batch.is_logged |= 1 < batch.transactions.len();
+        }
         Ok(Call {
             call_id,
             request_id,
@@ -274,7 +276,7 @@ impl<K: MemberKeys> Served for Pbft<K> {
             ("stable", durable.low().0.to_string()),
             ("stable_digest", digest),
             ("pending", volatile.pending.len().to_string()),
-            ("keys", durable.service.values.len().to_string()),
+            ("keys", durable.service.values.count().to_string()),
         ]
     }
 

@@ -8,14 +8,14 @@ use super::{Answer, Command, Served, unsupported};
 use crate::configuration::Cluster;
 use crate::transport::MEMBERS_MAX;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
-use quorate_protocols::consensus::raft::{
-    Call, Event, Operation, Outcome, Raft, Reads, Refusal, Role,
-};
-use quorate_protocols::storage::register::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
+use quorate_protocols::consensus::raft::{self, Entry, Outcome, Raft, Reads, Refusal, Role};
+use quorate_protocols::values::{keyspace::Keyspace, transaction::BYTES_MAX};
 
-impl Served for Raft {
+impl Served for Server {
     const NAME: &'static str = "raft";
     const VERSION: &'static str = "raft/4";
+    const UNIQUE_CALL_IDS: bool = true;
     /// The initial members, the spares, and the clock drift that leases assume: a leader with a lease relies
     /// on the others not to vote.
     type ClusterParameters = (NodeSet, NodeSet, Option<u32>);
@@ -28,15 +28,15 @@ impl Served for Raft {
 
     fn machine(cluster: &Cluster, node: NodeId) -> Self {
         let (members, _, lease) = Self::cluster_parameters(cluster);
-        Self {
+        Self(Raft {
             // Any node that the settings come to list: the transport lets no other through.
             spares: (0..MEMBERS_MAX)
                 .map(NodeId)
                 .filter(|node| !members.contains(*node))
                 .collect(),
             reads: lease.map_or(Reads::ReadIndex, |drift_ms| Reads::Lease { drift_ms }),
-            ..Self::new(node, members, cluster.snapshot_entries)
-        }
+            ..Raft::new(node, members, cluster.snapshot_entries)
+        })
     }
 
     fn session(unique: u64) -> ClientSession {
@@ -48,7 +48,7 @@ impl Served for Raft {
     }
 
     fn assign_request_id(&self, client: &mut ClientSession, state: &State<Self>, _: Option<&str>) {
-        client.assign(state.volatile.commit.0);
+        client.assign(state.volatile.raft.commit.0);
     }
 
     fn call(
@@ -58,8 +58,13 @@ impl Served for Raft {
         state: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        let operation = match request_ids::operation(command) {
-            Ok(Operation::Get { key }) => {
+        let operation = match request_ids::operation_or_batch(command) {
+            Ok(operation) if BYTES_MAX < operation.bytes() => {
+                return Err(Answer::Refused(format!(
+                    "a command has at most {BYTES_MAX} bytes"
+                )));
+            }
+            Ok(key) if key.is_read() => {
                 client.expect_value();
                 return Ok(Call::Read { call_id, key });
             }
@@ -74,19 +79,18 @@ impl Served for Raft {
             }
             Err(other) => return Err(unsupported::<Self>(&other, "")),
         };
-        let too_long = operation.bytes() > KEY_BYTES_MAX + VALUE_BYTES_MAX;
-        if too_long {
-            return Err(Answer::Refused(std::format!(
-                "key and values have at most {} bytes together",
-                KEY_BYTES_MAX + VALUE_BYTES_MAX
-            )));
-        }
-        let request_id = client.issue(&operation, state.volatile.commit.0);
+        let request_id = client.issue(&operation, state.volatile.raft.commit.0);
         Ok(Call::Command {
             call_id,
             request_id,
             operation,
         })
+    }
+
+    fn is_heartbeat(message: &Message) -> bool {
+        let is_short = |entry: &Entry<_>| entry.command == raft::Command::NoOp;
+        matches!(message, Message::AppendEntries { entries, .. } if entries.iter().all(is_short))
+            || matches!(message, Message::Appended { .. } | Message::Received { .. })
     }
 
     fn executed(event: &Event) -> Option<(u64, String)> {
@@ -164,7 +168,7 @@ impl Served for Raft {
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
-        let (durable, volatile) = (&state.durable, &state.volatile);
+        let (durable, volatile) = (&state.durable, &state.volatile.raft);
         let role = match &volatile.role {
             Role::Follower { .. } => "follower",
             Role::PreCandidate { .. } => "pre-candidate",
@@ -177,7 +181,7 @@ impl Served for Raft {
             ("last", durable.log.last().index.0.to_string()),
             ("commit", volatile.commit.0.to_string()),
             ("snapshot", durable.snapshot.position.index.0.to_string()),
-            ("keys", volatile.store.values.len().to_string()),
+            ("keys", volatile.store.values.count().to_string()),
             ("voters", volatile.members.membership.voters.to_string()),
             ("learners", volatile.members.membership.learners.to_string()),
             ("lease", lease(&volatile.role).into()),
@@ -188,14 +192,14 @@ impl Served for Raft {
 }
 
 /// At a leader, the number of entries that each follower is not known to have: `lag_n1`, and so on.
-fn lags(state: &State<Raft>) -> Vec<(&'static str, String)> {
+fn lags(state: &State<Server>) -> Vec<(&'static str, String)> {
     static NAMES: LazyLock<BTreeMap<NodeId, String>> = LazyLock::new(|| {
         NodeSet::first(64)
             .iter()
             .map(|node| (node, format!("lag_{node}")))
             .collect()
     });
-    let Role::Leader(leader) = &state.volatile.role else {
+    let Role::Leader(leader) = &state.volatile.raft.role else {
         return Vec::new();
     };
     let last = state.durable.log.last().index.0;
@@ -209,14 +213,17 @@ fn lags(state: &State<Raft>) -> Vec<(&'static str, String)> {
 }
 
 /// Explains why the leader finds a change of the members invalid.
-fn misfit(state: &State<Raft>) -> String {
-    let (members, commit) = (state.volatile.members.membership, state.volatile.commit);
+fn misfit(state: &State<Server>) -> String {
+    let (members, commit) = (
+        state.volatile.raft.members.membership,
+        state.volatile.raft.commit,
+    );
     let mut why = format!(
         "that change does not fit the voters {} and the learners {}: a node is added, then promoted, and \
          only then can lead; the last voter stays",
         members.voters, members.learners
     );
-    if let Role::Leader(leader) = &state.volatile.role {
+    if let Role::Leader(leader) = &state.volatile.raft.role {
         for (node, progress) in &leader.progress {
             if members.learners.contains(*node) && progress.matching < commit {
                 why += &format!(
@@ -230,7 +237,7 @@ fn misfit(state: &State<Raft>) -> String {
 }
 
 /// The leader's lease, which lets it answer reads without contacting a quorum.
-fn lease(role: &Role) -> &'static str {
+fn lease(role: &Role<Keyspace>) -> &'static str {
     match role {
         Role::Leader(leader) if leader.lease.held.is_some() => "held",
         Role::Leader(_)
@@ -241,8 +248,8 @@ fn lease(role: &Role) -> &'static str {
 }
 
 /// The leader that this node follows, if it knows one.
-fn leader(state: &State<Raft>) -> Option<NodeId> {
-    match state.volatile.role {
+fn leader(state: &State<Server>) -> Option<NodeId> {
+    match state.volatile.raft.role {
         Role::Follower { leader } => leader,
         Role::PreCandidate { .. } | Role::Candidate { .. } | Role::Leader(..) => None,
     }

@@ -83,12 +83,13 @@ impl ClientSession {
     }
 
     fn request_id(&mut self, assigned: Assigned, operation: &Operation) -> RequestId {
-        self.expects = match operation {
+        self.expects = match operation.single().as_ref().unwrap_or(operation) {
             Operation::Increment { .. } => ReplyKind::Number,
             Operation::CompareAndSwap { .. } => ReplyKind::Swap,
-            Operation::Get { .. } | Operation::Put { .. } | Operation::Delete { .. } => {
-                ReplyKind::Value
-            }
+            Operation::Batch(_)
+            | Operation::Get { .. }
+            | Operation::Put { .. }
+            | Operation::Delete { .. } => ReplyKind::Value,
         };
         RequestId {
             client: self.id,
@@ -119,6 +120,7 @@ impl ClientSession {
             (Reply::Conflict, _) => refused(
                 "this session already used the request id for another command; this one was not executed",
             ),
+            (Reply::Batch(verdicts), _) => Answer::Batch(verdicts),
             (Reply::Forgotten, _) => Answer::Unknown,
         }
     }
@@ -195,6 +197,15 @@ fn refused(why: &str) -> Answer {
     Answer::Refused(String::from(why))
 }
 
+/// As [`operation`], for a keyspace.
+pub(crate) fn operation_or_batch(command: Command) -> Result<Operation, Command> {
+    if let Command::Batch(batch) = command {
+        Ok(Operation::Batch(batch))
+    } else {
+        operation(command)
+    }
+}
+
 /// Converts a command into an operation on a key-value store.
 ///
 /// # Errors
@@ -213,6 +224,7 @@ pub(crate) fn operation(command: Command) -> Result<Operation, Command> {
         | Command::TransferLeadership(_)
         | Command::Append { .. }
         | Command::Page { .. }
-        | Command::Call(_) => return Err(command),
+        | Command::Call(_)
+        | Command::Batch(_) => return Err(command),
     })
 }

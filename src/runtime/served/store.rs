@@ -105,7 +105,8 @@ impl Served for Store {
             named @ (Operation::Put { .. }
             | Operation::CompareAndSwap { .. }
             | Operation::Delete { .. }
-            | Operation::Increment { .. }) => Call::Command {
+            | Operation::Increment { .. }
+            | Operation::Batch(_)) => Call::Command {
                 call_id,
                 request_id: session.keyed.issue(&named, since),
                 operation: named,

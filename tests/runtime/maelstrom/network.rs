@@ -16,7 +16,7 @@ use crate::members::{Process, quorate};
 /// The timeout of a client.
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(700);
 /// The timeout of a reply on a network without faults.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(12);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 /// The time by which a test has to reach its goal, on a busy machine too.
 const DURATION_MAX: Duration = Duration::from_secs(60);
 
@@ -32,7 +32,7 @@ impl Node {
         output: Sender<(usize, String)>,
     ) -> Self {
         let mut command = quorate("maelstrom --workload");
-        command.arg(workload);
+        command.args(workload.split(' '));
         if let Some(data) = data {
             command.arg("--data").arg(data.path());
         }
@@ -87,8 +87,11 @@ pub(super) struct Network {
     pub(super) partition: BTreeSet<String>,
     /// A node that receives nothing from the others, while they receive from it.
     pub(super) deaf: Option<String>,
-    /// The last node that executed a write.
+    /// The last node that sent datagrams to two others in a row, as a leader does.
     pub(super) leader: Option<String>,
+    last_receivers: BTreeMap<usize, Value>,
+    /// The delay of every message, besides that of the faults.
+    pub(super) latency_ms: u64,
     pub(super) lost: usize,
     pub(super) killed: usize,
 }
@@ -130,6 +133,8 @@ impl Network {
             partition: BTreeSet::new(),
             deaf: None,
             leader: None,
+            last_receivers: BTreeMap::new(),
+            latency_ms: 0,
             lost: 0,
             killed: 0,
         };
@@ -197,7 +202,7 @@ impl Network {
             self.lost += 1;
             return;
         }
-        let delay = self.rng.u64(..=self.faults.delay_ms * 1000);
+        let delay = self.latency_ms * 1000 + self.rng.u64(..=self.faults.delay_ms * 1000);
         let arrival = Instant::now() + Duration::from_micros(delay);
         let id = self.next_id();
         self.in_flight.insert((arrival, id), message);
@@ -227,7 +232,12 @@ impl Network {
                 continue;
             };
             assert_eq!(text(&message, "src"), name(index), "{line}");
-            if ["write_ok", "cas_ok"].contains(&text(&message["body"], "type")) {
+            if message["body"]["type"] == "quorate"
+                && self
+                    .last_receivers
+                    .insert(index, message["dest"].clone())
+                    .is_some_and(|last| last != message["dest"])
+            {
                 self.leader = Some(name(index));
             }
             self.post(message);

@@ -212,7 +212,7 @@ fn a_replica_that_was_down_receives_a_state_of_many_pages() {
         for (_, replica) in replicas {
             assert_eq!(replica.join().unwrap().unsendable, 0);
         }
-        let values = late.service.values.len() as u64;
+        let values = late.service.values.count();
         assert!(large <= values, "{values} of {large} values");
         let first = late.executed.first();
         assert!(first.is_none_or(|first| Sequence(1) < *first));

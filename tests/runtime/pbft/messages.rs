@@ -45,7 +45,10 @@ fn large_service(count: u64, bytes: usize) -> Service {
     };
     for number in 0..count {
         let value = format!("{number:0bytes$}");
-        service.values.insert(format!("key {number}"), value);
+        service
+            .values
+            .rows
+            .insert(format!("key {number}").into(), value.into());
         let record = Record {
             serial: number,
             digest: Operation::Get { key: "x".into() }.digest(),
@@ -153,7 +156,7 @@ fn pages_are_bounded_sorted_and_chained_by_digests() {
             entries.extend(page.entries);
         }
         assert_eq!(rest, None, "the last page has no successor");
-        let count = service.values.len() + service.sessions.len();
+        let count = service.values.rows.len() + service.sessions.len();
         assert_eq!(entries.len(), count);
         assert!(entries.is_sorted_by(|one, next| match (one, next) {
             (Entry::Value(one, _), Entry::Value(next, _)) => one < next,
@@ -268,7 +271,7 @@ fn the_longest_batch_and_the_longest_page_fit_a_message() {
     let page = Page {
         forgotten: 0,
         executed: Sequence(u64::MAX),
-        entries: vec![Entry::Value(String::new(), "v".repeat(PAGE_BYTES_MAX))],
+        entries: vec![Entry::Value("".into(), "v".repeat(PAGE_BYTES_MAX).into())],
         rest: Some(DIGEST),
     };
     let stable = longest_stable(&Sizes::of(*Protocol::Pbft.members().end()));

@@ -5,10 +5,9 @@ use super::durable::{Durable, client};
 use super::keys::{Keys, Signed};
 use super::statements::{Answer, Message, Reading, Request};
 use super::{
-    Call, Event, OPERATION_BYTES_MAX, PENDING_MAX, Pbft, Reads, Refusal, Timer, WAITING_MAX,
-    Waiting,
+    Call, Event, PENDING_MAX, Pbft, Reads, Refusal, Timer, WAITING_MAX, Waiting, is_too_large,
 };
-use crate::values::kv::Operation;
+
 use quorate_machine::{Map, NodeId, Outbox, State};
 
 impl<K: Keys> Pbft<K> {
@@ -20,7 +19,7 @@ impl<K: Keys> Pbft<K> {
             operation,
         } = call;
         let waiting = &state.volatile.waiting;
-        let refusal = if OPERATION_BYTES_MAX < operation.bytes() {
+        let refusal = if is_too_large(&operation) {
             Some(Refusal::TooLarge)
         } else if WAITING_MAX <= waiting.len() || waiting.contains_key(&request_id.client) {
             // One request at a time per client, or a later one would supersede the earlier.
@@ -170,7 +169,7 @@ impl<K: Keys> Pbft<K> {
         request: Signed<Request>,
         out: &mut Outbox<Self>,
     ) {
-        if !is_read(&request) || OPERATION_BYTES_MAX < request.value.operation.bytes() {
+        if !is_read(&request) || is_too_large(&request.value.operation) {
             return;
         }
         if !self.keys.is_genuine(&request) {
@@ -207,8 +206,7 @@ impl<K: Keys> Pbft<K> {
     /// Answers a read from the current state.
     fn read(&self, state: &mut State<Self>, request: Signed<Request>, out: &mut Outbox<Self>) {
         let operation = &request.value.operation;
-        let values = &state.durable.service.values;
-        let (_, reply) = operation.apply(values.get(operation.key()));
+        let reply = state.durable.service.values.read(operation);
         let reading = Reading(Answer {
             view: state.durable.view,
             client: request.by,
@@ -227,11 +225,5 @@ impl<K: Keys> Pbft<K> {
 
 /// True if the request cannot change any state.
 fn is_read(request: &Signed<Request>) -> bool {
-    match request.value.operation {
-        Operation::Get { .. } => true,
-        Operation::Put { .. }
-        | Operation::Delete { .. }
-        | Operation::CompareAndSwap { .. }
-        | Operation::Increment { .. } => false,
-    }
+    request.value.operation.is_read()
 }

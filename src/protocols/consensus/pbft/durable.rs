@@ -1,6 +1,5 @@
 //! The persistent state of a replica, and the changes that its journal records.
 
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -13,6 +12,7 @@ use super::statements::{
     ViewStatus,
 };
 use crate::values::kv::{Record, Records, Reply, Seen};
+use crate::values::{bytes::Bytes, keyspace::Keyspace};
 use quorate_machine::{Element, Map};
 
 /// The replicated state machine: a key-value store with client sessions.
@@ -21,7 +21,7 @@ pub struct Service {
     /// The last executed sequence number.
     pub executed: Sequence,
     /// The values by key.
-    pub values: Map<String, String>,
+    pub values: Keyspace,
     /// The last request of each client, with its sequence number.
     pub sessions: Records<Client>,
 }
@@ -76,7 +76,7 @@ impl Service {
         let record = Record {
             serial: request_id.serial,
             digest: operation.digest(),
-            reply: operation.execute(&mut self.values),
+            reply: self.values.execute(operation),
             moment: sequence.0,
         };
         let clients_max = clients_max as usize;
@@ -102,7 +102,7 @@ impl Entry {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Start {
     /// The first value at or after this key.
-    Value(String),
+    Value(Bytes),
     /// The first session at or after this client.
     Session(Client),
 }
@@ -122,7 +122,7 @@ impl Service {
     pub fn entries(&self, start: &Start) -> (Vec<Entry>, Option<Start>) {
         let (values, sessions) = match start {
             Start::Value(key) => (
-                Some(self.values.range(key.clone()..)),
+                Some(self.values.rows.range(key.clone()..)),
                 self.sessions.range(..),
             ),
             Start::Session(client) => (None, self.sessions.range(*client..)),
@@ -153,7 +153,7 @@ impl Service {
         for entry in page.entries {
             match entry {
                 Entry::Value(key, value) => {
-                    self.values.insert(key, value);
+                    self.values.rows.insert(key, value);
                 }
                 Entry::Session(client, last) => self.sessions.insert(client, last),
             }
@@ -166,7 +166,7 @@ impl Snapshot {
     /// contains the next one's.
     pub fn of(keys: &impl Keys, service: Service) -> Self {
         let mut cut = Vec::new();
-        let mut next = Some(Start::Value(String::new()));
+        let mut next = Some(Start::Value(Bytes::default()));
         while let Some(start) = next {
             let (entries, after) = service.entries(&start);
             cut.push((start, entries));
@@ -281,7 +281,7 @@ pub enum Change {
     /// The last executed sequence number.
     Executed(Sequence),
     /// A value of the store.
-    Value(String, Option<String>),
+    Value(Bytes, Option<Bytes>),
     /// The last request of a client.
     Session(Client, Record),
     /// The sequence number up to which sessions were forgotten.
@@ -333,7 +333,11 @@ impl quorate_machine::Durable for Durable {
         if new.executed != old.executed {
             changes.push(Change::Executed(new.executed));
         }
-        changes.extend(differences(&new.values, &old.values, Change::Value));
+        changes.extend(differences(
+            &new.values.rows,
+            &old.values.rows,
+            Change::Value,
+        ));
         let sessions = new.sessions.changed_since(&old.sessions);
         changes.extend(sessions.map(|(client, last)| Change::Session(*client, last.clone())));
         let forgotten = new.sessions.forgotten();
@@ -366,7 +370,7 @@ impl quorate_machine::Durable for Durable {
                 self.snapshots.insert(self.service.executed, snapshot);
             }
             Change::Executed(sequence) => self.service.executed = sequence,
-            Change::Value(key, value) => set(&mut self.service.values, key, value),
+            Change::Value(key, value) => set(&mut self.service.values.rows, key, value),
             Change::Session(client, last) => self.service.sessions.insert(client, last),
             Change::Forgotten(sequence) => self.service.sessions.forget(sequence),
         }

@@ -11,7 +11,7 @@ use super::statements::{
     Answer, Assignment, Batch, Certificate, Commit, Message, PrePrepare, Prepare, Request,
     Sequence, ViewStatus,
 };
-use super::{BATCH_BYTES_MAX, Event, OPERATION_BYTES_MAX, PENDING_MAX, Pbft, Votes};
+use super::{BATCH_BYTES_MAX, Event, PENDING_MAX, Pbft, Votes, is_too_large};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
 impl<K: Keys> Pbft<K> {
@@ -23,7 +23,7 @@ impl<K: Keys> Pbft<K> {
         request: Signed<Request>,
         out: &mut Outbox<Self>,
     ) {
-        if OPERATION_BYTES_MAX < request.value.operation.bytes() {
+        if is_too_large(&request.value.operation) {
             return; // It would fit into no batch.
         }
         let client = client(&request);
@@ -88,13 +88,13 @@ impl<K: Keys> Pbft<K> {
             let is_ordered =
                 |request: &&Signed<Request>| ordered.iter().any(|batch| batch.0.contains(request));
             let waiting = state.volatile.queue();
-            let mut bytes = 0;
+            let (mut bytes, mut is_first) = (0, true);
             let requests: Vec<_> = waiting
                 .filter(|request| !is_ordered(request) && !durable.service.is_done(request))
                 .take(self.batch_requests_max as usize)
                 .take_while(|request| {
                     bytes += request.value.operation.bytes();
-                    bytes <= BATCH_BYTES_MAX
+                    core::mem::take(&mut is_first) || bytes <= BATCH_BYTES_MAX
                 })
                 .cloned()
                 .collect();
@@ -127,7 +127,10 @@ impl<K: Keys> Pbft<K> {
     /// valid.
     fn is_well_formed(&self, batch: &Batch) -> bool {
         let bytes = batch.0.iter().map(|one| one.value.operation.bytes());
-        if (self.batch_requests_max as usize) < batch.0.len() || BATCH_BYTES_MAX < bytes.sum() {
+        let is_alone = matches!(&batch.0[..], [one] if !is_too_large(&one.value.operation));
+        if (self.batch_requests_max as usize) < batch.0.len()
+            || !is_alone && BATCH_BYTES_MAX < bytes.sum()
+        {
             return false;
         }
         let mut clients: Vec<_> = batch.0.iter().map(client).collect();

@@ -1,12 +1,12 @@
 //! Signed statements, certificates, and the messages that carry them.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::keys::{Digest, Kind, Proof, Signature, Signed, Statement};
+use crate::values::bytes::Bytes;
 use crate::values::kv::{self, Operation, Record, Reply, RequestId};
 use quorate_machine::{Map, NodeId};
 
@@ -294,7 +294,7 @@ pub type Client = (NodeId, u64);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Entry {
     /// A key and its value.
-    Value(String, String),
+    Value(Bytes, Bytes),
     /// A client and its last request.
     Session(Client, Record),
 }

@@ -4,9 +4,9 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Application, Chunk, Entry, Index, KeyValues, Position, Term};
+use super::{Application, Call, Chunk, Entry, Index, KeyValues, Position, Term};
 
-/// A message between members. Each contains the term of its sender.
+/// A message between members. Those of Raft itself contain the term of their sender.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum Message<A: Application = KeyValues> {
@@ -104,6 +104,10 @@ pub enum Message<A: Application = KeyValues> {
         /// The leader's term.
         term: Term,
     },
+    /// Hands a call on to the leader: see [`super::server`]. Raft itself ignores it.
+    Forward(Call<A>),
+    /// Answers [`Message::Forward`].
+    Answer(quorate_machine::CallId, A::Reply),
 }
 
 /// The rest of a snapshot after a chunk.

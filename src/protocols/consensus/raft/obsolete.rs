@@ -71,6 +71,8 @@ impl Rules {
             | Message::Appended { .. }
             | Message::Conflict { .. }
             | Message::Received { .. }
+            | Message::Forward(_)
+            | Message::Answer(..)
             | Message::TimeoutNow { .. } => return true,
         };
         match leader_of(from, term) {
@@ -90,7 +92,10 @@ impl Rules {
     ) -> bool {
         let now = to.0.map(|disk| disk.term).unwrap_or_default();
         match message {
-            Message::RequestPreVote { .. } | Message::RequestVoteAsTransferee { .. } => false,
+            Message::RequestPreVote { .. }
+            | Message::Forward(_)
+            | Message::Answer(..)
+            | Message::RequestVoteAsTransferee { .. } => false,
             Message::PreVote { term } | Message::Stale { term } => *term <= now,
             Message::RequestVote { term, .. } => {
                 let has_voted = to.0.is_some_and(|disk| disk.vote.is_some());

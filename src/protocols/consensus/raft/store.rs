@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Index, Piece};
 use crate::values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Seen};
+use crate::values::{bytes::Bytes, keyspace::Keyspace};
 use quorate_machine::{Map, Value};
 
 /// A deterministic state machine as Raft needs it, which starts as its default. Each step of a node clones and
@@ -93,6 +94,53 @@ impl Application for KeyValues {
         match piece {
             Piece::Value(key, value) => key.len() + value.len() + 6,
             Piece::Session(_, Record { reply, .. }) => 46 + reply.bytes(),
+        }
+    }
+}
+
+/// The deployed application. Its encoding extends that of [`KeyValues`].
+impl Application for Keyspace {
+    type Operation = Operation;
+    type Query = Operation;
+    type Reply = Reply;
+    type Key = Bytes;
+    type Part = Bytes;
+
+    const DONE: Reply = Reply::Done;
+    const CONFLICT: Reply = Reply::Conflict;
+    const FORGOTTEN: Reply = Reply::Forgotten;
+
+    fn execute(&mut self, operation: &Operation) -> Reply {
+        self.execute(operation)
+    }
+
+    fn read(&self, operation: &Operation) -> Reply {
+        self.read(operation)
+    }
+
+    fn split(store: &Store<Self>) -> Store<Self, Parts<Self>> {
+        let (values, sessions) = (store.values.rows.clone(), store.sessions.clone());
+        Store { values, sessions }
+    }
+
+    fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>> {
+        let (rows, sessions) = (parts.values.clone(), parts.sessions.clone());
+        let values = Self { rows };
+        Some(Store { values, sessions })
+    }
+
+    fn digest(operation: &Operation) -> Digest {
+        operation.digest()
+    }
+
+    fn operation_bytes(operation: &Operation) -> usize {
+        KeyValues::operation_bytes(operation)
+    }
+
+    fn piece_bytes(piece: &Piece<Self>) -> usize {
+        match piece {
+            Piece::Value(key, value) => key.len() + value.len() + 9,
+            Piece::Session(_, Record { reply, .. }) => 48 + reply.bytes(),
         }
     }
 }

@@ -842,7 +842,8 @@ impl Request {
                 kv::Operation::CompareAndSwap { new, .. } => Some(new),
                 kv::Operation::Get { .. }
                 | kv::Operation::Delete { .. }
-                | kv::Operation::Increment { .. } => None,
+                | kv::Operation::Increment { .. }
+                | kv::Operation::Batch(_) => None,
             },
             Self::Read => None,
         }

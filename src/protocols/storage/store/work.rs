@@ -158,6 +158,7 @@ impl Action {
                 Operation::Get { key }
                 | Operation::Delete { key }
                 | Operation::Increment { key, .. } => too_long(key, ""),
+                Operation::Batch(_) => true,
                 Operation::Put { key, value } => too_long(key, value),
                 Operation::CompareAndSwap { key, expected, new } => {
                     too_long(key, new) || expected.as_deref().is_some_and(|old| too_long(key, old))

@@ -1,0 +1,214 @@
+//! The calls of clients and their replies, judged without the keyspace's own code.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use quorate_checker::ghost::{Ghost, Violations};
+use quorate_checker::histories::{self, Limits, OperationId, check_function};
+use quorate_checker::mutant::Variant;
+use quorate_machine::{CallId, NodeId};
+use quorate_protocols::consensus::pbft::{self, Pbft};
+use quorate_protocols::consensus::raft::server::{Call, Event, Server};
+use quorate_protocols::values::bytes::Bytes;
+use quorate_protocols::values::kv::{Operation, Reply};
+use quorate_protocols::values::transaction::{Abort, Action, Outcome, Transaction, Verdict};
+
+use crate::pbft::Symbolic;
+
+/// Each transaction takes effect at one instant between its call and its reply, unless it is refused, or a key that it
+/// watches was written before that instant.
+pub(super) const LINEARIZABLE: &str = "linearizable";
+/// No read misses the key until its time to live, less the difference of the clocks, has passed since the write was sent.
+pub(super) const NOT_EARLY: &str = "no key expires early";
+/// No read finds the key if it is sent later after the write's reply than the time to live and the difference of the clocks.
+pub(super) const NOT_LATE: &str = "no key outlives its deadline";
+/// No read finds the key if it is sent after another has missed it.
+pub(super) const STAYS_EXPIRED: &str = "expired keys stay expired";
+
+pub(super) const TIME_TO_LIVE: u64 = 10;
+/// The largest difference of two clocks.
+pub(super) const DRIFT: u64 = 2;
+/// A call id is the real time of the call multiplied by this, plus a number.
+pub(super) const TICK: CallId = 100;
+
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub(super) struct History {
+    calls: histories::History<Transaction, Option<Verdict>>,
+    /// True if the world is about one key that was written at time 0, with a deadline.
+    is_timed: bool,
+    /// The real time: that of the latest call.
+    time: u64,
+    /// The reads that were sent after another had missed the key.
+    after_expiry: BTreeSet<CallId>,
+    pub(super) has_expired: bool,
+    pub(super) violations: Violations,
+}
+
+impl fmt::Debug for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_timed {
+            write!(f, "the real time is {}{}", self.time, self.violations)
+        } else {
+            write!(f, "clients saw {:?}{}", self.calls, self.violations)
+        }
+    }
+}
+
+/// The sequential specification: counters, and the keys that are unchanged since the only watch.
+fn apply(
+    (counters, watched): &mut (BTreeMap<Bytes, i64>, BTreeSet<Bytes>),
+    steps: &Transaction,
+) -> Verdict {
+    if steps
+        .iter()
+        .any(|(key, action)| matches!(action, Action::Unchanged(_)) && !watched.contains(key))
+    {
+        return Err(Abort::Changed);
+    }
+    let outcomes = steps
+        .iter()
+        .map(|(key, action)| match (action, counters.get(key).copied()) {
+            (Action::Get, Some(count)) => Outcome::Value(count.to_string().into()),
+            (Action::Increment(by), count) => {
+                watched.remove(key);
+                counters.insert(key.clone(), count.unwrap_or(0) + by);
+                Outcome::Number(counters[key])
+            }
+            (Action::Watch, _) => Outcome::Number(watched.insert(key.clone()).into()),
+            _ => Outcome::Nil,
+        });
+    Ok(outcomes.collect())
+}
+
+fn id(call_id: CallId) -> OperationId {
+    OperationId(call_id.try_into().expect("a small id"))
+}
+
+impl History {
+    pub(super) fn timed() -> Self {
+        Self {
+            is_timed: true,
+            ..Self::default()
+        }
+    }
+
+    /// True if a transaction with a watch has committed, or else has aborted.
+    pub(super) fn has_watched(&self, commits: bool) -> bool {
+        self.calls.operations().iter().any(|it| matches!((&it.call[0].1, it.reply), (Action::Unchanged(_), Some(Some(verdict))) if verdict.is_ok() == commits))
+    }
+
+    fn called(&mut self, call_id: CallId, operation: &Operation) {
+        self.time = self.time.max(call_id / TICK);
+        self.after_expiry
+            .extend(self.has_expired.then_some(call_id));
+        if !self.is_timed
+            && let Operation::Batch(batch) = operation
+        {
+            self.calls
+                .called(id(call_id), batch.transactions[0].clone())
+                .expect("a new id");
+        }
+    }
+
+    /// Notes a reply, or a refusal.
+    fn returned(&mut self, call_id: CallId, reply: Option<&Reply>) {
+        let verdict = if let Some(Reply::Batch(verdicts)) = reply {
+            verdicts.first().cloned()
+        } else {
+            None
+        };
+        if !self.is_timed {
+            let is_repeated = self.calls.returned(id(call_id), verdict).is_err();
+            let mut calls = self.calls.operations();
+            calls.retain(|call| call.reply != Some(&None));
+            let report = check_function(
+                <_>::default(),
+                |state, steps| Some(apply(state, steps)),
+                |_| (),
+                &calls,
+                Limits::default(),
+            );
+            return self.violations.note(
+                is_repeated || report.verdict() != histories::Verdict::Valid,
+                LINEARIZABLE,
+            );
+        }
+        let is_after_expiry = self.after_expiry.remove(&call_id);
+        match verdict.and_then(Result::ok).as_deref() {
+            Some([Outcome::Nil]) => {
+                self.has_expired = true;
+                self.violations
+                    .note(self.time <= TIME_TO_LIVE - DRIFT, NOT_EARLY);
+            }
+            Some([Outcome::Value(_)]) => {
+                self.violations
+                    .note(TIME_TO_LIVE + DRIFT < call_id / TICK, NOT_LATE);
+                self.violations.note(is_after_expiry, STAYS_EXPIRED);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Ghost<Variant<Server>> for History {
+    fn call_id(call: &Call) -> Option<CallId> {
+        let (Call::Command { call_id, .. } | Call::Read { call_id, .. }) = call else {
+            return None;
+        };
+        Some(*call_id)
+    }
+
+    fn finished(event: &Event) -> Option<CallId> {
+        let (Event::Replied { call_id, .. }
+        | Event::Refused { call_id, .. }
+        | Event::Abandoned { call_id }) = event
+        else {
+            return None;
+        };
+        Some(*call_id)
+    }
+
+    fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
+        if let Call::Command {
+            call_id, operation, ..
+        }
+        | Call::Read {
+            call_id,
+            key: operation,
+        } = call
+        {
+            self.called(*call_id, operation);
+        }
+    }
+
+    fn on_event(&mut self, _: NodeId, event: &Event) {
+        if let Event::Replied { call_id, reply } = event {
+            self.returned(*call_id, Some(reply));
+        } else if let Event::Refused { call_id, .. } = event {
+            self.returned(*call_id, None);
+        }
+    }
+}
+
+impl Ghost<Variant<Pbft<Symbolic>>> for History {
+    fn call_id(call: &pbft::Call) -> Option<CallId> {
+        Some(call.call_id)
+    }
+
+    fn finished(event: &pbft::Event) -> Option<CallId> {
+        let pbft::Event::Replied { call_id, .. } = event else {
+            return None;
+        };
+        Some(*call_id)
+    }
+
+    fn on_call(&mut self, _: usize, _: NodeId, call: &pbft::Call) {
+        self.called(call.call_id, &call.operation);
+    }
+
+    fn on_event(&mut self, _: NodeId, event: &pbft::Event) {
+        if let pbft::Event::Replied { call_id, reply } = event {
+            self.returned(*call_id, Some(reply));
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! The model of [`quorate_protocols::values::keyspace`], on the machines that `quorate serve` runs.
+//!
+//! Raft and PBFT themselves have larger worlds of their own. These begin after the first election, and heartbeats,
+//! retries by timers and view changes happen only in their recoveries.
+
+mod history;
+mod mutants;
+
+use std::time::Duration;
+
+use quorate_checker::bounded::Bound;
+use quorate_checker::calls::RETURNS;
+use quorate_checker::check::{Check, Protocol};
+use quorate_checker::ghost::Ghost;
+use quorate_checker::mutant::{Mutation, Variant};
+use quorate_checker::state::nobody_waits;
+use quorate_checker::world::World;
+use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
+use quorate_protocols::consensus::pbft::{self, Pbft, Sizes, Watermarks};
+use quorate_protocols::consensus::raft::server::{Call, Message, Server, Timer};
+use quorate_protocols::consensus::raft::{self, Raft, Role};
+use quorate_protocols::values::kv::{Operation, RequestId};
+use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry};
+
+use crate::pbft::Symbolic;
+use history::{
+    DRIFT, History, LINEARIZABLE, NOT_EARLY, NOT_LATE, STAYS_EXPIRED, TICK, TIME_TO_LIVE,
+};
+use mutants::Bug;
+
+type Model<M> = World<Variant<M>, History>;
+
+/// The node of a client, the error of that node's clock, and the calls. `T` transfers 1 from x to y, `W` watches x,
+/// `E` transfers if x is unchanged, `S` sets x with a deadline; `r` reads both keys, `g` reads x, and `G` does so
+/// through the log. A number after the letter is the real time.
+type Client = (u64, i64, &'static str);
+
+const WATCHING: &[Client] = &[(1, 0, "W E"), (0, 0, "T r")];
+
+fn calls(client: u64, (_, error, script): Client) -> impl Iterator<Item = pbft::Call> {
+    (1..).zip(script.split(' ')).map(move |(serial, word)| {
+        let (letter, time) = (&word[..1], word[1..].parse().unwrap_or(0));
+        let (from, to) = (("x", Action::Increment(-1)), ("y", Action::Increment(1)));
+        let steps = match letter {
+            "T" => vec![from, to],
+            "W" => vec![("x", Action::Watch)],
+            "E" => vec![("x", Action::Unchanged(1)), from, to],
+            "S" => vec![(
+                "x",
+                Action::Set("1".into(), Condition::Always, Expiry::In(TIME_TO_LIVE)),
+            )],
+            "r" => vec![("x", Action::Get), ("y", Action::Get)],
+            _ => vec![("x", Action::Get)],
+        };
+        let steps = steps
+            .into_iter()
+            .map(|(key, action)| (key.into(), action))
+            .collect();
+        let mut batch = Batch::new(u64::saturating_add_signed(time, error), [steps].into());
+        batch.is_logged |= letter == "G";
+        pbft::Call {
+            call_id: time * TICK + client * 10 + serial,
+            request_id: RequestId::new(client, serial),
+            operation: Operation::Batch(batch),
+        }
+    })
+}
+
+fn world<M: Machine>(
+    machines: Vec<Variant<M>>,
+    clients: &[Client],
+    call: fn(pbft::Call) -> M::Call,
+    (failures, seconds): (usize, u64),
+) -> Model<M>
+where
+    History: Ghost<Variant<M>>,
+{
+    let all = NodeSet::first(machines.len());
+    let (history, properties) = if clients[0].2.starts_with('S') {
+        (History::timed(), &[NOT_EARLY, NOT_LATE, STAYS_EXPIRED][..])
+    } else {
+        (History::default(), &[LINEARIZABLE][..])
+    };
+    let mut world = World::new("", machines, history);
+    for (id, client) in (0..).zip(clients) {
+        world = world.client_at(NodeId(client.0), calls(id, *client).map(call));
+    }
+    for &property in properties {
+        world = world.always_observed(property, move |it| !it.ghost.violations.of(property));
+    }
+    if clients == WATCHING {
+        world = world
+            .sometimes_observed("a watching transaction commits", |it| {
+                it.ghost.has_watched(true)
+            })
+            .sometimes_observed("a watching transaction aborts", |it| {
+                it.ghost.has_watched(false)
+            });
+    }
+    world.recovers_with(
+        RETURNS,
+        Duration::from_secs(seconds),
+        |it| nobody_waits(it.clients),
+        |it| {
+            it.despite(failures, all)
+                .without_history()
+                .without_messages()
+        },
+    )
+}
+
+/// The bounds of a member of Raft. Of three, n2 only listens and forwards, and n1 may begin a second term.
+#[derive(Clone, Copy, Debug)]
+struct Bounds {
+    me: u64,
+    members: usize,
+    reads: u64,
+    gives_up: bool,
+}
+
+impl Bound<Server> for Bounds {
+    fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
+        match timer {
+            Timer::Raft(raft::Timer::Election) => {
+                state.durable.term.0 != self.me || self.members as u64 <= self.me + 1
+            }
+            Timer::Raft(raft::Timer::Quorum) => self.members == 2 || self.me != 0,
+            Timer::GiveUp(_) => !self.gives_up,
+            Timer::Raft(_) | Timer::Resend(_) => true,
+        }
+    }
+
+    fn is_lost(&self, from: NodeId, message: &Message) -> bool {
+        let is_vote = matches!(
+            message,
+            Message::RequestPreVote { .. } | Message::RequestVote { .. }
+        );
+        from.0 == 2 && !matches!(message, Message::Forward(_)) || self.me == 2 && is_vote
+    }
+}
+
+/// A forwarded read begins a round of heartbeats each time that it arrives: there is one round for each read.
+impl Mutation<Server> for Bounds {
+    fn mutate_input(
+        &self,
+        _: &Server,
+        state: &mut State<Server>,
+        input: Input<Server>,
+        _: &mut Outbox<Server>,
+    ) -> Option<Input<Server>> {
+        let is_read = matches!(
+            input,
+            Input::Message {
+                message: Message::Forward(Call::Read { .. }),
+                ..
+            }
+        );
+        (!is_read || !matches!(&state.volatile.raft.role, Role::Leader(leader) if self.reads <= leader.round)).then_some(input)
+    }
+}
+
+/// The election of n0 and the commit of its no-op, then the first call of the first client.
+#[rustfmt::skip]
+const PREFIX: [&str; 10] = [
+    "n0's timer fires: Raft(Election)", "n1 receives from n0: RequestPreVote", "n0 receives from n1: PreVote",
+    "n1 receives from n0: RequestVote", "n0 receives from n1: Vote", "n1 receives from n0: AppendEntries", "n0 receives from n1: Appended",
+    "client 0 calls n0", "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1", "n0 receives from n1: Appended { term: t1, matching: 2",
+];
+
+fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
+    let all = NodeSet::first(members);
+    let reads = clients
+        .iter()
+        .flat_map(|it| it.2.matches(char::is_lowercase))
+        .count() as u64;
+    let server = |me| Variant::correct(Server(Raft::new(me, all, 100)));
+    let bounded = all.iter().map(|node| {
+        let bounds = Bounds {
+            me: node.0,
+            members,
+            reads,
+            gives_up,
+        };
+        server(node).within(bounds).bounded(bounds)
+    });
+    let call = |pbft::Call {
+                    call_id,
+                    request_id,
+                    operation,
+                }| {
+        if operation.is_read() {
+            Call::Read {
+                call_id,
+                key: operation,
+            }
+        } else {
+            Call::Command {
+                call_id,
+                request_id,
+                operation,
+            }
+        }
+    };
+    // Within two seconds no call is given up.
+    let world = world(
+        bounded.collect(),
+        clients,
+        call,
+        (members - all.majority(), 2),
+    );
+    let elections = "deliver PreVote,deliver RequestVote,deliver Stale,deliver Vote,fire Raft Election,fire Raft Quorum";
+    let idle = elections
+        .split(',')
+        .filter(|_| members == 2)
+        .chain((!gives_up).then_some("fire GiveUp"));
+    idle.fold(world, World::never)
+        .never("fire Raft Heartbeat")
+        .never("fire Resend")
+        .recovery_machines(all.iter().map(server).collect())
+        .begins_after(&PREFIX[..7])
+}
+
+/// Seeds a bug of a timer that fires only in recoveries.
+fn in_recoveries(world: Model<Server>, bug: Bug) -> Model<Server> {
+    let mutant = |it: &Variant<Server>| Variant::mutant(it.machine().clone(), bug);
+    let mutants = world.machines().map(mutant).collect();
+    world.recovery_machines(mutants)
+}
+
+/// The key is written at n0. The clock of n1 is ahead of that of n0 by `error`.
+fn expiry(error: i64) -> Model<Server> {
+    let clients = if 0 < error {
+        [(0, 0, "S g10"), (1, error, "G8 g9 G9")]
+    } else {
+        [(0, 0, "S G11"), (1, error, "g12 g13 G13")]
+    };
+    raft(2, &clients, false)
+        .begins_after(&PREFIX)
+        .sometimes_observed("the key expires", |it| it.ghost.has_expired)
+}
+
+fn pbft() -> Model<Pbft<Symbolic>> {
+    let sizes = Sizes::of(2);
+    let replica = |me| {
+        Variant::correct(Pbft {
+            me,
+            sizes,
+            keys: Symbolic::Checked,
+            watermarks: Watermarks {
+                interval: 8,
+                window: 16,
+            },
+            batch_requests_max: 2,
+            orders_max: 1,
+            reads: pbft::Reads::Optimistic,
+            clients_max: 2,
+        })
+    };
+    world(
+        sizes.replicas.iter().map(replica).collect(),
+        WATCHING,
+        |call| call,
+        (0, 10),
+    )
+    .timers_fire_if(|_, _| false)
+    .never("fire Resend")
+    .never("fire Retry")
+    .never("fire Suspect")
+}
+
+#[rustfmt::skip]
+pub fn protocol() -> Protocol {
+    const AHEAD: i64 = DRIFT.cast_signed();
+    let watching = || raft(2, WATCHING, false);
+    let failover = || raft(3, &[(2, 0, "T")], false);
+    let impatient = || raft(2, &[(1, 0, "T r")], true);
+    Protocol {
+        name: "keyspace",
+        summary: "the store behind Redis's commands: transactions, watches and expiry, at any member",
+        worlds: vec![
+            Check::holds(8_542, 20_602, move || watching().named("transactions")
+                .describe("two members of Raft; a client at the follower watches and transfers, one at the leader transfers and reads")),
+            Check::holds(2_463, 6_324, || pbft().named("pbft-transactions")
+                .describe("the same clients at two replicas of PBFT")),
+            Check::holds(1_870, 7_816, move || failover().named("forwarding").never("deliver Conflict")
+                .describe("three members, of which the third only listens; it forwards a transfer while the leader changes")),
+            Check::holds(68_348, 448_761, || raft(3, &[(1, 0, "T r")], false).named("forwarder-elected")
+                .describe("the same members; the second forwards a transfer and a read, and becomes the leader under way")),
+            Check::holds(1_266, 3_630, move || impatient().crashes(1..2, 1).named("giving-up")
+                .describe("two members; the follower gives up a transfer or a read at any time, and may crash")),
+            Check::holds(2_094, 6_284, || expiry(AHEAD).named("expiry-clock-ahead")
+                .describe("two members; four reads around a deadline, with the follower's clock as far ahead as allowed")),
+            Check::holds(2_552, 8_121, || expiry(-AHEAD).named("expiry-clock-behind")
+                .describe("the same with that clock as far behind")),
+        ],
+        mutants: vec![
+            Check::violates(LINEARIZABLE, 6, move || watching().with_bug(Bug::HalfApplied).named("half-applied")
+                .describe("only the first write of a transaction stays")),
+            Check::violates(LINEARIZABLE, 10, move || watching().with_bug(Bug::AppliedTwice).named("applied-twice")
+                .describe("a forwarded transaction is executed as often as it arrives")),
+            Check::violates(LINEARIZABLE, 13, move || watching().with_bug(Bug::WatchOutlivesWrite).named("watch-outlives-write")
+                .describe("a watched key keeps its stamp when it is written")),
+            Check::violates(LINEARIZABLE, 8, || pbft().with_bug(Bug::HalfApplied).named("pbft-half-applied")
+                .describe("only the first write of a transaction stays, in PBFT")),
+            Check::violates(LINEARIZABLE, 8, || pbft().with_bug(Bug::AppliedTwice).named("pbft-applied-twice")
+                .describe("replicas execute a transaction again after they have answered it")),
+            Check::violates(LINEARIZABLE, 16, || pbft().with_bug(Bug::WatchOutlivesWrite).named("pbft-watch-outlives-write")
+                .describe("a watched key keeps its stamp when it is written, in PBFT")),
+            Check::violates(LINEARIZABLE, 18, move || failover().with_bug(Bug::NewIdForNewLeader).named("new-id-for-new-leader")
+                .describe("each leader gives a forwarded command a request id of its own")),
+            Check::violates(LINEARIZABLE, 6, move || impatient().with_bug(Bug::ReadsAtFollower).named("reads-at-follower")
+                .describe("a follower forwards writes, and reads its own copy")),
+            Check::violates(LINEARIZABLE, 8, move || impatient().with_bug(Bug::UnknownReportedAsRefused).named("unknown-reported-as-refused")
+                .describe("a forwarded command without an answer is said to have had no effect")),
+            Check::violates(RETURNS, 1, move || in_recoveries(impatient(), Bug::NeverResent).named("never-resent")
+                .describe("a call is forwarded to each leader only once")),
+            Check::violates(NOT_EARLY, 5, || expiry(AHEAD + 1).named("clock-past-the-bound")
+                .describe("no bug: a clock is further ahead than assumed, and a lock ends while its holder relies on it")),
+            Check::violates(NOT_LATE, 10, || expiry(-AHEAD).with_bug(Bug::ReadsIgnoreDeadlines).named("reads-ignore-deadlines")
+                .describe("only writes make keys expire")),
+            Check::violates(STAYS_EXPIRED, 13, || expiry(AHEAD).with_bug(Bug::ExpiresWithoutLog).named("expires-without-log")
+                .describe("a read hides a key that has expired by its clock, without a log entry")),
+        ],
+        obligations: Vec::new(),
+    }
+}

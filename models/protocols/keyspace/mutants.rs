@@ -1,0 +1,127 @@
+//! Seeded bugs of transactions, forwarding and expiry.
+
+use quorate_checker::mutant::Mutation;
+use quorate_machine::{Input, Outbox, Output, State};
+use quorate_protocols::consensus::pbft::{self, Pbft};
+use quorate_protocols::consensus::raft::Refusal;
+use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
+use quorate_protocols::values::keyspace::Keyspace;
+use quorate_protocols::values::kv::{Operation, Records};
+
+use crate::pbft::Symbolic;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bug {
+    HalfApplied,
+    AppliedTwice,
+    WatchOutlivesWrite,
+    NewIdForNewLeader,
+    ReadsAtFollower,
+    NeverResent,
+    UnknownReportedAsRefused,
+    ReadsIgnoreDeadlines,
+    ExpiresWithoutLog,
+}
+
+impl Bug {
+    fn change(self, before: &Keyspace, after: &mut Keyspace) {
+        if self == Self::HalfApplied {
+            after.rows.remove(&"y".into());
+        } else if self == Self::WatchOutlivesWrite {
+            after.rows.merge_left(&before.rows);
+        }
+    }
+}
+
+impl Mutation<Server> for Bug {
+    fn mutate_input(
+        &self,
+        _: &Server,
+        state: &mut State<Server>,
+        mut input: Input<Server>,
+        out: &mut Outbox<Server>,
+    ) -> Option<Input<Server>> {
+        let store = &mut state.volatile.raft.store;
+        match (self, &mut input) {
+            (Self::AppliedTwice, _) => store.sessions = Records::default(),
+            (Self::NeverResent, Input::Timer(Timer::Resend(_))) => return None,
+            (
+                Self::NewIdForNewLeader,
+                Input::Message {
+                    message: Message::Forward(Call::Command { request_id, .. }),
+                    ..
+                },
+            ) => request_id.serial += state.durable.term.0,
+            (Self::ReadsAtFollower, Input::Call(Call::Read { call_id, key })) => {
+                let (call_id, reply) = (*call_id, store.values.read(key));
+                out.emit(Event::Replied { call_id, reply });
+                return None;
+            }
+            (
+                Self::ReadsIgnoreDeadlines,
+                Input::Call(Call::Read {
+                    key: Operation::Batch(batch),
+                    ..
+                }),
+            ) => batch.now = 0,
+            // A read works on a copy, so the key is removed from that alone.
+            (
+                Self::ExpiresWithoutLog,
+                Input::Call(Call::Read {
+                    key: Operation::Batch(batch),
+                    ..
+                }),
+            ) => batch.is_logged = true,
+            _ => {}
+        }
+        Some(input)
+    }
+
+    fn mutate_output(
+        &self,
+        _: &Server,
+        before: &State<Server>,
+        state: &mut State<Server>,
+        mut outputs: Vec<Output<Server>>,
+    ) -> Vec<Output<Server>> {
+        self.change(
+            &before.volatile.raft.store.values,
+            &mut state.volatile.raft.store.values,
+        );
+        for output in &mut outputs {
+            if *self == Self::UnknownReportedAsRefused
+                && let Output::Event(Event::Abandoned { call_id }) = *output
+            {
+                let refusal = Refusal::NotLeader;
+                *output = Output::Event(Event::Refused { call_id, refusal });
+            }
+        }
+        outputs
+    }
+}
+
+type Replica = Pbft<Symbolic>;
+
+impl Mutation<Replica> for Bug {
+    fn mutate_output(
+        &self,
+        _: &Replica,
+        before: &State<Replica>,
+        state: &mut State<Replica>,
+        outputs: Vec<Output<Replica>>,
+    ) -> Vec<Output<Replica>> {
+        let keyspace = &mut state.durable.service.values;
+        self.change(&before.durable.service.values, keyspace);
+        for output in &outputs {
+            if let (Self::AppliedTwice, Output::Event(pbft::Event::Executed { batch, .. })) =
+                (self, output)
+            {
+                batch
+                    .0
+                    .iter()
+                    .for_each(|request| drop(keyspace.execute(&request.value.operation)));
+            }
+        }
+        outputs
+    }
+}

@@ -1,0 +1,323 @@
+//! Raft with a [`Keyspace`] as it is deployed: any member takes commands and reads (thesis §6.2).
+//!
+//! A member keeps each call until it has the reply, and forwards it to every leader that it learns of, itself
+//! included. The request id makes a command take effect once, however many leaders get it. Call ids must differ
+//! between members and between boots: a late answer to an earlier read would pass for that of a later one.
+
+use core::mem::take;
+use core::ops::Range;
+use core::time::Duration;
+
+use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, Output, State};
+use serde::{Deserialize, Serialize};
+
+use super::{Command, Index, PENDING_MAX, Refusal, Reply, Role, Snapshots};
+use crate::values::keyspace::Keyspace;
+use crate::values::kv::Seen;
+
+/// The size of applied entries at which a snapshot is taken, however few they are, in bytes.
+pub const SNAPSHOT_BYTES: usize = 16 << 20;
+
+type Raft = super::Raft<Keyspace>;
+/// A call of a [`Server`]. Membership changes and transfers are not forwarded.
+pub type Call = super::Call<Keyspace>;
+/// A message of a [`Server`].
+pub type Message = super::Message<Keyspace>;
+/// An event of a [`Server`].
+pub type Event = super::Event<Keyspace>;
+
+/// One member. Followers know their leader only with [pre-votes](super::Elections::PreVote).
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Server(pub Raft);
+
+/// The timers of a [`Server`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Timer {
+    /// A timer of Raft.
+    Raft(super::Timer),
+    /// A call is forwarded again.
+    Resend(CallId),
+    /// A call is refused, or abandoned if it may have an effect.
+    GiveUp(CallId),
+}
+
+/// The state that a crash destroys.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Volatile {
+    /// The state of Raft.
+    pub raft: super::Volatile<Keyspace>,
+    /// The unanswered calls of this member, each with whether it went to a leader.
+    pub pending: Map<CallId, (Call, bool)>,
+    /// The calls that this member executes as the leader, each with the member that took it.
+    pub origins: Map<CallId, NodeId>,
+    /// The size of the entries that were applied since the last snapshot, in bytes.
+    pub applied_bytes: usize,
+}
+
+impl Machine for Server {
+    type Call = Call;
+    type Message = Message;
+    type Timer = Timer;
+    type Event = Event;
+    type Durable = super::Durable<Keyspace>;
+    type Volatile = Volatile;
+
+    fn boot(&self, durable: &mut Self::Durable, out: &mut Outbox<Self>) -> Volatile {
+        let mut inner = Outbox::default();
+        let mut volatile = Volatile {
+            raft: self.0.boot(durable, &mut inner),
+            pending: Map::new(),
+            origins: Map::new(),
+            applied_bytes: 0,
+        };
+        self.pass_on(&mut volatile, inner, out);
+        volatile
+    }
+
+    fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
+        let (Call::Command { call_id, .. } | Call::Read { call_id, .. }) = call else {
+            return self.run(state, out, |state, out| self.0.on_call(state, call, out));
+        };
+        if PENDING_MAX <= state.volatile.pending.len() {
+            let refusal = Refusal::Busy;
+            return out.emit(Event::Refused { call_id, refusal });
+        }
+        state.volatile.pending.insert(call_id, (call, false));
+        out.set_timer(Timer::GiveUp(call_id));
+        self.forward(state, call_id, out);
+    }
+
+    fn on_message(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        message: Message,
+        out: &mut Outbox<Self>,
+    ) {
+        if !self.0.members.union(self.0.spares).contains(from) {
+            return;
+        }
+        if let Message::Forward(call) = message {
+            self.execute(state, from, call, out);
+        } else if let Message::Answer(call_id, reply) = message {
+            self.answer(&mut state.volatile, self.0.me, call_id, reply, out);
+        } else {
+            self.run(state, out, |state, out| {
+                self.0.on_message(state, from, message, out);
+            });
+        }
+    }
+
+    fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
+        match timer {
+            Timer::Raft(timer) => {
+                self.run(state, out, |state, out| self.0.on_timer(state, timer, out));
+            }
+            Timer::Resend(call_id) => self.forward(state, call_id, out),
+            Timer::GiveUp(call_id) => {
+                let refusal = Refusal::NotLeader;
+                match state.volatile.pending.remove(&call_id) {
+                    Some((Call::Command { .. }, true)) => out.emit(Event::Abandoned { call_id }),
+                    Some(_) => out.emit(Event::Refused { call_id, refusal }),
+                    None => {}
+                }
+                out.cancel_timer(Timer::Resend(call_id));
+            }
+        }
+    }
+
+    fn delay(&self, timer: &Timer) -> Range<Duration> {
+        match timer {
+            Timer::Raft(timer) => self.0.delay(timer),
+            Timer::Resend(_) => Duration::from_millis(100)..Duration::from_millis(120),
+            Timer::GiveUp(_) => Duration::from_secs(3)..Duration::from_millis(3100),
+        }
+    }
+
+    fn holds(&self, state: &State<Self>) -> bool {
+        let (durable, volatile) = (state.durable.clone(), state.volatile.raft.clone());
+        self.0.holds(&State { durable, volatile })
+    }
+}
+
+impl Server {
+    fn leader(&self, state: &State<Self>) -> Option<NodeId> {
+        match state.volatile.raft.role {
+            Role::Leader(_) => Some(self.0.me),
+            Role::Follower { leader } => leader,
+            Role::PreCandidate { .. } | Role::Candidate { .. } => None,
+        }
+    }
+
+    /// Hands a pending call to the leader, if one is known.
+    fn forward(&self, state: &mut State<Self>, call_id: CallId, out: &mut Outbox<Self>) {
+        if let Some(leader) = self.leader(state)
+            && let Some((call, is_sent)) = state.volatile.pending.get_mut(&call_id)
+        {
+            *is_sent = true;
+            out.set_timer(Timer::Resend(call_id));
+            let call = call.clone();
+            if leader == self.0.me {
+                self.execute(state, leader, call, out);
+            } else {
+                out.send(leader, Message::Forward(call));
+            }
+        }
+    }
+
+    /// Executes a call as the leader. A repeated command gets no second entry.
+    fn execute(&self, state: &mut State<Self>, origin: NodeId, call: Call, out: &mut Outbox<Self>) {
+        let (Call::Command { call_id, .. } | Call::Read { call_id, .. }) = call else {
+            return;
+        };
+        if self.leader(state) != Some(self.0.me) || state.volatile.origins.contains_key(&call_id) {
+            return;
+        }
+        if let Call::Command {
+            request_id,
+            operation,
+            ..
+        } = &call
+        {
+            let sessions = &state.volatile.raft.store.sessions;
+            let known = match sessions.look(&request_id.client, *request_id, operation, u64::MAX) {
+                Seen::Fresh => None,
+                Seen::Done(reply) => Some(reply.clone()),
+                Seen::Conflict => Some(Reply::Conflict),
+                Seen::Forgotten => Some(Reply::Forgotten),
+            };
+            if let Some(reply) = known {
+                return self.answer(&mut state.volatile, origin, call_id, reply, out);
+            }
+        }
+        state.volatile.origins.insert(call_id, origin);
+        if let Some(index) = Self::inherited(state, &call)
+            && let Role::Leader(leader) = &mut state.volatile.raft.role
+            && !leader.waiting.contains_key(&index)
+        {
+            leader.waiting.insert(index, call_id);
+        } else {
+            self.run(state, out, |state, out| self.0.on_call(state, call, out));
+        }
+    }
+
+    /// The uncommitted entry that an earlier leader made for this call.
+    fn inherited(state: &State<Self>, call: &Call) -> Option<Index> {
+        let Call::Command {
+            request_id,
+            operation,
+            ..
+        } = call.clone()
+        else {
+            return None;
+        };
+        let command = Command::Apply {
+            request_id,
+            operation,
+        };
+        let mut index = state.volatile.raft.commit.next();
+        while state
+            .durable
+            .log
+            .get(index)
+            .filter(|it| it.term < state.durable.term)?
+            .command
+            != command
+        {
+            index = index.next();
+        }
+        Some(index)
+    }
+
+    fn answer(
+        &self,
+        volatile: &mut Volatile,
+        origin: NodeId,
+        call_id: CallId,
+        reply: Reply,
+        out: &mut Outbox<Self>,
+    ) {
+        if origin != self.0.me {
+            out.send(origin, Message::Answer(call_id, reply));
+        } else if volatile.pending.remove(&call_id).is_some() {
+            out.cancel_timer(Timer::Resend(call_id));
+            out.cancel_timer(Timer::GiveUp(call_id));
+            out.emit(Event::Replied { call_id, reply });
+        }
+    }
+
+    /// Runs a handler of Raft, and forwards all calls if that brings a new leader.
+    fn run(
+        &self,
+        state: &mut State<Self>,
+        out: &mut Outbox<Self>,
+        handler: impl FnOnce(&mut State<Raft>, &mut Outbox<Raft>),
+    ) {
+        let (leader, snapshot) = (self.leader(state), state.durable.snapshot.position);
+        let (durable, old) = (take(&mut state.durable), &mut state.volatile.raft);
+        let volatile = super::Volatile {
+            role: core::mem::replace(&mut old.role, Role::Follower { leader: None }),
+            store: take(&mut old.store),
+            receiving: old.receiving.take(),
+            ..*old
+        };
+        let (mut raft, mut inner) = (State { durable, volatile }, Outbox::default());
+        handler(&mut raft, &mut inner);
+        self.pass_on(&mut state.volatile, inner, out);
+        if SNAPSHOT_BYTES <= state.volatile.applied_bytes {
+            self.compact(&mut raft);
+        }
+        (state.durable, state.volatile.raft) = (raft.durable, raft.volatile);
+        if snapshot != state.durable.snapshot.position {
+            state.volatile.applied_bytes = 0;
+        }
+        if leader != self.leader(state) {
+            for call_id in state.volatile.pending.clone().keys() {
+                self.forward(state, *call_id, out);
+            }
+        }
+    }
+
+    /// Takes a snapshot now, and keeps as much of the log as if that were the usual distance.
+    fn compact(&self, state: &mut State<Raft>) {
+        let mut raft = self.0.clone();
+        if let Snapshots::Every {
+            entries,
+            kept,
+            kept_max,
+            ..
+        } = &mut raft.snapshots
+        {
+            let distance = state.volatile.commit.0 - state.durable.snapshot.position.index.0;
+            *entries = distance.max(1).try_into().unwrap_or(u32::MAX);
+            (*kept, *kept_max) = (entries.saturating_mul(2), entries.saturating_mul(32));
+        }
+        raft.compact(state);
+    }
+
+    /// Passes on the outputs of Raft. A call that it refuses or abandons stays pending at its origin.
+    fn pass_on(&self, volatile: &mut Volatile, mut inner: Outbox<Raft>, out: &mut Outbox<Self>) {
+        for output in inner.drain() {
+            match output {
+                Output::Send { to, message } => out.send(to, message),
+                Output::SetTimer(timer) => out.set_timer(Timer::Raft(timer)),
+                Output::CancelTimer(timer) => out.cancel_timer(Timer::Raft(timer)),
+                Output::Event(Event::Replied { call_id, reply }) => {
+                    match volatile.origins.remove(&call_id) {
+                        Some(origin) => self.answer(volatile, origin, call_id, reply, out),
+                        None => out.emit(Event::Replied { call_id, reply }),
+                    }
+                }
+                Output::Event(Event::Refused { call_id, .. } | Event::Abandoned { call_id })
+                    if volatile.origins.remove(&call_id).is_some() => {}
+                Output::Event(event) => {
+                    if let Event::Committed { entry, .. } = &event {
+                        volatile.applied_bytes =
+                            volatile.applied_bytes.saturating_add(entry.bytes());
+                    }
+                    out.emit(event);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The workloads of linearizable stores: `lin-kv`, `txn-list-append` and `txn-rw-register`.
+
+use quorate_machine::{NodeId, State};
+use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry, Outcome, Step};
+use serde_json::Value;
+
+use super::machine_node::{MachineWorkload, Started, failure, unexpected};
+use super::message::{Code, Failure, Message, Reply};
+use super::{Options, Workload};
+use crate::configuration::{Cluster, Protocol};
+use crate::served::{Answer, Command, Served, database::SERIAL};
+
+/// A workload, and the function that makes its machine.
+pub(super) struct Stored<M>(pub(super) Options, pub(super) fn(&Cluster, NodeId) -> M);
+
+fn transaction(steps: Vec<Step>) -> Command {
+    Command::Batch(Batch::new(crate::clock::now(), [steps.into()].into()))
+}
+
+fn parse(json: &[u8]) -> Result<Value, Failure> {
+    serde_json::from_slice(json).map_err(|_| unexpected())
+}
+
+impl<M> Stored<M> {
+    fn has_lists(&self) -> bool {
+        self.0.workload == Workload::TxnListAppend
+    }
+
+    /// A step such as `["append", 1, 2]`. A list is stored as its elements, each after a comma.
+    fn step(&self, step: &Value) -> Option<Step> {
+        let [function, key, value] = &step.as_array()?[..] else {
+            return None;
+        };
+        let action = match (function.as_str()?, self.has_lists()) {
+            ("r", _) => Action::Get,
+            ("append", true) => Action::Append(format!(",{value}").into()),
+            ("w", false) => Action::Set(value.to_string().into(), Condition::Always, Expiry::Never),
+            _ => return None,
+        };
+        Some((key.to_string().into(), action))
+    }
+
+    fn committed(&self, mut steps: Value, outcomes: &[Outcome]) -> Result<Reply, Failure> {
+        for (at, outcome) in outcomes.iter().enumerate() {
+            steps[at][2] = match outcome {
+                Outcome::Nil => Value::Null,
+                Outcome::Value(list) if self.has_lists() => {
+                    parse(&[b"[", &list[1..], b"]"].concat())?
+                }
+                Outcome::Value(value) => parse(value)?,
+                Outcome::Flag(_) | Outcome::Number(_) => continue,
+                Outcome::Keys(..) | Outcome::NotANumber | Outcome::TooLong => {
+                    return Err(unexpected());
+                }
+            };
+        }
+        Ok(Reply::with("txn_ok", "txn", steps))
+    }
+}
+
+impl<M: Served> MachineWorkload for Stored<M> {
+    type Machine = M;
+    type RequestKind = Message;
+
+    fn machine(&self, cluster: &Cluster, node: NodeId) -> M {
+        self.1(cluster, node)
+    }
+
+    fn begin(&self, request: &Message, _: &State<M>) -> Result<Started<Message>, Failure> {
+        let Options {
+            workload, protocol, ..
+        } = self.0;
+        let level = if protocol == Protocol::Database {
+            SERIAL
+        } else {
+            ""
+        };
+        let key = || request.json("key").map(|key| key + level);
+        let command = match (request.kind(), workload == Workload::LinKv) {
+            ("read", true) => Command::Get { key: key()? },
+            ("write", true) => Command::Set {
+                key: key()?,
+                value: request.json("value")?,
+            },
+            ("cas", true) if protocol.has_keyspace() => {
+                let condition = Condition::Equals(request.json("from")?.into());
+                let swap = Action::Set(request.json("to")?.into(), condition, Expiry::Never);
+                transaction(vec![(key()?.into(), Action::Length), (key()?.into(), swap)])
+            }
+            ("cas", true) => Command::CompareAndSwap {
+                key: key()?,
+                expected: Some(request.json("from")?),
+                new: request.json("to")?,
+            },
+            ("txn", false) => {
+                let steps = request
+                    .field("txn")?
+                    .as_array()
+                    .and_then(|steps| steps.iter().map(|step| self.step(step)).collect());
+                transaction(steps.ok_or_else(|| {
+                    Failure::malformed("`txn` is not a list of this workload's steps")
+                })?)
+            }
+            _ => return Err(request.unknown()),
+        };
+        Ok(Started::Command(command, request.clone()))
+    }
+
+    fn reply(&self, request: &Message, mut answer: Answer, _: &State<M>) -> Result<Reply, Failure> {
+        if let Answer::Batch(verdicts) = &answer {
+            answer = match (request.kind(), verdicts.first().map(|it| it.as_deref())) {
+                ("txn", Some(Ok(outcomes))) => {
+                    return self.committed(request.field("txn")?.clone(), outcomes);
+                }
+                (_, Some(Ok([Outcome::Nil, _]))) => Answer::Value(None),
+                (_, Some(Ok([_, Outcome::Flag(flag)]))) => Answer::Swapped(*flag),
+                _ => Answer::Refused("the transaction is too large".into()),
+            };
+        }
+        match (request.kind(), answer) {
+            ("read", Answer::Value(Some(json))) => {
+                Ok(Reply::with("read_ok", "value", parse(json.as_bytes())?))
+            }
+            ("write", Answer::Done) => Ok(Reply::of("write_ok")),
+            ("cas", Answer::Swapped(true)) => Ok(Reply::of("cas_ok")),
+            ("cas", Answer::Swapped(false)) => Err(Failure::new(
+                Code::PreconditionFailed,
+                "the key does not have that value",
+            )),
+            (_, Answer::Value(None)) => {
+                Err(Failure::new(Code::KeyDoesNotExist, "the key has no value"))
+            }
+            (_, answer) => Err(failure(answer)),
+        }
+    }
+}
