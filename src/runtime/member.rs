@@ -17,7 +17,7 @@ use super::roster::Roster;
 use super::served::{Command, Served};
 use super::transport::{Chaos, MEMBERS_MAX, Socket};
 use quorate_machine::{NodeId, NodeSet, State};
-use quorate_protocols::values::{bytes::Bytes, keyspace::Keyspace};
+use quorate_protocols::values::{bytes::Bytes, keyspace::Keyspace, kv};
 use std::sync::mpsc::SyncSender;
 
 /// The bytes of a fetched page. In hexadecimal they fit one reply.
@@ -34,6 +34,8 @@ pub struct Member<M: Served, F, S> {
     fetches: BTreeMap<u64, std::vec::IntoIter<u8>>,
     /// A step of a replacement. It waits until the disk has everything, and all other input waits for it.
     barrier: Option<Request>,
+    /// During a rolling upgrade: true if no batch was executed before it, so that older members can still follow.
+    pub(crate) spares_older: Option<bool>,
 }
 
 /// The reason why a member takes no part: it sends no messages, and executes no commands.
@@ -110,6 +112,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             exports: BTreeMap::new(),
             fetches: BTreeMap::new(),
             barrier: None,
+            spares_older: None,
         })
     }
 
@@ -136,6 +139,13 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             roster.set_membership(membership);
         }
         self.requests.watch_clock(now);
+        let has_no_batch = || {
+            !M::requests(self.state())
+                .iter()
+                .any(|it| matches!(it.1.reply, kv::Reply::Batch(_)))
+        };
+        let is_upgrading = self.roster().is_some_and(Roster::is_upgrading);
+        self.spares_older = is_upgrading.then(|| self.spares_older.unwrap_or_else(has_no_batch));
         if self.barrier.is_some() && !self.drain(&clock)? {
             return Ok(None);
         }
@@ -419,6 +429,12 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         command: Command,
         reply_to: SyncSender<Reply>,
     ) -> Result<Option<M::Call>, Stop> {
+        if self.spares_older == Some(true)
+            && let Some(referral) = M::referral(self.state())
+        {
+            let _ = reply_to.try_send(Reply::Answer(referral));
+            return Ok(None);
+        }
         let recorded = self.event_loop.io().recorder.is_some();
         let asked = recorded.then(|| command.clone());
         let node = (self.event_loop.machine(), self.event_loop.state());

@@ -114,7 +114,7 @@ pub type Wake = Arc<dyn Fn() + Send + Sync>;
 /// The state that all connections share.
 struct Shared {
     settings: ConnectionSettings,
-    has_keyspace: bool,
+    has_keyspace: Cell<bool>,
     queue: RefCell<queue::Queue>,
     cursors: Cursors,
 }
@@ -145,10 +145,9 @@ impl Listener {
                 Ok(())
             })?;
         }
-        let has_keyspace = locked(&settings.cluster).protocol.has_keyspace();
         let shared = Rc::new(Shared {
             settings,
-            has_keyspace,
+            has_keyspace: Cell::new(false),
             queue: RefCell::default(),
             cursors: Rc::default(),
         });
@@ -158,6 +157,11 @@ impl Listener {
             all_output: Rc::default(),
             shared,
         })
+    }
+
+    /// Chooses between batches, and commands on single keys.
+    pub(crate) fn use_keyspace(&self, has_keyspace: bool) {
+        self.shared.has_keyspace.set(has_keyspace);
     }
 
     /// Takes the events of a wait. None may be missed.
@@ -381,7 +385,7 @@ impl Connection {
     }
 
     fn names(&self) -> impl Iterator<Item = &'static str> {
-        let names = if self.shared.has_keyspace {
+        let names = if self.shared.has_keyspace.get() {
             [NAMES, "MULTI EXEC DISCARD WATCH UNWATCH", OTHER_NAMES]
         } else {
             [TEXT_NAMES, "PING ECHO", OTHER_NAMES]

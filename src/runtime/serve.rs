@@ -377,6 +377,9 @@ impl Driver<'_> {
         let mut has_warned = false;
         while !self.stop.load(Ordering::Relaxed) {
             self.heartbeat.fetch_add(1, Ordering::Relaxed);
+            listener.use_keyspace(
+                M::keyspace(member.state()).is_some() && member.spares_older != Some(true),
+            );
             listener.poll();
             let batches = member.event_loop().io().transport.counters.batches;
             let now = self.started.elapsed();

@@ -115,6 +115,11 @@ pub trait Served: Operated {
     fn executed(_: &Self::Event) -> Option<(u64, String)> {
         None
     }
+    /// The answer in place of forwarding a command, while the leader may be too old to take it.
+    fn referral(_: &State<Self>) -> Option<Answer> {
+        None
+    }
+
     /// True of a short message that is worth repeating while the disk holds back new ones.
     fn is_heartbeat(_: &Self::Message) -> bool {
         false

@@ -86,7 +86,7 @@ impl Pipeline {
 impl Connection {
     /// The plan of a command, unless it is one that the connection handles alone.
     pub(super) async fn plan(&mut self, name: &str, words: &[Bytes]) -> Option<Plan> {
-        let (pipeline, has_keyspace) = (&mut self.pipeline, self.shared.has_keyspace);
+        let (pipeline, has_keyspace) = (&mut self.pipeline, self.shared.has_keyspace.get());
         let reply = match (name, words, pipeline.open.queued.is_some()) {
             ("QUIT", ..) => return None,
             ("EXEC" | "DISCARD", [], false) => error(&format!("ERR {name} without MULTI")),
@@ -104,7 +104,7 @@ impl Connection {
                     pipeline.refuse(NO_TRANSACTIONS)
                 }
             }
-            (_, _, true) if !has_keyspace => error(NO_TRANSACTIONS),
+            (_, _, true) if !has_keyspace => pipeline.refuse(NO_TRANSACTIONS),
             _ if !has_keyspace && !matches!(name, "PING" | "ECHO") => return None,
             ("MULTI" | "WATCH", _, true) => {
                 error(&format!("ERR {name} inside MULTI is not allowed"))

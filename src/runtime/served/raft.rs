@@ -87,6 +87,11 @@ impl Served for Server {
         })
     }
 
+    fn referral(state: &State<Self>) -> Option<Answer> {
+        let leads = matches!(state.volatile.raft.role, Role::Leader(_));
+        (!leads).then(|| Answer::NotLeader(leader(state)))
+    }
+
     fn is_heartbeat(message: &Message) -> bool {
         let is_short = |entry: &Entry<_>| entry.command == raft::Command::NoOp;
         matches!(message, Message::AppendEntries { entries, .. } if entries.iter().all(is_short))
