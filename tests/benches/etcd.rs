@@ -293,6 +293,8 @@ impl Quorate {
                 .expect("a connection");
             let (mut request, expected) = (Vec::new(), reply.repeat(pipeline));
             for key in client..client + pipeline {
+                // The pipelines have written 16 keys in both clusters.
+                let key = if command == "GET" { key % 16 } else { key };
                 write_request(
                     &[&[command, &format!("key{key:03}")], value].concat(),
                     &mut request,
