@@ -24,6 +24,7 @@ pub enum Command {
         alias = "cluster",
         after_help = "Examples:\n  cargo simulator simulate-cluster raft --seeds 10000\n  \
                       cargo simulator simulate-cluster raft --seeds 1 --from 7 --log\n  \
+                      cargo simulator simulate-cluster gossip --members 1000\n  \
                       cargo simulator simulate-cluster log --mutant no-flush"
     )]
     SimulateCluster(SimulateArguments),
@@ -86,9 +87,9 @@ pub struct SimulateArguments {
     /// The protocols, as in `quorate serve --protocol` [default: all]
     #[arg(value_parser = Protocol::from_name)]
     protocols: Vec<Protocol>,
-    /// The number of seeds.
-    #[arg(long, default_value_t = 1_000)]
-    seeds: u64,
+    /// The number of seeds [default: 1000; with --members, 3]
+    #[arg(long)]
+    seeds: Option<u64>,
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
@@ -101,6 +102,9 @@ pub struct SimulateArguments {
     /// Print how many seeds catch each seeded bug, by protocol.
     #[arg(long, alias = "sabotages")]
     mutants: bool,
+    #[cfg(feature = "built-in")]
+    #[command(flatten)]
+    many: crate::many::Arguments,
 }
 
 #[derive(Args)]
@@ -154,7 +158,16 @@ impl Command {
 
 fn run(command: Command, registry: &[check::Protocol]) -> Result<ExitCode, String> {
     match command {
-        Command::SimulateCluster(arguments) => return Ok(simulate(arguments)),
+        Command::SimulateCluster(arguments) => {
+            #[cfg(feature = "built-in")]
+            if let Some(members) = arguments.many.members {
+                let seeds =
+                    arguments.from..arguments.from.saturating_add(arguments.seeds.unwrap_or(3));
+                let has_reached_all = arguments.many.run(&arguments.protocols, members, seeds)?;
+                return Ok(ExitCode::from(u8::from(!has_reached_all)));
+            }
+            return Ok(simulate(arguments));
+        }
         #[cfg(feature = "built-in")]
         Command::Scenario {
             scenarios,
@@ -204,8 +217,9 @@ fn simulate(arguments: SimulateArguments) -> ExitCode {
         log,
         mutant,
         mutants,
+        ..
     } = arguments;
-    let seeds = from..from.saturating_add(seeds);
+    let seeds = from..from.saturating_add(seeds.unwrap_or(1_000));
 
     if protocols.is_empty() {
         protocols.extend(Protocol::registered());

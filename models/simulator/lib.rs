@@ -1,6 +1,7 @@
 //! Tests the deployed runtime under faults. The models check the protocols, this crate what runs them.
 //!
 //! - [`cluster`] simulates whole clusters in one thread, with clock, network and disks drawn from a seed.
+//! - `many` measures gossip and SWIM with up to 1,000 members.
 //! - [`nemesis`] injects faults into clusters of real processes.
 //! - [`trace_replay`] lets real processes replay a counterexample of the model checker.
 //! - [`recordings`] replays what members recorded, and checks the history of their clients.
@@ -14,6 +15,8 @@
 pub mod cli;
 pub mod cluster;
 mod history;
+#[cfg(feature = "built-in")]
+pub mod many;
 pub mod nemesis;
 pub mod program;
 pub mod recordings;

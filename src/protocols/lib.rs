@@ -59,6 +59,7 @@ pub mod values {
     pub mod bytes;
     pub mod clock;
     pub mod crdt;
+    pub mod group;
     pub mod keyspace;
     pub mod kv;
     pub mod merkle;

@@ -246,7 +246,9 @@ impl Membership {
 
     /// The workers that SWIM believes alive, this node included.
     pub fn seen(&self, volatile: &swim::Volatile) -> NodeSet {
-        let mut seen = self.swim.live(volatile).intersection(self.workers());
+        let mut seen = self
+            .workers()
+            .intersection(self.swim.live(volatile).collect());
         seen.insert(self.swim.me);
         seen
     }

@@ -4,8 +4,6 @@ use std::any::Any;
 use std::ops::RangeInclusive;
 use std::sync::Mutex;
 
-use quorate_protocols::storage::gossip;
-
 use super::locked;
 
 struct Registration {
@@ -168,8 +166,8 @@ impl Protocol {
             | Self::CapCp
             | Self::CapAp
             | Self::Causal
+            | Self::Gossip
             | Self::Database => 1..=64,
-            Self::Gossip => 1..=gossip::MEMBERS_MAX,
             // Enough for one Byzantine member; few enough for a new-view message to fit its limit.
             Self::Pbft => 4..=25,
             // A store and a cache; a log and a batcher.

@@ -1,25 +1,28 @@
-//! Gossip: the laws of every machine, refusals, and the size of messages.
+//! Gossip: the laws of every machine, refusals, trees, the cost of repairs, and random schedules beyond the worlds.
+
+use std::collections::{BTreeSet, VecDeque};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_checker::laws::{self, Move};
-use quorate_machine::{CallId, Input, NodeId, NodeSet};
+use quorate_machine::{CallId, Input, Machine as _, NodeId, Output, State, boot};
 use quorate_protocols::storage::gossip::{
-    Call, Cell, Conflicts, Cursor, Event, Exchange, Gossip, KEY_BYTES_MAX, MEMBERS_MAX, Message,
-    Overwrites, Refusal, SIBLINGS_MAX, Timer, VALUE_BYTES_MAX, Value,
+    Batch, Call, Cell, Conflicts, Cursor, Digest, Durable, Event, Exchange, Gossip, KEY_BYTES_MAX,
+    Message, Overwrites, Refusal, SIBLINGS_MAX, Side, Timer, Update, VALUE_BYTES_MAX, Value,
 };
 use quorate_protocols::values::clock::{Dot, Vector, Version};
+use quorate_protocols::values::group::Group;
 
-use crate::harness::{any_move, events_in, node, outputs_of};
+use crate::harness::{any_move, events_in, give, node, outputs_of};
 
 fn machine(members: usize, conflicts: Conflicts) -> Gossip {
     Gossip {
-        me: NodeId(0),
-        members: NodeSet::first(members),
         conflicts,
-        exchange: Some(Exchange::PushPull),
         batch_max: 2,
-        interest: 1,
+        block_size: 3,
+        radix: 2,
+        retries_max: 1,
+        ..Gossip::new(NodeId(0), Group::first(members))
     }
 }
 
@@ -106,37 +109,227 @@ fn a_write_is_later_than_what_its_client_read_elsewhere() {
     assert_eq!(*dot, Dot { node, counter });
 }
 
-/// A datagram has 1,200 bytes, of which a frame takes less than a tenth.
 #[test]
-fn the_longest_messages_fit_a_datagram() {
-    let members = NodeSet::first(MEMBERS_MAX).iter();
-    let longest: Vector = members.map(|node| (node, u64::MAX - 1)).collect();
-    let key = "k".repeat(KEY_BYTES_MAX);
-    let (node, counter) = (NodeId(15), u64::MAX);
-    let dot = Dot { node, counter };
-    let version = Version {
-        dot,
-        past: longest.clone(),
-        value: Some("v".repeat(VALUE_BYTES_MAX)),
-    };
-    let cell = Cell::try_from(vec![version.clone()]).expect("one version is a cell");
-    let after = (key.clone(), dot);
-    let delta = Message::Delta {
-        question: longest.clone(),
-        upto: longest.clone(),
-        versions: vec![(key.clone(), version)],
-        more: Some(after.clone()),
-    };
-    let upto = longest.clone();
-    let digest = Message::Digest {
-        exchange: Exchange::PushPull,
-        seen: longest,
-        resume: Some(Cursor { upto, after }),
-    };
-    for message in [delta, digest, Message::Fetched { key, cell }] {
-        let bytes = postcard::to_stdvec(&message).expect("it can be encoded");
-        assert!(bytes.len() <= 1_100, "{} bytes", bytes.len());
+fn trees_span_all_with_small_views_and_tours_visit_all() {
+    for count in (1..40).chain([216, 217, 1_000]) {
+        let (group, me) = (Group::first(count), NodeId(count as u64 / 3));
+        let depth = (0..5).find(|it| count <= 6_usize.pow(*it)).unwrap();
+        let (mut level, mut all) = (vec![me], vec![me]);
+        for _ in 0..depth {
+            for parent in std::mem::take(&mut level) {
+                let children = group.children(6, me, parent);
+                assert!(
+                    children
+                        .iter()
+                        .all(|it| group.parent(6, me, *it) == Some(parent))
+                );
+                level.extend(children);
+            }
+            all.extend(&level);
+        }
+        all.sort_unstable();
+        assert_eq!(all, group.ids());
+        let view: BTreeSet<_> = all
+            .iter()
+            .flat_map(|root| group.children(6, *root, me))
+            .collect();
+        assert!(view.len() <= 19.min(5 * depth as usize));
+        let tour = std::iter::successors(group.next_peer(me, None), |it| {
+            group.next_peer(me, Some(*it))
+        });
+        assert_eq!(
+            tour.take(count - 1)
+                .chain([me])
+                .collect::<BTreeSet<_>>()
+                .len(),
+            count
+        );
     }
+}
+
+/// The first members of a group, with their timers and the messages on their way.
+#[derive(Default)]
+struct Cluster {
+    nodes: Vec<(Gossip, State<Gossip>)>,
+    timers: BTreeSet<(usize, Timer)>,
+    network: VecDeque<(usize, Input<Gossip>)>,
+}
+
+impl Cluster {
+    fn new(machine: &Gossip, count: usize) -> Self {
+        let mut cluster = Self::default();
+        for (at, &me) in machine.members.ids()[..count].iter().enumerate() {
+            let state = boot(machine, Durable::default()).state;
+            cluster.nodes.push((
+                Gossip {
+                    me,
+                    ..machine.clone()
+                },
+                state,
+            ));
+            cluster.restart(at);
+        }
+        cluster
+    }
+
+    fn restart(&mut self, at: usize) {
+        let (machine, state) = &mut self.nodes[at];
+        let booted = boot(machine, state.durable.clone());
+        *state = booted.state;
+        self.timers.retain(|it| it.0 != at);
+        self.perform(at, booted.sealed.timers().cloned().collect());
+    }
+
+    fn give(&mut self, at: usize, input: Input<Gossip>) -> Vec<Event> {
+        let (machine, state) = &mut self.nodes[at];
+        let outputs = give(machine, state, input);
+        self.perform(at, outputs.clone());
+        events_in(outputs)
+    }
+
+    fn perform(&mut self, at: usize, outputs: Vec<Output<Gossip>>) {
+        let from = NodeId(at as u64);
+        for output in outputs {
+            match output {
+                Output::Send { to, message } => self
+                    .network
+                    .push_back((to.0.try_into().unwrap(), Input::Message { from, message })),
+                Output::SetTimer(timer) => _ = self.timers.insert((at, timer)),
+                Output::CancelTimer(timer) => _ = self.timers.remove(&(at, timer)),
+                Output::Event(_) => {}
+            }
+        }
+    }
+
+    fn fire(&mut self, is_due: impl Fn(usize) -> bool) {
+        for timer in self.timers.clone() {
+            if is_due(timer.0) && self.timers.remove(&timer) {
+                self.give(timer.0, Input::Timer(timer.1));
+            }
+        }
+    }
+
+    /// Delivers all messages to the first nodes. Returns their lengths.
+    fn settle(&mut self, running: usize) -> Vec<usize> {
+        let mut lengths = Vec::new();
+        while let Some((to, input)) = self.network.pop_front() {
+            lengths.push(postcard::to_stdvec(&input).unwrap().len());
+            if to < running {
+                self.give(to, input);
+            }
+        }
+        lengths
+    }
+}
+
+#[test]
+fn an_exchange_costs_the_difference_whatever_the_clocks_did() {
+    let machine = Gossip {
+        is_eager: false,
+        ..Gossip::new(NodeId(0), Group::first(1_000))
+    };
+    let mut cluster = Cluster::new(&machine, 2);
+    let mut exchange = |puts: Vec<(usize, Call)>| {
+        cluster.give(0, Input::Timer(Timer::Gossip(NodeId(1))));
+        for (at, put) in puts {
+            cluster.give(at, Input::Call(put));
+        }
+        let lengths = cluster.settle(2);
+        assert_eq!(cluster.nodes[0].1.durable, cluster.nodes[1].1.durable);
+        // A batch has up to 16 datagrams of 1,200 bytes, of which a frame takes less than a tenth.
+        assert!(lengths.iter().all(|bytes| *bytes <= 16 * 1_100));
+        (lengths.len(), lengths.iter().sum::<usize>())
+    };
+    let value = "v".repeat(VALUE_BYTES_MAX);
+    let long = |key: usize| {
+        (
+            key % 2,
+            put(
+                0,
+                &format!("{key:KEY_BYTES_MAX$}"),
+                &value,
+                Overwrites::Local,
+            ),
+        )
+    };
+    let all = exchange((0..1_000).map(long).collect());
+    assert!(matches!(all, (..80, ..500_000)), "{all:?}");
+    let leap = Overwrites::Read([(NodeId(1), 1 << 60)].into_iter().collect());
+    assert!(matches!(
+        exchange(vec![(1, put(0, "x", "A", leap))]),
+        (4, ..200)
+    ));
+    assert_eq!(exchange(Vec::new()).0, 1);
+}
+
+/// Runs six nodes with four keys through writes, deletes, restarts, and messages in any order, and then without
+/// faults. All must end with the values that no write superseded, and without tombstones.
+fn converges(conflicts: Conflicts, moves: Vec<(u8, usize, usize)>) {
+    let (mut cluster, mut writes) = (Cluster::new(&machine(6, conflicts), 6), Vec::new());
+    for (kind, at, choice) in moves {
+        match kind {
+            0..4 => {
+                let (key, overwrites) = ((choice % 4).to_string(), Overwrites::Local);
+                let value = (kind > 0).then(|| writes.len().to_string());
+                let call = match &value {
+                    Some(value) => put(0, &key, value, overwrites),
+                    None => Call::Delete {
+                        call_id: 0,
+                        key: key.clone(),
+                        overwrites,
+                    },
+                };
+                let Some(Event::Done { dot, past, .. }) = cluster.give(at, Input::Call(call)).pop()
+                else {
+                    panic!("refused")
+                };
+                writes.push((key, Version { dot, past, value }));
+            }
+            4 => cluster.restart(at),
+            5..20 => cluster.fire(|it| it == at),
+            // Mostly a recent message; sometimes a copy stays, to arrive much later.
+            _ => {
+                if let Some((to, input)) = cluster.network.remove(
+                    cluster
+                        .network
+                        .len()
+                        .saturating_sub(1 + (choice >> (2 * at))),
+                ) {
+                    if kind < 30 {
+                        cluster.network.push_front((to, input.clone()));
+                    }
+                    cluster.give(to, input);
+                }
+            }
+        }
+    }
+    let mut late = std::mem::take(&mut cluster.network);
+    // First without the last node.
+    for running in [5, 6] {
+        for _ in 0..15 {
+            cluster.fire(|at| at < running);
+            cluster.settle(running);
+        }
+        let values = cluster.nodes[..running]
+            .iter()
+            .map(|it| ["0", "1", "2", "3"].map(|key| it.1.durable.values(key)));
+        assert_eq!(values.collect::<BTreeSet<_>>().len(), 1);
+    }
+    cluster.network.append(&mut late);
+    cluster.settle(6);
+    let left = writes.iter().filter(|(key, old)| {
+        old.value.is_some()
+            && !writes
+                .iter()
+                .any(|(other, new)| key == other && conflicts.is_superseded(old, new))
+    });
+    let left: BTreeSet<Dot> = left.map(|it| it.1.dot).collect();
+    for (machine, state) in &cluster.nodes {
+        let stored = state.durable.cells.values().flat_map(Cell::versions);
+        assert_eq!(stored.map(|it| it.dot).collect::<BTreeSet<_>>(), left);
+        assert!(machine.holds(state));
+    }
+    assert_eq!(cluster.timers.len(), 6, "only anti-entropy goes on");
 }
 
 fn time() -> impl Strategy<Value = u64> {
@@ -179,31 +372,57 @@ fn exchange() -> impl Strategy<Value = Exchange> {
     ]
 }
 
-fn after() -> impl Strategy<Value = (String, Dot)> {
-    (key(), node(), time()).prop_map(|(key, node, counter)| (key, Dot { node, counter }))
+fn update() -> impl Strategy<Value = Update> {
+    (node(), time(), time(), vec((key(), cell()), 0..4)).prop_map(|(origin, after, upto, cells)| {
+        Update {
+            origin,
+            after,
+            upto,
+            cells,
+        }
+    })
+}
+
+fn side() -> impl Strategy<Value = Side> {
+    let any = (time(), time()).prop_map(|(closed, acknowledged)| Side {
+        closed,
+        acknowledged,
+    });
+    prop_oneof![Just(Side::default()), any]
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    let resume = proptest::option::of((vector(), after()));
-    let versions = vec((key(), version()), 0..4);
+    let cursor = (time(), time()).prop_map(|(upto, until)| Cursor { upto, until });
+    let batch = prop_oneof![
+        Just(Batch::Only),
+        Just(Batch::Last),
+        time().prop_map(Batch::Until)
+    ];
+    let block = prop_oneof![0..2_usize, any::<usize>()];
     prop_oneof![
-        3 => (exchange(), vector(), resume).prop_map(|(exchange, seen, resume)| Message::Digest {
-            exchange,
-            seen,
-            resume: resume.map(|(upto, after)| Cursor { upto, after }),
+        update().prop_map(Message::Push),
+        node().prop_map(Message::Ack),
+        vec(time(), 0..3).prop_map(Message::Summary),
+        (exchange(), block, vector(), vector()).prop_map(|(exchange, block, seen, strays)| {
+            Message::Digest(Digest {
+                exchange,
+                block,
+                seen,
+                strays: strays.into(),
+            })
         }),
-        6 => (vector(), vector(), versions, proptest::option::of(after())).prop_map(
-            |(question, upto, versions, more)| Message::Delta {
-                question,
-                upto,
-                versions,
-                more
-            }
-        ),
-        1 => (key(), vector()).prop_map(|(key, context)| Message::Rumour { key, context }),
-        1 => (key(), vector()).prop_map(|(key, context)| Message::Known { key, context }),
-        1 => key().prop_map(|key| Message::Fetch { key }),
-        2 => (key(), cell()).prop_map(|(key, cell)| Message::Fetched { key, cell }),
+        (version(), proptest::option::of(cursor)).prop_map(|(it, cursor)| Message::Fetch {
+            after: it.dot,
+            is_bulk: false,
+            cursor
+        }),
+        (update(), batch).prop_map(|(update, batch)| Message::Delta(update, batch)),
+        (time(), side()).prop_map(|(wanted, known)| Message::Sweep { wanted, known }),
+        (side(), side(), vector()).prop_map(|(known, side, seen)| Message::Report {
+            known,
+            side,
+            seen
+        }),
     ]
 }
 
@@ -228,7 +447,14 @@ fn call() -> impl Strategy<Value = Call> {
 }
 
 fn timer() -> impl Strategy<Value = Timer> {
-    node().prop_flat_map(|peer| prop_oneof![Just(Timer::Gossip(peer)), Just(Timer::Rumour(peer))])
+    node().prop_flat_map(|peer| {
+        prop_oneof![
+            Just(Timer::Gossip(peer)),
+            Just(Timer::Bypass(peer, NodeId(0))),
+            Just(Timer::Repair(peer)),
+            Just(Timer::Sweep)
+        ]
+    })
 }
 
 fn one_move() -> impl Strategy<Value = Move<Gossip>> {
@@ -237,9 +463,15 @@ fn one_move() -> impl Strategy<Value = Move<Gossip>> {
 
 proptest! {
     #[test]
+    fn six_nodes_converge(moves in vec((0..100_u8, 0..6_usize, 0..256_usize), 0..1_000)) {
+        converges(Conflicts::Siblings, moves.clone());
+        converges(Conflicts::LastWriterWins, moves);
+    }
+
+    #[test]
     fn the_laws_of_every_machine_hold(
         me in 0..4_u64,
-        members in 1..4_usize,
+        members in 1..6_usize,
         siblings in any::<bool>(),
         moves in vec(one_move(), 0..60),
     ) {

@@ -18,7 +18,7 @@ fn machine(me: u64) -> Membership {
     Membership {
         swim: Swim {
             me,
-            members: workers,
+            members: workers.into(),
             seeds: NodeSet::EMPTY,
             helpers: 1,
             updates_max: 4,
@@ -26,6 +26,7 @@ fn machine(me: u64) -> Membership {
             health_max: 1,
             period_ms: 100,
             suspicion_periods: 4,
+            confirmations_max: 0,
             announce_periods: 4,
         },
         singleton: Singleton {
@@ -85,10 +86,7 @@ impl Node {
     }
 
     fn learn(&mut self, member: u64, status: Status, incarnation: u64) -> &mut Self {
-        let member_state = MemberState {
-            incarnation,
-            status,
-        };
+        let member_state = MemberState::new(status, incarnation);
         let states: MemberStates = [(NodeId(member), member_state)].into_iter().collect();
         let message = Message::Swim(swim::Message::Leave { states });
         let from = NodeId((self.machine.swim.me.0 + 1) % 3);
@@ -217,10 +215,8 @@ fn swim_message() -> impl Strategy<Value = swim::Message> {
         Just(Status::Dead),
         Just(Status::Left),
     ];
-    let member_state = (status, 0..4_u64).prop_map(|(status, incarnation)| MemberState {
-        incarnation,
-        status,
-    });
+    let member_state =
+        (status, 0..4_u64).prop_map(|(status, incarnation)| MemberState::new(status, incarnation));
     let states = vec((id(), member_state), 0..4).prop_map(MemberStates::from_iter);
     (states, 0..4_u64, id(), id(), 0..4_u8).prop_map(|(states, number, target, origin, kind)| {
         match kind {

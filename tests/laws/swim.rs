@@ -8,13 +8,14 @@ use proptest::prelude::*;
 use quorate_checker::laws::{self, Move};
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, State, Step, boot, step};
 use quorate_protocols::membership::swim::{
-    Call, Durable, Event, MEMBERS_MAX, MemberState, MemberStates, Message, Status, Swim, Timer,
+    Call, Durable, Event, MemberState, MemberStates, Message, Status, Swim, Timer,
 };
+use quorate_protocols::values::group::Group;
 
 fn machine(me: u64, members: usize) -> Swim {
     Swim {
         me: NodeId(me),
-        members: NodeSet::first(members),
+        members: Group::first(members),
         seeds: NodeSet::EMPTY,
         helpers: 2,
         updates_max: 4,
@@ -22,6 +23,7 @@ fn machine(me: u64, members: usize) -> Swim {
         health_max: 2,
         period_ms: 1_000,
         suspicion_periods: 5,
+        confirmations_max: 2,
         announce_periods: 10,
     }
 }
@@ -94,10 +96,7 @@ fn probe(peer: u64) -> Timer {
 }
 
 fn at(status: Status, incarnation: u64) -> MemberState {
-    MemberState {
-        incarnation,
-        status,
-    }
+    MemberState::new(status, incarnation)
 }
 
 /// §4.2, as in memberlist: a state is overridden by one of a later incarnation, or by a worse one of the
@@ -276,33 +275,55 @@ fn an_accusation_in_the_last_incarnation_cannot_be_refuted() {
 
 /// A datagram has 1,200 bytes, less than a tenth of them for the frame.
 #[test]
-fn a_whole_view_fits_a_datagram() {
-    let states: MemberStates = (0..MEMBERS_MAX)
-        .map(|node| (NodeId(node), at(Status::Left, u64::MAX)))
-        .collect();
-    let held = Some(at(Status::Dead, u64::MAX));
-    let (target, origin, number) = (NodeId(63), NodeId(62), u64::MAX);
-    let view = Message::View {
-        held,
-        states: states.clone(),
-    };
-    let ack = Message::Ack {
-        target,
-        origin,
-        number,
-        states,
-    };
-    for message in [view, ack] {
-        let bytes = postcard::to_stdvec(&message).expect("a message can be encoded");
-        assert!(bytes.len() <= 1_100, "{} bytes", bytes.len());
+fn a_ping_among_1000_members_fits_a_datagram_and_needs_two_timers() {
+    let mut member = Member::new(Swim::new(NodeId(0), Group::first(1_000)));
+    assert_eq!(
+        member
+            .outputs
+            .iter()
+            .filter(|it| matches!(it, Output::SetTimer(_)))
+            .count(),
+        2
+    );
+    for node in 800..1_000 {
+        member.receive(node, message_about(node, at(Status::Suspect, u64::MAX)));
     }
+    let bytes = postcard::to_stdvec(&member.fire(probe(999)).sent()).expect("plain data");
+    assert!(
+        (800..=1_100).contains(&bytes.len()),
+        "{} bytes",
+        bytes.len()
+    );
+}
+
+#[test]
+fn each_confirmation_halves_a_suspicion_and_restarts_no_timer() {
+    let timer = Timer::Suspicion { peer: NodeId(1) };
+    for (confirmations, timeouts) in [(0, 4), (1, 2), (2, 1)] {
+        let (mut member, mut suspect) = (Member::new(machine(0, 5)), at(Status::Suspect, 0));
+        member.receive(2, message_about(1, suspect));
+        suspect.confirmations = confirmations;
+        member.receive(2, message_about(1, suspect));
+        assert!(!member.outputs.contains(&Output::SetTimer(timer.clone())));
+        let is_dead =
+            |_: &u8| member.fire(timer.clone()).member_state(1) == Some(at(Status::Dead, 0));
+        assert_eq!((1..9).find(is_dead), Some(timeouts));
+    }
+}
+
+#[test]
+fn a_restarted_member_of_a_large_group_asks_for_views() {
+    let sealed = boot(&machine(0, 100), Durable { next: 1 }).sealed;
+    let asked = sealed
+        .timers()
+        .filter(|it| matches!(it, Output::SetTimer(Timer::Announce { .. })));
+    assert_eq!(asked.count(), 2);
 }
 
 /// A joining member knows one seed, and learns the other members from it.
 #[test]
 fn a_joining_member_contacts_its_seed_until_it_answers() {
     let machine = Swim {
-        members: NodeSet::EMPTY,
         seeds: NodeSet::first(1),
         ..machine(2, 0)
     };
@@ -358,7 +379,11 @@ fn member_state() -> impl Strategy<Value = MemberState> {
         Just(Status::Left),
     ];
     let incarnation = prop_oneof![8 => 0..4_u64, 1 => Just(u64::MAX), 1 => any::<u64>()];
-    (status, incarnation).prop_map(|(status, incarnation)| at(status, incarnation))
+    (status, incarnation, 0..4_u8).prop_map(|(status, incarnation, confirmations)| MemberState {
+        incarnation,
+        status,
+        confirmations,
+    })
 }
 
 fn message() -> impl Strategy<Value = Message> {

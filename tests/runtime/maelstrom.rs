@@ -352,6 +352,28 @@ fn sets_and_counters_converge_after_a_partition() {
     });
 }
 
+/// Prints figures that depend on the load of the machine. `tests/simulator/many.rs` asserts them.
+#[test]
+fn broadcasts_reach_25_nodes() {
+    for rate in [100, 10] {
+        let faults = Faults {
+            loss: 0,
+            client_loss: 0,
+            delay_ms: 0,
+        };
+        let mut network = Network::start("broadcast", 25, faults);
+        let (messages, mut stale) = network.broadcast(rate);
+        stale.sort_unstable();
+        let (median, worst) = (stale[stale.len() / 2], stale[stale.len() - 1]);
+        let each = f64::from(messages) / f64::from(5 * rate);
+        println!("{rate} operations a second: {each} messages each; {median:.0?}, {worst:.0?}");
+        await_reads(&mut network, "messages", |read| {
+            elements(read).len() == stale.len()
+        });
+        network.end();
+    }
+}
+
 /// Adds to a counter while nodes are killed. Then all nodes have the sum.
 fn check_counter() {
     let mut network = Network::durable("pn-counter", 5, FAULTS);
@@ -586,7 +608,6 @@ fn invalid_clusters_are_refused_and_invalid_datagrams_dropped() {
         json!(["n1", 2]),
         json!("n1"),
         json!(names(65)),
-        json!(names(17)),
         json!(["n1", "n2"]),
     ];
     let datagrams = ["", "0", "xx", "7172746d", &"00".repeat(3000)];
@@ -602,5 +623,5 @@ fn invalid_clusters_are_refused_and_invalid_datagrams_dropped() {
     let codes: Vec<i64> = replies
         .map(|it| it["body"]["code"].as_i64().unwrap_or(0))
         .collect();
-    assert_eq!(codes, [12, 12, 12, 12, 12, 10, 10, 0, 0]);
+    assert_eq!(codes, [12, 12, 12, 12, 12, 10, 0, 0]);
 }

@@ -21,7 +21,7 @@ pub(super) const EFFECTS_WIN: &str = "effects win";
 /// A node never answers with an older value than before.
 pub(super) const NOT_BACK: &str = "answers do not go back";
 
-/// The history of the one key of a world, and the violations that follow from it.
+/// The history of the observed key of a world, and the violations that follow from it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History {
     conflicts: Conflicts,
@@ -151,6 +151,9 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     }
 
     fn on_call(&mut self, client: usize, _: NodeId, call: &Call) {
+        if matches!(call, Call::Put { key, .. } if key != KEY) {
+            return;
+        }
         let (call_id, write, overwrites) = match call {
             Call::Put {
                 call_id,

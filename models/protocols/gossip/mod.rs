@@ -1,10 +1,13 @@
 //! Worlds, properties and mutants of [`quorate_protocols::storage::gossip`].
 
-use quorate_machine::{CallId, NodeId, NodeSet};
-use quorate_protocols::storage::gossip::{Call, Conflicts, Exchange, Gossip, Overwrites, Timer};
+use quorate_machine::{CallId, NodeId, NodeSet, State};
+use quorate_protocols::storage::gossip::{
+    Call, Conflicts, Digest, Exchange, Gossip, Message, Overwrites, Timer,
+};
 use quorate_protocols::values::clock::Vector;
 
 use quorate_checker::action::Cut;
+use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Protocol};
 use quorate_checker::mutant::{Make, Variant};
 use quorate_checker::world::{Disk, World};
@@ -16,36 +19,78 @@ mod properties;
 
 use history::History;
 use mutants::Mutant;
-use obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use obsolete::{obsolete_at_receiver, obsolete_at_sender, offers_nothing};
 use properties::{
     AT_ONCE, CLIENT_NOT_BACK, EFFECTS_WIN, NO_RESURRECTION, NOT_BACK, NOTHING_LOST, RECOVERY,
-    SAME_STATE,
+    REPAIRS, SAME_STATE, repairs,
 };
 
-/// The one key of these worlds.
+/// The key that the history observes.
 const KEY: &str = "x";
 
-/// The timers that may fire in a recovery: a few for each pair of nodes.
+/// The timers that may fire in a recovery: a few for each pair of nodes. Four nodes have twice the pairs of three.
 const ROUNDS: u32 = 30;
 
 type Model = World<Variant<Gossip>, History>;
 
 /// The configuration of a world.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Setting {
     nodes: usize,
     conflicts: Conflicts,
     exchange: Option<Exchange>,
-    batch_max: u32,
-    interest: u32,
+    batch_max: usize,
+    block_size: usize,
+    is_eager: bool,
+    retries_max: u8,
+    /// True if the first node can begin an exchange with the second before the recovery.
+    meets: fn(NodeId, NodeId) -> bool,
+}
+
+impl Setting {
+    fn machine(self, me: NodeId) -> Gossip {
+        Gossip {
+            me,
+            members: NodeSet::first(self.nodes).into(),
+            conflicts: self.conflicts,
+            exchange: self.exchange,
+            batch_max: self.batch_max,
+            block_size: self.block_size,
+            radix: 2,
+            is_eager: self.is_eager,
+            retries_max: self.retries_max,
+        }
+    }
+}
+
+/// The bound of a node: it loses the digests that begin other exchanges than [`Setting::meets`]. If it meets
+/// no node, it begins none.
+#[derive(Debug)]
+struct Receiver(Setting, NodeId);
+
+impl Bound<Gossip> for Receiver {
+    fn is_beyond(&self, _: &State<Gossip>, timer: &Timer) -> bool {
+        let mut peers = NodeSet::first(self.0.nodes)
+            .difference(self.1.into())
+            .iter();
+        matches!(timer, Timer::Gossip(_)) && !peers.any(|peer| (self.0.meets)(self.1, peer))
+    }
+
+    fn is_lost(&self, from: NodeId, message: &Message) -> bool {
+        matches!(message, Message::Digest(it) if Some(it.exchange) == self.0.exchange)
+            && !(self.0.meets)(from, self.1)
+    }
 }
 
 const TWO: Setting = Setting {
     nodes: 2,
     conflicts: Conflicts::LastWriterWins,
-    exchange: Some(Exchange::Pull),
+    exchange: Some(Exchange::Push),
     batch_max: 8,
-    interest: 0,
+    block_size: 4,
+    is_eager: false,
+    retries_max: 0,
+    meets: |_, _| true,
 };
 const THREE: Setting = Setting { nodes: 3, ..TWO };
 const PUSH_PULL: Setting = Setting {
@@ -60,11 +105,47 @@ const SMALL_BATCHES: Setting = Setting {
     batch_max: 1,
     ..SIBLINGS
 };
+/// Three nodes that push and pull, before the recovery with the first node alone.
+const STAR: Setting = Setting {
+    nodes: 3,
+    meets: |_, to| to.0 == 0,
+    ..PUSH_PULL
+};
+const PULL: Setting = Setting {
+    exchange: Some(Exchange::Pull),
+    ..TWO
+};
+const BLOCKS: Setting = Setting {
+    block_size: 1,
+    ..PUSH_PULL
+};
+/// In the tree of n0, n3 is a child of n2. Each node has two of the three others in its view.
+const TREE: Setting = Setting {
+    nodes: 4,
+    exchange: None,
+    is_eager: true,
+    ..TWO
+};
+/// The same with anti-entropy, once faults have ended.
+const TREE_AND_EXCHANGE: Setting = Setting {
+    exchange: Some(Exchange::PushPull),
+    ..TREE
+};
+const THREE_IN_BATCHES: Setting = Setting {
+    nodes: 3,
+    meets: |from, to| from < to,
+    batch_max: 1,
+    ..TWO
+};
 
 /// A call: a capital letter puts itself over what the node has, a small one over nothing, `-` deletes what
-/// the node has, `?` gets.
+/// the node has, `?` gets. A digit puts itself under a key of its own.
 fn call(letter: char, call_id: CallId) -> Call {
-    let key = KEY.to_owned();
+    let key = if letter.is_ascii_digit() {
+        letter.into()
+    } else {
+        KEY.to_owned()
+    };
     let overwrites = match letter {
         'a'..='z' => Overwrites::Read(Vector::new()),
         _ => Overwrites::Local,
@@ -87,23 +168,9 @@ fn call(letter: char, call_id: CallId) -> Call {
 
 /// A world with all properties.
 fn world(setting: Setting, scripts: &[&str], make: Make<'_, Gossip>) -> Model {
-    let Setting {
-        nodes,
-        conflicts,
-        exchange,
-        batch_max,
-        interest,
-    } = setting;
-    let members = NodeSet::first(nodes);
-    let machine = |me| Gossip {
-        me,
-        members,
-        conflicts,
-        exchange,
-        batch_max,
-        interest,
-    };
-    let machines = members.iter().map(|me| make(machine(me))).collect();
+    let (conflicts, exchange) = (setting.conflicts, setting.exchange);
+    let machine = |me| make(setting.machine(me)).within(Receiver(setting, me));
+    let machines = NodeSet::first(setting.nodes).iter().map(machine).collect();
     let mut world = World::new("", machines, History::new(conflicts));
     let mut call_ids = 0..;
     for script in scripts {
@@ -116,13 +183,28 @@ fn world(setting: Setting, scripts: &[&str], make: Make<'_, Gossip>) -> Model {
 
 /// The correct machine.
 fn correct(setting: Setting, scripts: &[&str], crashes: u32) -> Model {
-    let nodes = setting.nodes;
+    let (nodes, gossip) = (setting.nodes, setting.machine(NodeId(0)));
     world(setting, scripts, &Variant::correct)
         .crashes(NodeSet::first(nodes), crashes)
         .drop_obsolete(obsolete_at_sender, move |sent, to| {
-            obsolete_at_receiver(sent, to, nodes, crashes)
+            Receiver(setting, sent.to).is_lost(sent.from, sent.message)
+                || obsolete_at_receiver(sent, to, &gossip, crashes)
         })
         .except(CLIENT_NOT_BACK)
+}
+
+/// A bound, with no obligation: loses each digest that offers nothing new, unless it is empty. All that
+/// is left of it is a request to pull, which the empty digest of the same sender makes whenever this one does.
+fn pulling_by_empty_digests(world: Model, setting: Setting) -> Model {
+    let gossip = setting.machine(NodeId(0));
+    world.drop_obsolete(obsolete_at_sender, move |sent, to| {
+        let is_spent = |it: &Digest| {
+            !it.seen.is_empty() && (it.exchange == Exchange::Pull || offers_nothing(it, to))
+        };
+        matches!(sent.message, Message::Digest(it) if is_spent(it))
+            || Receiver(setting, sent.to).is_lost(sent.from, sent.message)
+            || obsolete_at_receiver(sent, to, &gossip, 0)
+    })
 }
 
 /// A mutant. No message is dropped: what is obsolete to the correct machine need not be to a mutant.
@@ -137,21 +219,9 @@ fn one_contact(world: Model) -> Model {
     world.contacts(NodeSet::first(1))
 }
 
-/// Clients call the first two nodes, and before the recovery no node pulls from the third.
-fn two_contacts(world: Model) -> Model {
-    world
-        .contacts(NodeSet::first(2))
-        .fires_only_in_recovery(|timer| *timer == Timer::Gossip(NodeId(2)))
-}
-
-/// Three nodes that push and pull, before the recovery with the first node alone.
-fn star(scripts: &[&str], crashes: u32) -> Model {
-    let setting = Setting {
-        nodes: 3,
-        ..PUSH_PULL
-    };
-    correct(setting, scripts, crashes)
-        .fires_only_in_recovery(|timer| *timer != Timer::Gossip(NodeId(0)))
+/// Before the recovery, writes travel along the trees alone.
+fn late_exchanges(world: Model) -> Model {
+    world.fires_only_in_recovery(|timer| matches!(timer, Timer::Gossip(_)))
 }
 
 /// Gossip.
@@ -167,151 +237,206 @@ pub fn protocol() -> Protocol {
 
 fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(151_798, 1_123_235, || {
+        Check::holds(344, 1_569, || {
             one_contact(correct(THREE, &["A"], 0))
                 .named("three")
-                .describe("three nodes that pull; a client puts at the first")
+                .describe("three nodes that push; a client puts at the first")
         }),
-        Check::holds(151_798, 1_123_235, || {
+        Check::holds(12_200, 76_017, || {
             one_contact(correct(THREE, &["-"], 0))
                 .named("three-delete")
-                .describe("three nodes that pull; a client deletes at the first")
+                .describe("three nodes that push; a client deletes at the first")
         }),
-        Check::holds(483_166, 3_600_461, || {
-            // The second and the third node are symmetric.
+        Check::holds(1_260, 6_465, || {
             one_contact(correct(THREE, &["A"], 1))
-                .crashes(NodeSet::first(2), 1)
                 .named("three-crash")
-                .describe("three nodes that pull, one crash; a client puts at the first")
+                .describe("three nodes that push, one crash; a client puts at the first")
         }),
-        Check::holds(455_394, 2_991_603, || {
+        Check::holds(1_032, 5_033, || {
             one_contact(correct(THREE, &["A"], 0))
                 .cuts(vec![Cut::Isolate(NodeId(0))], 1)
                 .named("three-cut")
-                .describe("three nodes that pull, the first isolated once; a client puts there")
+                .describe("three nodes that push, the first isolated once; a client puts there")
         }),
-        Check::holds(222_108, 1_264_301, || {
-            two_contacts(correct(THREE, &["A", "B"], 0))
+        Check::holds(209_568, 1_356_029, || {
+            correct(THREE, &["A", "B"], 0)
+                .contacts(TWO_NODES)
                 .named("three-writers")
-                .describe("three nodes that pull from the first two, where two clients put")
+                .describe("three nodes that push; two clients put at the first two")
         }),
-        Check::holds(130_158, 672_097, || {
-            star(&["A", "B"], 0)
+        Check::holds(68_996, 315_809, || {
+            correct(STAR, &["A", "B"], 0)
                 .named("star")
-                .describe("three nodes that push and pull with the first alone; two puts")
+                .describe("three nodes in a star of push and pull; two puts")
         }),
-        Check::holds(130_158, 672_097, || {
-            star(&["A", "-"], 0).named("star-delete").describe(
-                "three nodes that push and pull with the first alone; one put, one delete",
-            )
+        Check::holds(4_017_362, 26_438_163, || {
+            pulling_by_empty_digests(correct(STAR, &["A", "-"], 0), STAR)
+                .named("star-delete")
+                .describe("three nodes in a star of push and pull; one put, one delete")
+        })
+        .deep(),
+        Check::holds(276_406, 1_407_947, || {
+            correct(STAR, &["A", "B"], 1)
+                .named("star-crash")
+                .describe("three nodes in a star of push and pull, one crash; two puts")
         }),
-        Check::holds(961_548, 5_218_595, || {
-            star(&["A", "B"], 1).named("star-crash").describe(
-                "three nodes that push and pull with the first alone, one crash; two puts",
-            )
-        }),
-        Check::holds(277_722, 1_804_635, || {
+        Check::holds(200_004, 867_460, || {
             correct(TWO, &["A-", "B"], 0)
                 .named("two")
-                .describe("two nodes that pull, the last writer wins; two clients put, one deletes")
+                .describe("two nodes that push, last writer wins; two clients put, one deletes")
         }),
-        Check::holds(1_332, 4_205, || {
+        Check::holds(123, 245, || {
             correct(TWO, &["A?", "?"], 0)
                 .named("reads")
-                .describe("two nodes that pull; one client puts and gets, another gets")
+                .describe("two nodes that push; one client puts and gets, another gets")
         })
         .cross_checked(),
-        Check::holds(36_353, 152_987, || {
+        Check::holds(779_719, 3_171_214, || {
             correct(TWO, &["A-?"], 1)
                 .named("crash")
-                .describe("two nodes that pull, one crash; a client puts, deletes and gets")
+                .describe("two nodes that push, one crash; a client puts, deletes and gets")
         }),
-        Check::holds(14_184, 48_889, || {
+        Check::holds(23_766, 80_109, || {
             correct(TWO, &["A-"], 0)
                 .cuts(Cut::all(2), 1)
                 .named("cut")
-                .describe("two nodes that pull, one cut; a client puts and deletes")
+                .describe("two nodes that push, one cut; a client puts and deletes")
         }),
-        Check::holds(254_702, 1_313_755, || {
-            let exchange = Some(Exchange::Push);
-            correct(Setting { exchange, ..TWO }, &["A-", "B"], 0)
-                .named("push")
-                .describe("two nodes that push; two clients put, one deletes")
+        Check::holds(219_727, 927_227, || {
+            pulling_by_empty_digests(correct(PULL, &["A-", "B"], 0), PULL)
+                .named("pull")
+                .describe("two nodes that pull; two clients put, one deletes")
         }),
-        Check::holds(7_688, 37_303, || {
+        Check::holds(118_240, 502_675, || {
             correct(PUSH_PULL, &["A-"], 0)
                 .named("push-pull")
                 .describe("two nodes that push and pull; a client puts and deletes")
         }),
-        Check::holds(6_664, 31_479, || {
-            correct(Setting { interest: 1, ..TWO }, &["A"], 0)
-                .named("rumours")
-                .describe("two nodes that pull and spread rumours; a client puts")
+        Check::holds(196_252, 937_533, || {
+            correct(
+                Setting {
+                    is_eager: true,
+                    ..PUSH_PULL
+                },
+                &["A-"],
+                0,
+            )
+            .named("eager")
+            .describe("two nodes with eager push and anti-entropy; a client puts and deletes")
         }),
-        Check::holds(278_166, 1_805_851, || {
+        Check::holds(208_385, 901_091, || {
             correct(SIBLINGS, &["a-", "b"], 0)
                 .named("siblings")
                 .describe("two nodes that keep siblings; two clients put blindly, one deletes")
         }),
-        Check::holds(11_285, 58_527, || {
-            correct(SMALL_BATCHES, &["ab"], 0)
+        Check::holds(4_619, 14_695, || {
+            correct(SMALL_BATCHES, &["a1b"], 0)
                 .named("small-batches")
-                .describe(
-                    "two nodes that keep siblings and send one version at a time; two blind puts",
-                )
+                .describe("two nodes with siblings, one key a batch; three puts of two keys")
         })
         .cross_checked(),
+        Check::holds(17_988, 52_617, || {
+            correct(BLOCKS, &["A", "B"], 0)
+                .named("blocks")
+                .describe("two nodes that compare hashes of two blocks first; two puts")
+        }),
+        Check::holds(52_396, 323_475, || {
+            one_contact(correct(THREE_IN_BATCHES, &["1A"], 0))
+                .named("three-batches")
+                .describe("three nodes that push to higher ones, a key a batch; two puts")
+        }),
+        Check::holds(42_922, 345_147, || {
+            repairs(one_contact(correct(TREE, &["A1"], 1)))
+                .named("tree")
+                .describe("four nodes in a tree without anti-entropy, one crash; two puts")
+        }),
+        Check::holds(68_181, 647_306, || {
+            let setting = Setting {
+                batch_max: 1,
+                ..TREE_AND_EXCHANGE
+            };
+            late_exchanges(one_contact(correct(setting, &["A1"], 0)))
+                .named("tree-batches")
+                .describe("four nodes in a tree that repair one key at a time; two puts")
+        }),
+        Check::holds(2_835, 9_823, || {
+            late_exchanges(correct(TREE_AND_EXCHANGE, &["A"], 0))
+                .cuts(Cut::all(4), 1)
+                .named("tree-cut")
+                .describe("four nodes with partial views, any one cut; a put at any node")
+        }),
+        Check::holds(79_201, 576_217, || {
+            late_exchanges(correct(TREE_AND_EXCHANGE, &["A", "B"], 0))
+                .named("tree-writers")
+                .describe("four nodes with partial views; two puts at any nodes")
+        }),
+        Check::holds(8_070, 35_739, || {
+            late_exchanges(one_contact(correct(TREE_AND_EXCHANGE, &["-"], 0)))
+                .named("tree-delete")
+                .describe("four nodes that sweep a tombstone over three hops")
+        }),
+        Check::holds(17_159, 149_606, || {
+            let setting = Setting {
+                conflicts: Conflicts::Siblings,
+                retries_max: 1,
+                ..TREE
+            };
+            repairs(one_contact(correct(setting, &["ab"], 0)))
+                .named("tree-siblings")
+                .describe("four nodes in a tree that keep siblings and retry; two blind puts")
+        }),
     ]
 }
 
 fn mutants() -> Vec<Check> {
     vec![
-        Check::violates(SAME_STATE, 5, || {
+        Check::violates(SAME_STATE, 6, || {
             mutant(Mutant::NoTieBreak, TWO, &["A", "B"])
                 .named("no-tie-break")
                 .describe("of two writes of one time each node keeps the one that it has")
         }),
-        Check::violates(SAME_STATE, 8, || {
+        Check::violates(SAME_STATE, 10, || {
             mutant(Mutant::RemoteWinsTies, TWO, &["A", "B"])
                 .named("remote-wins-ties")
                 .describe("of two writes of one time the received one wins, so nodes swap them")
         }),
-        Check::violates(NOTHING_LOST, 5, || {
+        Check::violates(NOTHING_LOST, 6, || {
             mutant(Mutant::LastArrivalWins, TWO, &["A", "B"])
                 .named("arrival-wins")
                 .describe("the last version to arrive wins, whatever its time")
         }),
-        Check::violates(NOTHING_LOST, 5, || {
+        Check::violates(NOTHING_LOST, 6, || {
             mutant(Mutant::LastArrivalWins, SIBLINGS, &["a", "b"])
                 .named("arrival-wins-siblings")
                 .describe("the last version to arrive replaces its siblings")
         }),
-        Check::violates(EFFECTS_WIN, 6, || {
+        Check::violates(EFFECTS_WIN, 7, || {
             mutant(Mutant::CountsOwnWrites, TWO, &["AB", "?C"])
                 .named("counts-own-writes")
                 .describe("the time of a write is the number of its node's own writes")
         }),
-        Check::violates(NO_RESURRECTION, 5, || {
+        Check::violates(NO_RESURRECTION, 6, || {
             mutant(Mutant::NoTombstones, TWO, &["A-"])
                 .named("no-tombstones")
                 .describe("a delete removes the key and leaves no tombstone")
         }),
-        Check::violates(NO_RESURRECTION, 8, || {
+        Check::violates(NO_RESURRECTION, 13, || {
             mutant(Mutant::CollectsAlone, TWO, &["A-"])
                 .named("collects-alone")
                 .describe("a node removes a tombstone once it has seen all earlier writes itself")
         }),
-        Check::violates(NO_RESURRECTION, 13, || {
+        Check::violates(NO_RESURRECTION, 16, || {
             one_contact(mutant(Mutant::CollectsWithOne, THREE, &["A-"]))
+                .fires_only_in_recovery(|timer| *timer == Timer::Sweep)
                 .named("collects-with-one")
                 .describe("a node removes a tombstone once one other node has it, not all")
         }),
-        Check::violates(NO_RESURRECTION, 10, || {
+        Check::violates(NO_RESURRECTION, 14, || {
             mutant(Mutant::TakesLateCopies, TWO, &["A-"])
                 .named("takes-late-copies")
                 .describe("once a tombstone is removed, a late copy of what it deleted is new")
         }),
-        Check::violates(NO_RESURRECTION, 7, || {
+        Check::violates(NO_RESURRECTION, 8, || {
             mutant(Mutant::ForgetsTombstones, TWO, &["A-"])
                 .crashes(TWO_NODES, 1)
                 .named("tombstones-not-persisted")
@@ -323,15 +448,79 @@ fn mutants() -> Vec<Check> {
                 .named("nothing-persisted")
                 .describe("nothing is persisted")
         }),
-        Check::violates(NOTHING_LOST, 5, || {
-            mutant(Mutant::TakesBatchForAll, SMALL_BATCHES, &["ab"])
+        Check::violates(NOTHING_LOST, 7, || {
+            mutant(Mutant::TakesBatchForAll, SMALL_BATCHES, &["a1b"])
                 .named("takes-batch-for-all")
                 .describe("the first batch of an answer is taken for all of it")
         }),
         Check::violates(AT_ONCE, 1, || {
             mutant(Mutant::AnswersWithMajority, THREE, &["A"])
                 .named("answers-with-a-majority")
-                .describe("a node answers once it has digests from a majority")
+                .describe("a node answers once it has reports from a majority")
+        }),
+        Check::violates(NOTHING_LOST, 3, || {
+            one_contact(mutant(Mutant::SkipsGaps, TREE, &["A1"]))
+                .named("skips-gaps")
+                .describe("a push counts for all earlier writes of its origin")
+        }),
+        Check::violates(NOTHING_LOST, 9, || {
+            one_contact(mutant(
+                Mutant::ForwardsLastBatch,
+                Setting {
+                    batch_max: 1,
+                    ..TREE
+                },
+                &["A1"],
+            ))
+            .named("forwards-last-batch")
+            .describe("the last batch of a repair is pushed on as if it were all of it")
+        }),
+        Check::violates(REPAIRS, 0, || {
+            repairs(one_contact(mutant(Mutant::NoLazyRepair, TREE, &["A"])))
+                .named("no-lazy-repair")
+                .describe("writes that a push has skipped are not fetched")
+        }),
+        Check::violates(REPAIRS, 0, || {
+            repairs(one_contact(mutant(Mutant::NoBypass, TREE, &["A"])))
+                .named("no-bypass")
+                .describe("a dead node keeps its place in the tree")
+        }),
+        Check::violates(NOTHING_LOST, 10, || {
+            mutant(Mutant::ForgetsLosers, THREE, &["A", "B"])
+                .named("forgets-losers")
+                .describe("a superseded write is passed on as seen, without its successor")
+        }),
+        Check::violates(RECOVERY, 0, || {
+            mutant(Mutant::OnePeer, THREE, &["A"])
+                .named("one-peer")
+                .describe("anti-entropy keeps to a fixed partial view, whose members may all die")
+        }),
+        Check::violates(RECOVERY, 1, || {
+            mutant(Mutant::FirstBlockOnly, BLOCKS, &["A"])
+                .named("first-block-only")
+                .describe("only the first block of a digest is compared")
+        }),
+        Check::violates(RECOVERY, 12, || {
+            one_contact(mutant(Mutant::NeverGivesUp, THREE_IN_BATCHES, &["1a"]))
+                .named("never-gives-up")
+                .describe("a node waits for the next batch of a dead peer, and asks no other")
+        }),
+        Check::violates(RECOVERY, 6, || {
+            mutant(Mutant::TrustsReports, TWO, &["A", "-"])
+                .named("trusts-reports")
+                .describe("a report counts before the writes that it names have arrived")
+        }),
+        Check::violates(RECOVERY, 12, || {
+            mutant(Mutant::SweepsOwnOnly, TWO, &["-"])
+                .crashes(TWO_NODES, 1)
+                .named("sweeps-own-only")
+                .describe("a node that restarts without tombstones takes no part in a sweep")
+        }),
+        Check::violates(RECOVERY, 10, || {
+            mutant(Mutant::HidesStrays, THREE, &["A", "B"])
+                .contacts(TWO_NODES)
+                .named("strays-hidden")
+                .describe("a write that came early is in no digest, and its origin dies")
         }),
     ]
 }
@@ -341,16 +530,12 @@ const TWO_NODES: NodeSet = NodeSet::first(2);
 /// The correct machine where an assumption is taken away, or with a property that it does not guarantee.
 fn weakened() -> Vec<Check> {
     vec![
-        Check::violates(RECOVERY, 2, || {
-            let rumours = Setting {
-                exchange: None,
-                interest: 1,
-                ..THREE
-            };
-            world(rumours, &["A"], &Variant::correct)
-                .crashes(NodeSet::first(3), 1)
-                .named("rumours-alone")
-                .describe("rumours without anti-entropy: a node that crashes forgets its rumours")
+        Check::violates(RECOVERY, 1, || {
+            world(TREE, &["A"], &Variant::correct)
+                .named("tree-alone")
+                .describe(
+                    "eager push without anti-entropy: nothing reveals the loss of a last write",
+                )
         }),
         Check::violates(CLIENT_NOT_BACK, 2, || {
             world(TWO, &["A?"], &Variant::correct)
@@ -369,14 +554,21 @@ fn weakened() -> Vec<Check> {
 
 fn obligations() -> Vec<Obligation> {
     vec![
-        Obligation::obsolete("obsolete put and delete", || correct(TWO, &["A-"], 0)),
+        Obligation::obsolete("obsolete put and delete", || {
+            correct(TWO, &["A-"], 0).fires_only_in_recovery(|timer| *timer == Timer::Sweep)
+        }),
+        Obligation::obsolete("obsolete sweeps", || one_contact(correct(TWO, &["-"], 0))),
         Obligation::obsolete("obsolete with a crash", || correct(TWO, &["A"], 1)),
         Obligation::obsolete("obsolete push and pull", || correct(PUSH_PULL, &["A"], 0)),
+        Obligation::obsolete("obsolete pushes", || one_contact(correct(TREE, &["A"], 0))),
+        Obligation::obsolete("obsolete batches and strays", || {
+            one_contact(correct(SMALL_BATCHES, &["1a"], 0))
+        }),
         // A node that takes late copies learns from every answer.
         Obligation::obsolete("late copies are obsolete", || {
-            let world = mutant(Mutant::TakesLateCopies, TWO, &["A-"]);
+            let world = one_contact(mutant(Mutant::TakesLateCopies, TWO, &["-"]));
             world.drop_obsolete(obsolete_at_sender, |sent, to| {
-                obsolete_at_receiver(sent, to, 2, 0)
+                obsolete_at_receiver(sent, to, &TWO.machine(sent.to), 0)
             })
         })
         .refuted(),

@@ -6,9 +6,11 @@
 )]
 
 use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, Machine as _, Outbox, Output, State};
-use quorate_protocols::storage::gossip::{Cell, Durable, Event, Gossip, Message, Value, Volatile};
-use quorate_protocols::values::clock::{Dot, Version};
+use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
+use quorate_protocols::storage::gossip::{
+    Batch, Cell, Durable, Event, Gossip, Index, Message, Timer, Value, Volatile,
+};
+use quorate_protocols::values::clock::{Dot, Vector, Version};
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +27,17 @@ pub(super) enum Mutant {
     ForgetsTombstones,
     TakesBatchForAll,
     AnswersWithMajority,
+    SkipsGaps,
+    NoLazyRepair,
+    NoBypass,
+    ForwardsLastBatch,
+    ForgetsLosers,
+    OnePeer,
+    FirstBlockOnly,
+    NeverGivesUp,
+    TrustsReports,
+    SweepsOwnOnly,
+    HidesStrays,
 }
 
 impl Mutation<Gossip> for Mutant {
@@ -49,44 +62,31 @@ impl Mutation<Gossip> for Mutant {
         input: Input<Gossip>,
         out: &mut Outbox<Gossip>,
     ) -> Option<Input<Gossip>> {
-        let (from, mut message) = match input {
-            Input::Message { from, message } => (from, message),
-            input => return Some(input),
-        };
-        match (self, &mut message) {
-            (Self::CollectsWithOne, Message::Digest { seen, .. }) => {
-                remove_tombstones(&mut state.durable, |dot| seen.covers(dot));
+        match input {
+            Input::Message { from, message } => {
+                self.mutate_message(correct, state, from, message, out)
             }
-            (Self::NoTieBreak, Message::Delta { versions, .. }) => versions.retain(|(key, new)| {
-                let cell = state.durable.cell(key);
-                let old = cell.versions().first();
-                old.is_none_or(|old| old.dot.counter != new.dot.counter)
-            }),
-            (Self::TakesBatchForAll, Message::Delta { more, .. }) => *more = None,
-            (Self::TakesLateCopies, Message::Delta { question, .. }) => {
-                let own = (correct.me, state.durable.seen.get(correct.me));
-                state.durable.seen = [own].into_iter().collect();
-                *question = state.durable.seen.clone();
+            Input::Timer(Timer::Repair(_)) if *self == Self::NoLazyRepair => None,
+            Input::Timer(Timer::Bypass(..)) if *self == Self::NoBypass => None,
+            Input::Timer(Timer::Repair(origin)) if *self == Self::NeverGivesUp => {
+                let repairs = state.volatile.repairs.clone();
+                correct.on_timer(state, Timer::Repair(origin), out);
+                state.volatile.repairs = repairs;
+                out.set_timer(Timer::Repair(origin));
+                None
             }
-            (Self::RemoteWinsTies | Self::LastArrivalWins, Message::Delta { versions, .. }) => {
-                let (before, versions) = (state.durable.clone(), versions.clone());
-                correct.on_message(state, from, message, out);
-                for (key, new) in versions {
-                    let cell = before.cell(&key);
-                    let wins = |old: &Version<Value>| {
-                        *self == Self::LastArrivalWins || old.dot.counter == new.dot.counter
-                    };
-                    if cell.versions().iter().any(wins)
-                        && let Ok(cell) = Cell::try_from(vec![new])
-                    {
-                        state.durable.cells.insert(key, cell);
-                    }
-                }
-                return None;
+            Input::Timer(timer @ Timer::Gossip(_)) if *self == Self::OnePeer => {
+                let mut outputs = Outbox::default();
+                correct.on_timer(state, timer.clone(), &mut outputs);
+                outputs
+                    .drain()
+                    .filter(|it| !matches!(it, Output::SetTimer(_)))
+                    .for_each(|it| out.push(it));
+                out.set_timer(timer);
+                None
             }
-            _ => {}
+            input => Some(input),
         }
-        Some(Input::Message { from, message })
     }
 
     fn mutate_output(
@@ -99,14 +99,15 @@ impl Mutation<Gossip> for Mutant {
         match self {
             Self::NoTombstones => remove_tombstones(&mut state.durable, |_| true),
             Self::CollectsAlone => {
-                let horizon = correct.horizon(&state.durable.seen);
+                let horizon = correct.own_side(state, None).closed;
                 remove_tombstones(&mut state.durable, |dot| dot.counter <= horizon);
             }
             Self::AnswersWithMajority => {
-                let known = state.volatile.acknowledged.len() + 1;
-                let answers = correct.members.majority() <= known;
+                let known = state.volatile.sweep.sides.len() + 1;
+                let answers = correct.members.ids().len() < 2 * known;
                 outputs.retain(|output| answers || !matches!(output, Output::Event(_)));
             }
+            Self::ForgetsLosers => edit(&mut state.durable, |it| it.past = Vector::new()),
             Self::CountsOwnWrites => {
                 let mut own = before.durable.seen.get(correct.me);
                 for output in &mut outputs {
@@ -114,7 +115,11 @@ impl Mutation<Gossip> for Mutant {
                         own += 1;
                         let node = correct.me;
                         let new = Dot { node, counter: own };
-                        renumber(&mut state.durable, *dot, new);
+                        edit(&mut state.durable, |it| {
+                            if it.dot == *dot {
+                                it.dot = new;
+                            }
+                        });
                         *dot = new;
                     }
                 }
@@ -124,7 +129,54 @@ impl Mutation<Gossip> for Mutant {
             }
             _ => {}
         }
+        state.volatile.index = Index::of(correct, &state.durable);
         outputs
+    }
+}
+
+impl Mutant {
+    fn mutate_message(
+        self,
+        correct: &Gossip,
+        state: &mut State<Gossip>,
+        from: NodeId,
+        mut message: Message,
+        out: &mut Outbox<Gossip>,
+    ) -> Option<Input<Gossip>> {
+        let time = |cell: &Cell| cell.versions().first().map(|it| it.dot.counter);
+        match (self, &mut message) {
+            (Self::CollectsWithOne, Message::Digest(digest)) => {
+                remove_tombstones(&mut state.durable, |dot| digest.seen.covers(dot));
+            }
+            (Self::NoTieBreak, Message::Delta(update, _)) => update
+                .cells
+                .retain(|(key, new)| time(new) != time(&state.durable.cell(key))),
+            (Self::TakesBatchForAll, Message::Delta(_, batch))
+            | (Self::ForwardsLastBatch, Message::Delta(_, batch @ Batch::Last)) => {
+                *batch = Batch::Only;
+            }
+            (Self::SkipsGaps, Message::Push(update)) => update.after = 0,
+            (Self::FirstBlockOnly, Message::Digest(digest)) if digest.block > 0 => return None,
+            (Self::HidesStrays, Message::Digest(digest)) => digest.strays.retain(|_, _| false),
+            (Self::TrustsReports, Message::Report { seen, .. }) => *seen = Vector::new(),
+            (Self::SweepsOwnOnly, Message::Sweep { wanted, .. }) => *wanted = 0,
+            (Self::TakesLateCopies, Message::Delta(update, _)) => state
+                .durable
+                .cells
+                .merge_left(&update.cells.iter().cloned().collect()),
+            (Self::RemoteWinsTies | Self::LastArrivalWins, Message::Delta(update, _)) => {
+                let mut cells = update.cells.clone();
+                cells.retain(|(key, new)| {
+                    self == Self::LastArrivalWins || time(new) == time(&state.durable.cell(key))
+                });
+                correct.on_message(state, from, message, out);
+                state.durable.cells.extend(cells);
+                state.volatile.index = Index::of(correct, &state.durable);
+                return None;
+            }
+            _ => {}
+        }
+        Some(Input::Message { from, message })
     }
 }
 
@@ -134,17 +186,15 @@ fn remove_tombstones(disk: &mut Durable, is_removed: impl Fn(Dot) -> bool) {
     (disk.cells).retain(|_, cell| !cell.versions().iter().all(is_removed));
 }
 
-/// Gives a write another number.
-fn renumber(disk: &mut Durable, old: Dot, new: Dot) {
-    let renumbered = |cell: &Cell| {
-        let versions = cell.versions().iter().map(|version| Version {
-            dot: if version.dot == old { new } else { version.dot },
-            ..version.clone()
-        });
-        Cell::try_from(versions.collect::<Vec<_>>()).unwrap_or_default()
+/// Changes every version.
+pub(super) fn edit(disk: &mut Durable, change: impl Fn(&mut Version<Value>)) {
+    let edited = |cell: &Cell| {
+        let mut versions = cell.versions().to_vec();
+        versions.iter_mut().for_each(&change);
+        Cell::try_from(versions).unwrap_or_default()
     };
     let cells = disk.cells.iter();
     disk.cells = cells
-        .map(|(key, cell)| (key.clone(), renumbered(cell)))
+        .map(|(key, cell)| (key.clone(), edited(cell)))
         .collect();
 }

@@ -1,56 +1,70 @@
-//! Obsolete messages of gossip.
+//! Obsolete messages of gossip. What a node has seen only grows, and without crashes so do its sides.
 
 use quorate_checker::mutant::Variant;
 use quorate_checker::state::Envelope;
-use quorate_machine::{NodeId, NodeSet};
-use quorate_protocols::storage::gossip::{Exchange, Gossip, Message};
-use quorate_protocols::values::clock::Vector;
+use quorate_machine::NodeId;
+use quorate_protocols::storage::gossip::{Digest, Exchange, Gossip, Message, Side};
 
 type Node = quorate_checker::state::Node<Variant<Gossip>>;
 
-/// True if the node has seen more of others than when it sent this digest: it then ignores the answer.
-fn is_outdated(digest: &Vector, me: NodeId, node: &Node) -> bool {
-    node.durable().is_some_and(|disk| {
-        let mut seen = disk.seen.iter();
-        seen.any(|(other, time)| other != me && digest.get(other) != time)
-    })
+fn seen(node: &Node, origin: NodeId) -> u64 {
+    node.durable().map_or(0, |disk| disk.seen.get(origin))
 }
 
-/// True if the sender does not need the message to arrive.
+/// True if the node will never fetch anything because of this digest.
+pub(super) fn offers_nothing(digest: &Digest, to: &Node) -> bool {
+    digest.seen.iter().all(|(it, time)| time <= seen(to, it))
+        && digest
+            .strays
+            .keys()
+            .all(|it| digest.seen.get(*it) < seen(to, *it))
+}
+
+/// True if the node has an answer to the sweep in which it named this side.
+fn is_answered(node: &Node, neighbour: NodeId, known: Side) -> bool {
+    let sweep = node.up().map(|state| &state.volatile.sweep);
+    sweep.is_some_and(|it| it.side(neighbour) != known || it.pending.contains_key(&neighbour))
+}
+
+/// True if the sender ignores any answer.
 pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> bool {
     match sent.message {
-        Message::Digest { seen, .. } => is_outdated(seen, sent.from, from),
-        Message::Delta { .. } => true,
-        Message::Rumour { .. }
-        | Message::Known { .. }
-        | Message::Fetch { .. }
-        | Message::Fetched { .. } => false,
+        Message::Fetch { after, .. } => after.counter < seen(from, after.node),
+        Message::Sweep { known, .. } => is_answered(from, sent.to, *known),
+        Message::Push(_)
+        | Message::Ack(_)
+        | Message::Summary(_)
+        | Message::Digest(_)
+        | Message::Delta(..)
+        | Message::Report { .. } => true,
     }
 }
 
-/// True if the receiver learns nothing from the message. It learns from digests what others have seen, and a
-/// crash makes it forget that; so with crashes only a digest that proves nothing is obsolete.
+/// True if the receiver learns nothing from the message, and sends no answer that counts.
 pub(super) fn obsolete_at_receiver(
     sent: &Envelope<'_, Message>,
     to: &Node,
-    nodes: usize,
+    gossip: &Gossip,
     crashes: u32,
 ) -> bool {
     match sent.message {
-        Message::Digest { exchange, seen, .. } => {
-            let times = NodeSet::first(nodes).iter().map(|node| seen.get(node));
-            let horizon = times.min().unwrap_or(0);
-            let acknowledged =
-                (to.up()).and_then(|state| state.volatile.acknowledged.get(&sent.from));
-            let is_known = acknowledged.is_some_and(|known| horizon <= *known);
-            let has_seen = to.durable().is_some_and(|disk| disk.seen.dominates(seen));
-            (horizon == 0 || (crashes == 0 && is_known))
-                && (*exchange == Exchange::Pull || has_seen)
+        Message::Push(update) => {
+            update.upto <= seen(to, update.origin)
+                && gossip
+                    .members
+                    .children(gossip.radix, update.origin, sent.to)
+                    .is_empty()
         }
-        Message::Delta { question, .. } => is_outdated(question, sent.to, to),
-        Message::Rumour { .. }
-        | Message::Known { .. }
-        | Message::Fetch { .. }
-        | Message::Fetched { .. } => false,
+        Message::Digest(digest) => digest.exchange == Exchange::Push && offers_nothing(digest, to),
+        Message::Fetch { .. } => true,
+        Message::Delta(update, _) => update.after < seen(to, update.origin),
+        Message::Sweep { wanted, .. } => {
+            crashes == 0
+                && to
+                    .up()
+                    .is_some_and(|it| *wanted <= it.volatile.sweep.wanted)
+        }
+        Message::Report { known, .. } => crashes == 0 && is_answered(to, sent.from, *known),
+        Message::Ack(_) | Message::Summary(_) => false,
     }
 }

@@ -1,14 +1,15 @@
 //! Properties of gossip.
 
 use quorate_checker::mutant::Variant;
-use quorate_checker::state::{Snapshot, WithoutMessages, nobody_waits};
+use quorate_checker::state::{Node, Snapshot, WithoutMessages, nobody_waits};
 use quorate_machine::NodeSet;
 use quorate_protocols::storage::gossip::{Cell, Conflicts, Durable, Exchange, Gossip};
-use quorate_protocols::values::clock::Dot;
+use quorate_protocols::values::clock::{Dot, Vector};
 
 use super::history::History;
 pub(super) use super::history::{CLIENT_NOT_BACK, EFFECTS_WIN, NOT_BACK};
-use super::{KEY, Model, ROUNDS};
+use super::mutants::edit;
+use super::{KEY, Model, ROUNDS, call};
 
 /// The answers of a node are a function of the writes that it has received.
 pub(super) const SAME_STATE: &str = "same writes, same state";
@@ -20,6 +21,9 @@ pub(super) const NO_RESURRECTION: &str = "no resurrection";
 pub(super) const AT_ONCE: &str = "answers at once";
 /// Once faults have ended, all nodes have seen and store the same, without tombstones.
 pub(super) const RECOVERY: &str = "recovery";
+
+/// Without anti-entropy, a new write reaches all running nodes, with the earlier ones of its origin.
+pub(super) const REPAIRS: &str = "the tree repairs itself";
 
 type Disks<'a> = WithoutMessages<'a, Variant<Gossip>, History>;
 type State<'a> = Snapshot<'a, Variant<Gossip>, History>;
@@ -52,13 +56,13 @@ pub(super) fn all(
         .always_observed(AT_ONCE, |seen| nobody_waits(seen.clients))
         .recovers_with(
             RECOVERY,
-            ROUNDS,
+            if all.len() < 4 { ROUNDS } else { 2 * ROUNDS },
             move |state| {
                 if state.running().count() < all.len() {
                     return survivors_agree(state);
                 }
-                // Rumours alone never tell a node that it has seen all writes.
-                returns_all(state) && (exchange.is_none() || is_equal_and_clean(state))
+                // Pushes alone never tell a node that it has seen all writes.
+                returns_all(state) && (exchange.is_none() || is_equal_and_clean(state, conflicts))
             },
             |recovery| recovery.despite(all.len() - 2, all),
         )
@@ -99,6 +103,25 @@ pub(super) fn all(
     world
 }
 
+/// Asks for [`REPAIRS`] in place of [`RECOVERY`], whichever of the nodes but the first are down for good.
+pub(super) fn repairs(world: Model) -> Model {
+    let (first, count) = (NodeSet::first(1), world.len());
+    let agree = |nodes: &[&Node<Variant<Gossip>>]| {
+        let mut disks = nodes.iter().filter_map(|node| Some(&node.up()?.durable));
+        disks.all(|disk| Some(disk) == nodes[0].durable() && values(disk) == ["N"])
+    };
+    world.except(RECOVERY).recovers_with(
+        REPAIRS,
+        ROUNDS,
+        |_| true,
+        |recovery| {
+            recovery
+                .despite(count - 2, NodeSet::first(count).difference(first))
+                .then_reaches(first, call('N', 99), agree)
+        },
+    )
+}
+
 fn all_disks(state: &Disks<'_>, is: impl Fn(&Durable) -> bool) -> bool {
     state.disks().all(|(_, disk)| is(disk))
 }
@@ -126,9 +149,14 @@ fn returns_all(state: &State<'_>) -> bool {
     nodes.all(|node| (node.up()).is_some_and(|state| values(&state.durable) == remaining))
 }
 
-/// True if all disks are equal, without tombstones.
-fn is_equal_and_clean(state: &State<'_>) -> bool {
-    let disks: Vec<&Durable> = state.disks().map(|(_, disk)| disk).collect();
-    let mut versions = (disks.iter()).flat_map(|disk| disk.cells.values().flat_map(Cell::versions));
+/// True if all disks are equal, without tombstones. Where the last writer wins, pasts are local bookkeeping.
+fn is_equal_and_clean(state: &State<'_>, conflicts: Conflicts) -> bool {
+    let mut disks: Vec<Durable> = state.disks().map(|(_, disk)| disk.clone()).collect();
+    if conflicts == Conflicts::LastWriterWins {
+        for disk in &mut disks {
+            edit(disk, |it| it.past = Vector::new());
+        }
+    }
+    let mut versions = disks[0].cells.values().flat_map(Cell::versions);
     disks.windows(2).all(|pair| pair[0] == pair[1]) && versions.all(|it| it.value.is_some())
 }

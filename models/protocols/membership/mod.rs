@@ -148,7 +148,7 @@ fn machine(me: NodeId) -> Membership {
     Membership {
         swim: Swim {
             me,
-            members: workers,
+            members: workers.into(),
             seeds: NodeSet::EMPTY,
             helpers: 1,
             updates_max: 2,
@@ -156,6 +156,7 @@ fn machine(me: NodeId) -> Membership {
             health_max: 0,
             period_ms: 10,
             suspicion_periods: 2,
+            confirmations_max: 0,
             announce_periods: 3,
         },
         singleton: Singleton {

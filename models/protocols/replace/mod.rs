@@ -269,17 +269,12 @@ fn cap_ap(plan: Plan) -> Model<Cap> {
     })
 }
 
+/// Scripts fire the exchanges of a node in the order of its tour, as only one timer is set; 3 sweeps.
 fn gossip(plan: Plan) -> Model<Gossip> {
-    let timers = [gossip::Timer::Gossip, gossip::Timer::Rumour]
-        .map(|to| [0, 1, 2].map(NodeId).map(to))
-        .concat();
-    convergent(plan, &timers, &|me, members| Gossip {
-        me,
-        members,
-        conflicts: gossip::Conflicts::Siblings,
-        exchange: Some(gossip::Exchange::PushPull),
-        batch_max: 4,
-        interest: 1,
+    let exchanges = [0, 1, 2].map(NodeId).map(gossip::Timer::Gossip);
+    let timers = [&exchanges[..], &[gossip::Timer::Sweep]].concat();
+    convergent(plan, &timers, &|me, members| {
+        Gossip::new(me, members.into())
     })
 }
 
@@ -416,16 +411,16 @@ pub fn protocol() -> Protocol {
                 cap_ap(Plan("cap-ap", "0:A1B2 1:C0", "", None))
                     .describe("AP; n0 puts twice, n1 once")
             }),
-            Check::holds(5_248, 14_367, || {
-                gossip(Plan("gossip", "0:A1B5C", "", None))
-                    .describe("gossip; three puts of n0 spread by digest and by rumour")
+            Check::holds(15_832, 56_434, || {
+                gossip(Plan("gossip", "0:A1BC", "", None))
+                    .describe("gossip; three puts of n0 spread by digest and by push")
             }),
-            Check::holds(214_662, 728_446, || {
-                gossip(Plan("gossip-siblings", "0:A4 1:B 2:C1", "", None))
+            Check::holds(948_019, 3_696_369, || {
+                gossip(Plan("gossip-siblings", "0:A 1:B 2:C0", "", None))
                     .describe("gossip; all three put concurrently")
             }),
-            Check::holds(1_376, 2_948, || {
-                gossip(Plan("gossip-delete", "1:A0-0", "", None))
+            Check::holds(9_606, 29_371, || {
+                gossip(Plan("gossip-delete", "1:A2-3", "", None))
                     .describe("gossip; n1 puts and deletes")
             }),
             Check::holds(17_448, 76_111, || {
@@ -542,7 +537,7 @@ pub fn protocol() -> Protocol {
                 ))
                 .describe("anti-entropy alone is to fill an empty disk, whose clock starts again")
             }),
-            Check::violates(CONVERGE, 13, || {
+            Check::violates(CONVERGE, 11, || {
                 gossip(Plan("dot-reused", "0:A1B", "", Some(Mutant::NothingCopied)))
                     .describe("gossip alone is to fill an empty disk, whose dots start again")
             }),

@@ -17,6 +17,8 @@ pub(super) const ANSWERS: &str = "answers match the emitted view";
 pub(super) const ASKED: &str = "indirect probes precede suspicion";
 /// Each boot and each refutation begins a new incarnation.
 pub(super) const FRESH: &str = "no two runs share an incarnation";
+/// A suspicion has fewer confirmations than there are members whose probes of the suspect failed.
+pub(super) const INDEPENDENT: &str = "confirmations are independent";
 /// The state that one member holds of another only grows.
 pub(super) const NEVER_BACK: &str = "member states never go back";
 /// A member believed dead is believed alive again only in a later incarnation.
@@ -49,6 +51,8 @@ pub(super) struct History {
     suspecting: Option<(NodeId, NodeId)>,
     /// The members that join later: no member believes them alive at first, nor they any other.
     joining: NodeSet,
+    /// For each suspect, the members whose probes failed, if confirmations count.
+    accusers: Option<Map<NodeId, NodeSet>>,
     pub(super) violations: Violations,
 }
 
@@ -90,7 +94,7 @@ impl Ghost<Member> for History {
             Event::Suspected {
                 node: target,
                 asked,
-            } => self.on_suspicion(node, *target, *asked),
+            } => self.on_suspicion(node, *target, asked.iter().copied().collect()),
             Event::Changed {
                 node: other,
                 member_state,
@@ -109,15 +113,17 @@ impl Ghost<Member> for History {
             incarnations: permutation.value(&self.incarnations),
             views: permutation.value(&self.views),
             joining: permutation.set(self.joining),
+            accusers: permutation.value(&self.accusers),
             ..self.clone()
         }
     }
 }
 
 impl History {
-    pub(super) fn new(joining: NodeSet) -> Self {
+    pub(super) fn new(joining: NodeSet, has_confirmations: bool) -> Self {
         Self {
             joining,
+            accusers: has_confirmations.then(Map::new),
             ..Self::default()
         }
     }
@@ -130,6 +136,11 @@ impl History {
 
     fn on_suspicion(&mut self, node: NodeId, target: NodeId, asked: NodeSet) {
         self.suspecting = Some((node, target));
+        if let Some(accusers) = &mut self.accusers {
+            accusers
+                .entry_or_insert_with(target, NodeSet::default)
+                .insert(node);
+        }
         let is_live = |other: NodeId| {
             let emitted = self.views.get(&node).and_then(|view| view.get(&other));
             let at_first = !self.joining.contains(node) && !self.joining.contains(other);
@@ -143,6 +154,10 @@ impl History {
     fn on_change(&mut self, node: NodeId, other: NodeId, member_state: MemberState) {
         let own = self.incarnations.get(&other).copied().unwrap_or(0);
         self.violations.note(own < member_state.incarnation, OWNER);
+        let accusers = self.accusers.as_ref().and_then(|it| it.get(&other));
+        let further = accusers.map_or(0, |it| it.len() - 1);
+        self.violations
+            .note(further < member_state.confirmations.into(), INDEPENDENT);
         let is_its_own = self.suspecting.take() == Some((node, other));
         self.suspicion_spread |= member_state.status == Status::Suspect && !is_its_own;
         let view = self.views.entry_or_insert_with(node, MemberStates::new);

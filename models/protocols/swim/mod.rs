@@ -18,8 +18,8 @@ use history::History;
 use mutants::Mutant;
 use obsolete::drop_obsolete;
 use properties::{
-    ANSWERS, ASKED, BELIEVED_DEAD, COMPLETENESS, CONVERGE, FRESH, NEVER_BACK, NO_REVIVAL, OWNER,
-    REFUTES, RELAY, REVIVED, RUNS_AND_BELIEVED_DEAD, with_properties,
+    ANSWERS, ASKED, BELIEVED_DEAD, COMPLETENESS, CONVERGE, FRESH, INDEPENDENT, NEVER_BACK,
+    NO_REVIVAL, OWNER, REFUTES, RELAY, REVIVED, RUNS_AND_BELIEVED_DEAD, with_properties,
 };
 
 type Member = Variant<Swim>;
@@ -38,6 +38,7 @@ struct Setting {
     joins: bool,
     updates_max: u32,
     health_max: u8,
+    confirmations_max: u8,
     suspicion: Suspicion,
 }
 
@@ -49,6 +50,7 @@ const THREE: Setting = Setting {
     joins: false,
     updates_max: 2,
     health_max: 0,
+    confirmations_max: 0,
     suspicion: Suspicion::TimesOut,
 };
 const TWO: Setting = Setting {
@@ -64,6 +66,12 @@ const TWO_PROBE: Setting = Setting {
 const ONE_PROBES: Setting = Setting {
     probes: [1, 0, 0],
     ..THREE
+};
+/// A member may probe its suspect again, and no other one can confirm.
+const UNCONFIRMED: Setting = Setting {
+    probes: [2, 1, 0],
+    confirmations_max: 2,
+    ..TWO
 };
 const TWO_CRASH: Setting = Setting {
     can_crash: NodeSet::first(2),
@@ -90,7 +98,7 @@ impl Setting {
             };
             make(Swim {
                 me,
-                members,
+                members: members.into(),
                 seeds,
                 helpers: 1,
                 updates_max: self.updates_max,
@@ -98,6 +106,7 @@ impl Setting {
                 health_max: self.health_max,
                 period_ms: 1_000,
                 suspicion_periods: 2,
+                confirmations_max: self.confirmations_max,
                 announce_periods: 3,
             })
             .bounded(Bounds {
@@ -115,7 +124,7 @@ impl Setting {
 }
 
 fn world(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
-    let history = History::new(setting.joining());
+    let history = History::new(setting.joining(), setting.confirmations_max > 0);
     let crashes = u32::from(!setting.can_crash.is_empty());
     let world =
         World::new(name, setting.machines(make), history).crashes(setting.can_crash, crashes);
@@ -260,6 +269,28 @@ fn worlds_of_three() -> Vec<Check> {
                 "two members, and a third that joins through the first; these two probe once each",
             )
         }),
+        Check::holds(3_376, 11_984, || {
+            let setting = Setting {
+                probes: [2, 1, 0],
+                confirmations_max: 1,
+                ..THREE
+            };
+            correct("confirmed", setting)
+                .describe("three members; the second may confirm a suspicion that the first has passed on")
+                .begins_after(&[
+                    "n0's timer fires: Probe { peer: n2",
+                    "n0's timer fires: Direct",
+                    "n0's timer fires: Indirect",
+                    "n0's timer fires: Probe { peer: n1",
+                    "n1 receives from n0: Ping {",
+                    "n0 receives from n1: Ack",
+                    "n1's timer fires: Probe { peer: n2",
+                ])
+                .never("fire Probe")
+                .sometimes_observed("a suspicion is confirmed", |seen| {
+                    seen.ghost.any(|_, state| state.confirmations > 0)
+                })
+        }),
         Check::holds(10_552, 37_949, || { lost_disk("lost-disk", &Variant::correct).describe("three members; one that needs a helper returns with an empty disk") }),
 Check::holds(1_708, 5_689, || {
             with_calls(correct("leave", ONE_PROBES)).describe(
@@ -285,6 +316,10 @@ fn worlds_of_two() -> Vec<Check> {
             correct("two", setting)
                 .describe("two members that probe three times each")
                 .symmetric(TWO.all())
+        }),
+        Check::holds(2_700, 10_409, || {
+            correct("unconfirmed", UNCONFIRMED)
+                .describe("two members that wait for confirmations in vain; one probes twice")
         }),
         Check::holds(5_658, 23_607, || {
             let setting = Setting {
@@ -365,6 +400,19 @@ fn mutants() -> Vec<Check> {
             lost_disk("numbers-restart", &make).describe(
                 "after the loss of a disk probes count from 0, and helpers take them for old ones",
             )
+        }),
+        Check::violates(INDEPENDENT, 4, || {
+            mutant(Mutant::ConfirmsItself, "confirms-itself", UNCONFIRMED)
+                .describe("a member confirms its own suspicion with each further probe")
+        }),
+        Check::violates(COMPLETENESS, 0, || {
+            let setting = Setting {
+                crash: Crash::Stop,
+                can_crash: TWO.all(),
+                ..UNCONFIRMED
+            };
+            mutant(Mutant::NeedsConfirmations, "needs-confirmations", setting)
+                .describe("a suspicion without confirmations never runs out")
         }),
         Check::violates(ANSWERS, 3, || {
             with_calls(mutant(Mutant::SuspectsHidden, "suspects-hidden", TWO))

@@ -38,6 +38,10 @@ pub(super) enum Mutant {
     SuspectsHidden,
     /// A suspected member does not refute.
     NoRefutation,
+    /// A member forgets that it has raised a suspicion.
+    ConfirmsItself,
+    /// Timeouts of a suspicion do not add up.
+    NeedsConfirmations,
 }
 
 impl Mutation<Swim> for Mutant {
@@ -92,6 +96,13 @@ impl Mutation<Swim> for Mutant {
                 (Self::SuspectsHidden, Output::Event(Event::Members { states, .. })) => {
                     states.retain(|_, member_state| member_state.status != Status::Suspect);
                 }
+                _ => {}
+            }
+        }
+        for node in correct.members.ids() {
+            match (self, state.volatile.suspicions.get_mut(node)) {
+                (Self::ConfirmsItself, Some(suspicion)) => suspicion.is_counted = false,
+                (Self::NeedsConfirmations, Some(suspicion)) => suspicion.timeouts = 0,
                 _ => {}
             }
         }

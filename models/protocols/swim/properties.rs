@@ -8,7 +8,9 @@ use quorate_protocols::membership::swim::{MemberStates, Status, Swim, Volatile};
 
 use super::bounds::{Crash, Suspicion, is_stopped};
 use super::history::History;
-pub(super) use super::history::{ANSWERS, ASKED, FRESH, NEVER_BACK, NO_REVIVAL, OWNER, REFUTES};
+pub(super) use super::history::{
+    ANSWERS, ASKED, FRESH, INDEPENDENT, NEVER_BACK, NO_REVIVAL, OWNER, REFUTES,
+};
 use super::{Member, Model, Setting};
 
 /// In a recovery, every member comes to believe a member dead that crashed for good.
@@ -27,7 +29,15 @@ const ROUNDS: u32 = 120;
 
 /// Adds the properties of SWIM, and examples of their subjects.
 pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_, Swim>) -> Model {
-    for name in [NEVER_BACK, OWNER, FRESH, REFUTES, NO_REVIVAL, ASKED] {
+    for name in [
+        NEVER_BACK,
+        OWNER,
+        FRESH,
+        REFUTES,
+        NO_REVIVAL,
+        ASKED,
+        INDEPENDENT,
+    ] {
         world = world.always_observed(name, move |seen| !seen.ghost.violations.of(name));
     }
     let is_dead = |status| status == Status::Dead;

@@ -4,7 +4,8 @@
 //! *pings* one other, in round-robin order. If no answer arrives it asks a few others to ping in its place,
 //! because the link may be broken and not the member. If no answer arrives either way it *suspects* the
 //! member and spreads the suspicion, which the suspected member can refute. A suspicion that is not refuted
-//! in time becomes a death.
+//! in time becomes a death. Each further member whose probe fails *confirms* it, and halves that time.
+//! [`Swim::new`] has the parameters for each size.
 //!
 //! The state of a member is an incarnation and a status: alive, suspect, dead or left. States are ordered, by
 //! incarnation first, and the greater one overrides the smaller, in whatever order they arrive. Only the
@@ -15,7 +16,7 @@
 //! - **Source.** Das, Gupta, Motivala, *SWIM: Scalable Weakly-consistent Infection-style Process Group
 //!   Membership Protocol*, DSN 2002: §3.1 pings, §4.1 piggybacked updates, §4.2 suspicion, §4.3 round-robin
 //!   order; Dadgar, Phillips, Currey, *Lifeguard: Local Health Awareness for More Accurate Failure
-//!   Detection*, 2017: §III local health, and pings that carry the suspicion to the suspected member.
+//!   Detection*, 2017: local health, confirmations, and pings that carry the suspicion to the suspected member.
 //!   Chandra, Toueg, *Unreliable Failure Detectors for Reliable Distributed Systems*, JACM 43(2), 1996:
 //!   completeness.
 //! - **Guarantees.** *member states never go back*: the state that one member holds of another only grows. *only
@@ -29,14 +30,14 @@
 //!   good. *views converge*: once faults end, every running member is believed alive, in its present
 //!   incarnation, by every other, whatever they believed before.
 //!   *helpers relay*: a member reaches another through a third, even after it has lost its disk, and with it
-//!   the numbers of its probes.
-//! - **Assumes.** Members are numbered from 0 to 63, and are not Byzantine. A disk keeps what it
+//!   the numbers of its probes. *confirmations are independent*: between restarts, a member counts once.
+//! - **Assumes.** Members are numbered from 0 to 999, and are not Byzantine. A disk keeps what it
 //!   acknowledged. Safety assumes nothing of the network or of time. Live members stay alive in the views
 //!   only if answers arrive before the timers fire.
 //! - **Leaves out.** Accuracy: any member may be suspected and declared dead by mistake. The paper's final
 //!   deaths (§4.2, where `Confirm` overrides every incarnation): here a later incarnation refutes a death, as
-//!   in memberlist. Lifeguard's suspicion timeout that shrinks with each confirmation, and its negative
-//!   answers from helpers. Addresses, more than 64 members, and forgetting dead members.
+//!   in memberlist. Lifeguard's negative answers from helpers. Addresses, and forgetting dead members.
+//!   Partial views: a view has an entry for each member. Only [`Message::View`] carries them all.
 //!
 //! # Compared with other implementations
 //!
@@ -46,15 +47,16 @@
 //! |---|---|---|---|
 //! | no clock and no socket inside | yes | yes | no |
 //! | indirect pings, suspicion, incarnations | yes | yes | yes |
-//! | order of pings | round-robin, by a race of timers | round-robin | round-robin |
+//! | order of pings | round-robin, shuffled | round-robin | round-robin |
 //! | exchange of whole views | to join and to rejoin | left to the caller | periodic, over TCP |
 //! | updates apart from pings | no | if configured | yes |
 //! | dead members are contacted again | yes | if configured | by exchanges of whole views |
-//! | Lifeguard's local health | of probes | not named | yes |
+//! | Lifeguard's local health | of probes and suspicions | not named | yes |
 //! | application data on messages | no | yes | yes |
 //! | addresses of members | no: they are numbered | identities of any type | yes |
 //! | model-checked | three members, with a crash or a partition | not named | not named |
 
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
@@ -62,15 +64,17 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::values::group::{Group, MEMBERS_MAX};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 mod probe;
 mod view;
 
 pub use probe::{Probe, Relay};
+pub use view::Suspicion;
 
-/// The most members, so that a whole view fits one datagram.
-pub const MEMBERS_MAX: u64 = 64;
+/// The size from which a group confirms suspicions, and restarted members ask for a view.
+const LARGE: usize = 10;
 
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -78,8 +82,8 @@ pub struct Swim {
     /// This member.
     pub me: NodeId,
     /// The members believed alive at boot. May be empty.
-    pub members: NodeSet,
-    /// The members to contact in order to join, until one of them answers.
+    pub members: Group,
+    /// The members to contact in order to join, until one of them answers. Their ids are below 64.
     pub seeds: NodeSet,
     /// The number of members that are asked to ping in this member's place.
     pub helpers: u32,
@@ -91,9 +95,11 @@ pub struct Swim {
     pub health_max: u8,
     /// The length of a period, in milliseconds.
     pub period_ms: u32,
-    /// The number of periods from a suspicion to a death.
+    /// The number of periods from a fully confirmed suspicion to a death.
     pub suspicion_periods: u32,
-    /// The number of periods between two announcements to a member believed dead.
+    /// The most confirmations that count. Each missing one doubles the time to a death.
+    pub confirmations_max: u8,
+    /// The fewest periods between two announcements to a member believed dead.
     pub announce_periods: u32,
 }
 
@@ -117,15 +123,22 @@ pub struct MemberState {
     pub incarnation: u64,
     /// The status in that incarnation.
     pub status: Status,
+    /// Of a suspect, the number of further members whose probes failed. Concurrent ones count as one.
+    pub confirmations: u8,
 }
 
 impl MemberState {
     /// The state of a member at the start of an incarnation.
     pub const fn alive(incarnation: u64) -> Self {
-        let status = Status::Alive;
+        Self::new(Status::Alive, incarnation)
+    }
+
+    /// A state without confirmations.
+    pub const fn new(status: Status, incarnation: u64) -> Self {
         Self {
             incarnation,
             status,
+            confirmations: 0,
         }
     }
 
@@ -141,12 +154,13 @@ impl MemberState {
 /// One word, for traces.
 impl fmt::Debug for MemberState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}#{}", self.status, self.incarnation)
+        write!(f, "{:?}#{}", self.status, self.incarnation)?;
+        (0..self.confirmations).try_for_each(|_| f.write_str("+"))
     }
 }
 
 /// States of members, by member.
-pub type MemberStates = Map<NodeId, MemberState>;
+pub type MemberStates = BTreeMap<NodeId, MemberState>;
 
 /// Requests of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -222,7 +236,7 @@ pub enum Message {
     },
 }
 
-/// Timers of a member. A race of timers decides which member is pinged next.
+/// Timers of a member. A race of two decides which member is pinged next.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
     /// Pings this member.
@@ -242,7 +256,7 @@ pub enum Timer {
         /// Local health when the others were asked.
         health: u8,
     },
-    /// Declares a suspected member dead.
+    /// Declares a suspected member dead, unless confirmations are missing and time is left.
     Suspicion {
         /// The member.
         peer: NodeId,
@@ -274,7 +288,7 @@ pub enum Event {
         /// The suspected member.
         node: NodeId,
         /// The members that were asked to ping it.
-        asked: NodeSet,
+        asked: BTreeSet<NodeId>,
     },
     /// The state that this member holds of another one changed.
     Changed {
@@ -323,17 +337,45 @@ pub struct Volatile {
     /// The known states of all members, this one included.
     pub view: MemberStates,
     /// The members whose states are updates to spread, each with its number of remaining pings.
-    pub updates: Map<NodeId, u32>,
+    pub updates: BTreeMap<NodeId, u32>,
     /// The probe in progress.
     pub probe: Option<Probe>,
-    /// The members pinged in the present round.
-    pub round: NodeSet,
+    /// The live members that the present round has yet to ping.
+    #[serde(with = "unordered")]
+    pub round: BTreeSet<NodeId>,
+    /// Those of them whose timers race for the next probe.
+    #[serde(with = "unordered")]
+    pub race: BTreeSet<NodeId>,
+    /// This member's part in each suspicion, if confirmations count.
+    pub suspicions: Map<NodeId, Suspicion>,
     /// The number of the last probe. Unique across restarts, as it begins with the incarnation.
     pub number: u64,
     /// Local health; 0 is best.
     pub health: u8,
     /// The last ping request of each other member.
-    pub relays: Map<NodeId, Relay>,
+    pub relays: BTreeMap<NodeId, Relay>,
+}
+
+/// Encodes a set as a map, so that the checker's symmetry reduction takes its order for meaningless.
+mod unordered {
+    use super::{BTreeSet, Map, NodeId};
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(
+        set: &BTreeSet<NodeId>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        to.collect_map(set.iter().map(|node| (node, ())))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<BTreeSet<NodeId>, D::Error> {
+        Ok(Map::<NodeId, ()>::deserialize(from)?
+            .keys()
+            .copied()
+            .collect())
+    }
 }
 
 impl Machine for Swim {
@@ -351,13 +393,28 @@ impl Machine for Swim {
             number: incarnation << 32,
             ..Volatile::default()
         };
-        let others = self.others(self.members);
+
         let view = &mut volatile.view;
-        view.extend(others.iter().map(|node| (node, MemberState::alive(0))));
+        *view = self
+            .members
+            .ids()
+            .iter()
+            .map(|node| (*node, MemberState::alive(0)))
+            .collect();
         view.insert(self.me, MemberState::alive(incarnation));
         out.emit(Event::Began { incarnation });
-        self.set_probe_timers(&volatile, out);
-        for peer in self.others(self.seeds.difference(self.members)) {
+        self.set_probe_timers(&mut volatile, out);
+        if incarnation > 0 && LARGE <= self.members.ids().len() {
+            // Earlier deaths are on no ping any more, and a round of its own would take long to find them.
+            for peer in self.pick_helpers(&volatile, self.me, volatile.number) {
+                self.announce(&volatile, peer, out);
+            }
+        }
+        for peer in self
+            .seeds
+            .iter()
+            .filter(|seed| !volatile.view.contains_key(seed))
+        {
             self.announce(&volatile, peer, out);
         }
         volatile
@@ -439,7 +496,16 @@ impl Machine for Swim {
             Timer::Direct { health } => (stretched(health) / 5, period / 5),
             Timer::Indirect { health } => (stretched(health) * 2 / 5, period / 5),
             Timer::Suspicion { .. } => (period * self.suspicion_periods.clamp(1, 1_000), period),
-            Timer::Announce { .. } => (period * self.announce_periods.clamp(1, 1_000), period),
+            Timer::Announce { .. } => {
+                // Spread out, so that a dead member gets a few announcements a period from all together.
+                let spread = u32::try_from(self.members.ids().len() / 2)
+                    .unwrap_or(1)
+                    .max(1);
+                (
+                    period * self.announce_periods.clamp(1, 1_000),
+                    period * spread,
+                )
+            }
         };
         start..start + width
     }
@@ -450,16 +516,18 @@ impl Machine for Swim {
             updates,
             probe,
             round,
+            race,
             health,
             ..
         } = &state.volatile;
-        let live = self.live(&state.volatile);
+        let is_live = |node| node != self.me && view.get(&node).is_some_and(|it| it.is_live());
         let mine = view.get(&self.me);
         let targets = probe.iter().map(|probe| probe.target);
         mine.is_some_and(|mine| {
             mine.incarnation < state.durable.next || mine.incarnation == u64::MAX
         }) && *health <= self.health_max
-            && (targets.chain(*round)).all(|node| live.contains(node))
+            && targets.chain(round.iter().copied()).all(is_live)
+            && race.is_subset(round)
             && updates.iter().all(|(node, left)| {
                 *node != self.me
                     && view.contains_key(node)
@@ -469,6 +537,37 @@ impl Machine for Swim {
 }
 
 impl Swim {
+    /// A member with the deployed parameters, which grow with L = ⌈log₂ N⌉ for N members, on a network with
+    /// round trips below 40 ms. They are fixed from then on: for a group that grows, pass the expected members,
+    /// and then set [`Self::members`] and [`Self::seeds`].
+    ///
+    /// The shape is that of memberlist (`retransmitLimit` and `suspicionTimeout` in `util.go`, and
+    /// `suspicion.go`). The factors are larger, because updates travel on probes alone. From Das et al.:
+    ///
+    /// - Some member probes a crashed one within e / (e − 1) periods on average, whatever N (§3.1).
+    /// - An update reaches all in O(log N) periods, with high probability (§4.1). It travels on 2 L pings. A
+    ///   suspicion must outlast two updates, itself and its refutation: it lasts 3 L periods, unconfirmed 12 L.
+    /// - If messages arrive with probability q, a probe with k helpers fails with (1 − q²)(1 − q⁴)ᵏ. So one more
+    ///   helper for four times the members keeps false suspicions in the whole group as rare, at q = 0.95.
+    pub fn new(me: NodeId, members: Group) -> Self {
+        let count = members.ids().len();
+        let log = count.next_power_of_two().ilog2().max(3);
+        Self {
+            me,
+            members,
+            seeds: NodeSet::EMPTY,
+            helpers: 3 + log / 2,
+            updates_max: 6 * log,
+            update_pings: 2 * log,
+            health_max: 2,
+            period_ms: 200,
+            suspicion_periods: 3 * log,
+            // In a small group too few are left to confirm, after those that suspect concurrently.
+            confirmations_max: if count < LARGE { 0 } else { 2 },
+            announce_periods: 5,
+        }
+    }
+
     /// An upper bound on the time, in milliseconds, until each of `others` running members believes a crashed
     /// one dead, if all timers fire in their ranges. Each member detects the crash by itself, whether or not
     /// an update arrives.
@@ -483,19 +582,13 @@ impl Swim {
         let waits = stretched.saturating_mul(6 + 1 + 2) / 5;
         let turn = waits.saturating_add(period.saturating_mul(2) / 5);
         let turns = others.saturating_mul(2).saturating_sub(1);
-        let suspicion = u64::from(self.suspicion_periods.clamp(1, 1_000)) + 1;
+        let suspicion =
+            (u64::from(self.suspicion_periods.clamp(1, 1_000)) + 1) * u64::from(self.timeouts(0));
         (turn.saturating_mul(turns)).saturating_add(period.saturating_mul(suspicion))
-    }
-
-    /// The `nodes` without this member.
-    fn others(&self, mut nodes: NodeSet) -> NodeSet {
-        nodes.remove(self.me);
-        nodes
     }
 
     /// Leaves the group: notifies all live members, and stops probing.
     fn on_leave(&self, state: &mut State<Self>, call_id: CallId, out: &mut Outbox<Self>) {
-        let live = self.live(&state.volatile);
         let known: Vec<NodeId> = state.volatile.view.keys().copied().collect();
         for peer in known {
             out.cancel_timer(Timer::Suspicion { peer });
@@ -504,16 +597,17 @@ impl Swim {
         for peer in self.seeds {
             out.cancel_timer(Timer::Announce { peer });
         }
-        self.cancel_probe(live, out);
         let volatile = &mut state.volatile;
+        self.cancel_race(volatile, out);
+        self.cancel_timeouts(out);
         volatile.probe = None;
-        volatile.round = NodeSet::EMPTY;
-        volatile.updates = Map::new();
+        volatile.round.clear();
+        volatile.updates.clear();
         if let Some(mine) = volatile.view.get_mut(&self.me) {
             mine.status = Status::Left;
         }
         let states = self.about(&state.volatile, self.me);
-        out.broadcast(live, &Message::Leave { states });
+        out.broadcast(self.live(&state.volatile), &Message::Leave { states });
         out.emit(Event::Left { call_id });
     }
 

@@ -1,9 +1,10 @@
 //! # Gossip
 //!
 //! An eventually consistent key-value store, fully replicated. A node answers each call at once from its own
-//! copy, and propagates writes later. Periodically it compares digests with a peer, and either sends the
-//! other the writes that it lacks (*anti-entropy*). A new write can also spread at once from node to node,
-//! until enough of them already knew it (*rumours*). Rumours may miss a node; anti-entropy then finds out.
+//! copy, and propagates writes later. A write travels at once along a spanning tree rooted at its origin
+//! (*eager push*). A node bypasses a child that does not acknowledge, and fetches the writes that a push has
+//! skipped (*lazy repair*). Twice a second it compares digests with one peer, each in turn, and either fetches
+//! what it still lacks (*anti-entropy*). [`Gossip::new`] states the costs.
 //!
 //! Each write has a time, later than all that its node had seen. So the writes of one node are ordered by
 //! time, one vector of times tells which writes a node has seen, and this vector is the digest. Of two writes
@@ -15,24 +16,32 @@
 //! nothing that it deleted is new to any node, and a late copy is recognized by its time.
 //!
 //! - **Source.** Demers et al., *Epidemic Algorithms for Replicated Database Maintenance*, PODC 1987: §1.3
-//!   anti-entropy, §1.4 rumours, §2 death certificates; Golding, *Weak-Consistency Group Communication and
-//!   Membership*, 1992, §5: summary vectors of times, and acknowledgement; Shapiro, Preguiça, Baquero,
-//!   Zawirski, *Conflict-free Replicated Data Types*, SSS 2011: strong eventual consistency.
+//!   anti-entropy, §2 death certificates; Leitão, Pereira, Rodrigues, *Epidemic Broadcast Trees* (Plumtree),
+//!   SRDS 2007: eager push with lazy repair; van Renesse et al., *Efficient Reconciliation and Flow Control
+//!   for Anti-Entropy Protocols*, LADIS 2008: deltas by origin and time; Golding, *Weak-Consistency Group
+//!   Communication and Membership*, 1992, §5: summary vectors of times, and acknowledgement; Shapiro,
+//!   Preguiça, Baquero, Zawirski, *Conflict-free Replicated Data Types*, SSS 2011: strong eventual
+//!   consistency.
 //! - **Guarantees.** *same writes, same state*: the state of a node is a function of the set of writes that
 //!   it has received. *nothing is lost*: each of them is visible unless superseded, and a write is stored at
 //!   its node before it is acknowledged. *no resurrection*: nothing superseded or deleted becomes visible
 //!   again. *effects win*: a write supersedes whatever its client had read or written at its node. *answers
 //!   do not go back*: a node never answers with an older value than before, not even after a restart.
 //!   *answers at once*: no call waits. *recovery*: once every node is up and faults have ended, all have seen
-//!   and store the same, and no tombstone is left.
-//! - **Assumes.** The members are known, at most [`MEMBERS_MAX`]. Disks keep what they acknowledged. Members
-//!   crash and restart, and are not Byzantine. Clients return only contexts that they were given. No
-//!   assumption on the network or on time; but while a member is away, no tombstone is removed.
+//!   and store the same, and no tombstone is left. *the tree repairs itself*: even without anti-entropy, a
+//!   write after the last fault reaches every running node, with the earlier ones of its origin if they fit a
+//!   batch.
+//! - **Assumes.** The members are known, a [`Group`] of up to 1,000. Different blocks of digests have
+//!   different 64-bit hashes. The siblings of a key fit one message, which in the runtime has 64 KiB. Disks
+//!   keep what they acknowledged. Members crash and restart, and are not Byzantine. Clients return only
+//!   contexts that they were given. No assumption on the network or on time; but while a member is away, no
+//!   tombstone is removed.
 //! - **Leaves out.** *reads of a client do not go back*: a client that moves between nodes may read an older
 //!   value than before (`gossip/moving-client`); see [`crate::storage::causal`] for what that takes. Also
-//!   left out: changing the members; passing on the acknowledgements of others; hashes of subtrees, for
-//!   stores too large to scan.
+//!   left out: changing the members; trees that adapt to latency, as Plumtree's do; sampling of unknown
+//!   members, as by `HyParView`.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -41,17 +50,19 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::values::clock::{Dot, Vector, Version};
-use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use crate::values::group::Group;
+use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, State};
 
 mod exchange;
-mod rumours;
 mod store;
+mod sweep;
+mod tree;
 
-pub use exchange::{BATCH_BYTES_MAX, Cursor, Exchange};
-pub use rumours::HOT_MAX;
+pub use exchange::{BATCH_BYTES_MAX, Batch, Cursor, Digest, Exchange, Repair};
 pub use store::{
-    Cell, Change, Durable, KEY_BYTES_MAX, MEMBERS_MAX, SIBLINGS_MAX, VALUE_BYTES_MAX, stamp,
+    Cell, Change, Durable, Index, KEY_BYTES_MAX, SIBLINGS_MAX, VALUE_BYTES_MAX, stamp,
 };
+pub use sweep::{Side, Sweep};
 
 /// A key.
 pub type Key = String;
@@ -64,15 +75,21 @@ pub struct Gossip {
     /// This node.
     pub me: NodeId,
     /// All nodes.
-    pub members: NodeSet,
+    pub members: Group,
     /// Resolution of conflicting writes of a key.
     pub conflicts: Conflicts,
-    /// Direction of anti-entropy. Without it, rumours may miss a node.
+    /// Direction of anti-entropy. Without it, the last write of an origin may miss a node.
     pub exchange: Option<Exchange>,
-    /// Limit on the versions in one message, besides [`BATCH_BYTES_MAX`].
-    pub batch_max: u32,
-    /// Number of members that must already know a write before its rumour stops. 0 disables rumours.
-    pub interest: u32,
+    /// Limit on the keys in one message, besides [`BATCH_BYTES_MAX`].
+    pub batch_max: usize,
+    /// Number of members in one block of a digest. The same at all members.
+    pub block_size: usize,
+    /// Radix of the [trees](Group::children). The same at all members.
+    pub radix: u8,
+    /// True if writes are pushed along the trees.
+    pub is_eager: bool,
+    /// Number of timeouts in a row that a [`Repair`] outlasts.
+    pub retries_max: u8,
 }
 
 /// Resolution of conflicting writes of a key.
@@ -137,64 +154,70 @@ pub enum Overwrites {
     Read(Vector),
 }
 
+/// The writes of one origin in an interval of time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Update {
+    /// The node that made them.
+    pub origin: NodeId,
+    /// Start of the interval, exclusive.
+    pub after: u64,
+    /// End of the interval, inclusive.
+    pub upto: u64,
+    /// The written keys, each with all its versions: the writes themselves, or those that superseded them.
+    pub cells: Vec<(Key, Cell)>,
+}
+
 /// Messages between members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
-    /// Digest of the writes that the sender has seen.
-    Digest {
-        /// Direction of the exchange.
-        exchange: Exchange,
-        /// Latest seen time of each node.
-        seen: Vector,
-        /// Position in an earlier answer that took several messages.
-        resume: Option<Cursor>,
-    },
-    /// Writes that the receiver lacks.
-    Delta {
-        /// Digest that this message answers.
-        question: Vector,
-        /// Digest of the receiver after this message and those that follow.
-        upto: Vector,
-        /// Versions, sorted by key and dot.
-        versions: Vec<(Key, Version<Value>)>,
-        /// The last version in this message, if more follow.
-        more: Option<(Key, Dot)>,
-    },
-    /// Announces a new version of a key.
-    Rumour {
-        /// The key.
-        key: Key,
-        /// Context of the new version.
-        context: Vector,
-    },
-    /// Answers a rumour: the sender already knew it.
-    Known {
-        /// The key.
-        key: Key,
-        /// Context of the known version.
-        context: Vector,
-    },
-    /// Answers a rumour: asks for the versions of the key.
+    /// Writes on their way down the tree of their origin.
+    Push(Update),
+    /// Answers a push of this origin.
+    Ack(NodeId),
+    /// The hash of each block of the sender's digest.
+    Summary(Vec<u64>),
+    /// One block of the sender's digest.
+    Digest(Digest),
+    /// Asks for writes of one origin.
     Fetch {
-        /// The key.
-        key: Key,
+        /// The last one that the sender has seen.
+        after: Dot,
+        /// Position in an answer that has begun.
+        cursor: Option<Cursor>,
+        /// True if the batch may take 16 datagrams: in a long answer, unless batches get lost.
+        is_bulk: bool,
     },
     /// Answers a fetch.
-    Fetched {
-        /// The key.
-        key: Key,
-        /// All versions of the key.
-        cell: Cell,
+    Delta(Update, Batch),
+    /// Asks for a report.
+    Sweep {
+        /// Time of a tombstone that waits for it.
+        wanted: u64,
+        /// The receiver's side, as far as the sender knows.
+        known: Side,
+    },
+    /// Answers a sweep.
+    Report {
+        /// The side that the sweep named.
+        known: Side,
+        /// The sender's side.
+        side: Side,
+        /// Writes that the receiver must have seen before this counts.
+        seen: Vector,
     },
 }
 
-/// Timers of a node. The one that fires first selects the next peer.
+/// Timers of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    /// Sends a digest to a peer.
+    /// Begins an exchange with this peer. One is set at a time.
     Gossip(NodeId),
-    /// Sends rumours to a peer.
-    Rumour(NodeId),
+    /// Bypasses a child whose acknowledgement for an origin is late.
+    Bypass(NodeId, NodeId),
+    /// Fetches missing writes of this origin.
+    Repair(NodeId),
+    /// Asks neighbours for reports, while a tombstone waits.
+    Sweep,
 }
 
 /// Replies to calls.
@@ -243,14 +266,16 @@ pub enum Refusal {
 /// State lost in a crash, which a node learns again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
-    /// For each peer, the time up to which it is known to have seen all writes.
-    pub acknowledged: Map<NodeId, u64>,
-    /// The time up to which all members are known to have seen all writes. Older tombstones are removed.
-    pub stable: u64,
-    /// Position in the answer of each peer that takes several messages.
-    pub resume: Map<NodeId, Cursor>,
-    /// Hot rumours: keys with a new version, and the peers that already knew it.
-    pub hot: Map<Key, NodeSet>,
+    /// Index of the disk.
+    pub index: Index,
+    /// The latest push since the last acknowledgement, by child and origin.
+    pub unacknowledged: Map<(NodeId, NodeId), Update>,
+    /// Children in whose place this node pushes, until they acknowledge again.
+    pub bypassed: BTreeSet<NodeId>,
+    /// Repairs in progress, by origin.
+    pub repairs: Map<NodeId, Repair>,
+    /// Progress towards the removal of tombstones.
+    pub sweep: Sweep,
 }
 
 impl Machine for Gossip {
@@ -262,13 +287,12 @@ impl Machine for Gossip {
     type Volatile = Volatile;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
-        if self.exchange.is_some() {
-            for peer in self.peers() {
-                out.set_timer(Timer::Gossip(peer));
-            }
-        }
+        self.schedule_exchange(None, out);
+        let mut sweep = Sweep::default();
+        sweep.want(store::latest_tombstone(durable.cells.values()), out);
         Volatile {
-            stable: self.stable(durable, &Map::new()),
+            index: Index::of(self, durable),
+            sweep,
             ..Volatile::default()
         }
     }
@@ -307,97 +331,153 @@ impl Machine for Gossip {
         message: Message,
         out: &mut Outbox<Self>,
     ) {
-        if !self.peers().contains(from) {
-            return; // Not a member.
+        if from == self.me || !self.members.contains(from) {
+            return; // Not another member.
         }
         match message {
-            Message::Digest {
-                exchange,
-                seen,
-                resume,
-            } => self.on_digest(state, from, exchange, &seen, resume, out),
-            Message::Delta {
-                question,
-                upto,
-                versions,
-                more,
-            } => self.on_delta(state, from, &question, upto, versions, more, out),
-            Message::Rumour { key, context } => Self::on_rumour(state, from, key, context, out),
-            Message::Known { key, context } => self.on_known(state, from, &key, &context, out),
-            Message::Fetch { key } => Self::on_fetch(state, from, key, out),
-            Message::Fetched { key, cell } => self.on_fetched(state, from, key, &cell, out),
+            Message::Push(update) | Message::Delta(update, _) if !self.is_valid(&update) => {}
+            Message::Push(update) => self.on_push(state, from, &update, out),
+            Message::Ack(origin) => Self::on_ack(&mut state.volatile, from, origin, out),
+            Message::Summary(hashes) => self.on_summary(state, from, &hashes, out),
+            Message::Digest(digest) => self.on_digest(state, from, &digest, out),
+            Message::Fetch {
+                after,
+                cursor,
+                is_bulk,
+            } => self.on_fetch(state, from, after, cursor, is_bulk, out),
+            Message::Delta(update, batch) => self.on_delta(state, from, &update, batch, out),
+            Message::Sweep { wanted, known } => self.on_sweep(state, from, wanted, known, out),
+            Message::Report { known, side, seen } => {
+                self.on_report(state, from, known, (side, seen), out);
+            }
         }
     }
 
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
         match timer {
-            Timer::Gossip(peer) => {
-                if let Some(exchange) = self.exchange {
-                    out.set_timer(Timer::Gossip(peer));
-                    Self::send_digest(state, peer, exchange, out);
-                }
-            }
-            Timer::Rumour(peer) => Self::send_rumours(state, peer, out),
+            Timer::Gossip(peer) => self.begin_exchange(state, peer, out),
+            Timer::Bypass(child, origin) => self.bypass(&mut state.volatile, child, origin, out),
+            Timer::Repair(origin) => self.retry(state, origin, out),
+            Timer::Sweep => self.sweep(state, out),
         }
     }
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         let (from, to) = match timer {
-            Timer::Rumour(_) => (50, 200),
-            Timer::Gossip(_) => (500, 2_000),
+            // Longer round trips cost duplicates, and no more.
+            Timer::Bypass(..) | Timer::Repair(_) => (250, 300),
+            Timer::Gossip(_) => (500, 560),
+            Timer::Sweep => (500, 1_000),
         };
         Duration::from_millis(from)..Duration::from_millis(to)
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        self.is_sound(state, state.durable.cells.values())
+        state.volatile.index == Index::of(self, &state.durable)
+            && self.is_sound(state, state.durable.cells.values())
     }
 
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
         let (old, new) = (&before.durable, &after.durable);
         let changed = new.cells.changed_since(&old.cells);
-        // Only new cells are checked for removable tombstones.
+
         new.seen.dominates(&old.seen) && self.is_sound(after, changed.map(|(_, cell)| cell))
     }
 }
 
 impl Gossip {
+    /// A node with the deployed parameters. Among N members:
+    ///
+    /// - A write takes N − 1 pushes and at most N / 6 acknowledgements, and arrives within ⌈log₆ N⌉ hops. A node
+    ///   pushes to a *partial view* of at most 5 · ⌈log₆ N⌉ members, 19 of 1,000, and to the children of those
+    ///   that it bypasses.
+    /// - An exchange between equal nodes is one datagram. Otherwise it costs a block of the digest for each
+    ///   origin that differs, and the missing keys.
+    /// - Anti-entropy with random peers takes O(log N) rounds, log₂ N + ln N + O(1) by push alone; with pull,
+    ///   each round squares the fraction of nodes that lack a write (Demers et al., §1.3). Here peers follow a
+    ///   [tour](Group::next_peer), so that any two members also meet within N − 1 rounds.
+    pub fn new(me: NodeId, members: Group) -> Self {
+        Self {
+            me,
+            members,
+            conflicts: Conflicts::Siblings,
+            exchange: Some(Exchange::PushPull),
+            batch_max: 1_024,
+            block_size: 32,
+            radix: 6,
+            is_eager: true,
+            retries_max: 12,
+        }
+    }
+
     /// Checks the invariant, with `looked_at` for the cells.
     fn is_sound<'a>(
         &self,
         state: &State<Self>,
         mut looked_at: impl Iterator<Item = &'a Cell>,
     ) -> bool {
-        let Durable { seen, cells } = &state.durable;
-        let Volatile {
-            acknowledged,
-            stable,
-            resume,
-            hot,
-        } = &state.volatile;
-        let clock = seen.get(self.me);
-        *stable == self.stable(&state.durable, acknowledged)
-            && clock == store::latest(seen)
-            && hot.len() <= HOT_MAX
-            && hot.keys().all(|key| cells.contains_key(key))
-            && (acknowledged.keys().chain(resume.keys())).all(|peer| self.peers().contains(*peer))
+        let Sweep { wanted, stable, .. } = state.volatile.sweep;
+        stable <= wanted
             && looked_at.all(|cell| {
                 let versions = cell.versions();
-                let alone = versions.len() == 1 || self.conflicts == Conflicts::Siblings;
-                alone
+                let mut tombstones = versions.iter().filter(|it| it.value.is_none());
+                (versions.len() == 1 || self.conflicts == Conflicts::Siblings)
                     && !versions.is_empty()
-                    && versions.iter().all(|version| {
-                        let time = version.dot.counter;
-                        time <= clock && (version.value.is_some() || *stable < time)
-                    })
+                    && tombstones.all(|it| stable < it.dot.counter && it.dot.counter <= wanted)
             })
     }
 
-    /// The other members.
-    pub fn peers(&self) -> NodeSet {
-        let mut peers = self.members;
-        peers.remove(self.me);
-        peers
+    /// True if a member may have sent this update.
+    fn is_valid(&self, update: &Update) -> bool {
+        self.members.contains(update.origin)
+            && update.after <= update.upto
+            && update.cells.iter().all(|(key, cell)| {
+                cell.versions()
+                    .iter()
+                    .all(|it| store::is_sound(&self.members, key, it))
+            })
+    }
+
+    /// Stores the cells of an update. True if one is new.
+    fn store(&self, state: &mut State<Self>, update: &Update, out: &mut Outbox<Self>) -> bool {
+        let mut is_new = false;
+        for (key, cell) in &update.cells {
+            is_new |= self.take(state, key, cell.versions(), out);
+        }
+        is_new
+    }
+
+    /// Stores versions of a key, and sweeps if a tombstone stays. True if one is new.
+    fn take(
+        &self,
+        state: &mut State<Self>,
+        key: &Key,
+        versions: &[Version<Value>],
+        out: &mut Outbox<Self>,
+    ) -> bool {
+        let State { durable, volatile } = state;
+        let is_unseen = |it: &Version<Value>| {
+            it.dot.counter <= volatile.sweep.stable && !durable.seen.covers(it.dot)
+        };
+        if versions.iter().any(is_unseen) {
+            return false; // Invalid: this node has seen all writes up to the stable time.
+        }
+        let is_new = durable.take(self.conflicts, key, versions, &mut volatile.index);
+        let tombstone = store::latest_tombstone(durable.cells.get(key).into_iter());
+        volatile.sweep.want(tombstone, out);
+        is_new
+    }
+
+    /// Counts the writes of `origin` as seen up to a later time.
+    fn advance(&self, state: &mut State<Self>, origin: NodeId, upto: u64, out: &mut Outbox<Self>) {
+        let State { durable, volatile } = state;
+        volatile
+            .index
+            .rehash(self, origin, durable.seen.get(origin), upto);
+        durable.seen.raise(origin, upto);
+        if volatile.repairs.remove(&origin).is_some() {
+            out.cancel_timer(Timer::Repair(origin));
+        }
     }
 
     /// Executes a put or a delete locally.
@@ -414,17 +494,27 @@ impl Gossip {
             out.emit(Event::Refused { call_id, refusal });
             return;
         }
-        let written =
-            (state.durable).write(self.me, self.conflicts, key.clone(), value, overwrites);
-        let Ok((dot, past)) = written else {
+        let next = state
+            .durable
+            .next_version(self.me, self.conflicts, &key, value, overwrites);
+        let Ok(version) = next else {
             let refusal = Refusal::Exhausted;
             out.emit(Event::Refused { call_id, refusal });
             return;
         };
+        let (dot, past) = (version.dot, version.past.clone());
+        self.take(state, &key, &[version], out);
+        let cell = state.durable.cell(&key);
+        let update = Update {
+            origin: self.me,
+            after: state.durable.seen.get(self.me),
+            upto: dot.counter,
+            cells: alloc::vec![(key, cell)],
+        };
+        self.advance(state, self.me, dot.counter, out);
         // `Sealed` releases the reply once the write is on disk.
         out.emit(Event::Done { call_id, dot, past });
-        self.start_rumour(state, key, out);
-        self.collect(state);
+        self.forward(&mut state.volatile, &update, out);
     }
 
     fn refusal(
@@ -440,48 +530,12 @@ impl Gossip {
         let Overwrites::Read(context) = overwrites else {
             return None; // All present versions are overwritten.
         };
-        if !store::is_of(context, self.members) {
+        if !store::is_of(context, &self.members) {
             return Some(Refusal::UnknownMember);
         }
         let cell = durable.cell(key);
         let unread = (cell.versions().iter()).filter(|version| !context.covers(version.dot));
         let is_crowded = self.conflicts == Conflicts::Siblings && SIBLINGS_MAX <= unread.count();
         is_crowded.then_some(Refusal::TooManySiblings)
-    }
-
-    /// The time up to which a node with this digest has seen all writes.
-    pub fn horizon(&self, seen: &Vector) -> u64 {
-        let times = self.members.iter().map(|member| seen.get(member));
-        times.min().unwrap_or(0)
-    }
-
-    /// The time up to which all members are known to have seen all writes.
-    fn stable(&self, durable: &Durable, acknowledged: &Map<NodeId, u64>) -> u64 {
-        let others =
-            (self.peers().iter()).map(|peer| acknowledged.get(&peer).copied().unwrap_or(0));
-        others.fold(self.horizon(&durable.seen), u64::min)
-    }
-
-    /// Records the digest of another member.
-    fn acknowledge(&self, state: &mut State<Self>, from: NodeId, seen: &Vector) {
-        let horizon = self.horizon(seen);
-        if state.volatile.acknowledged.get(&from).copied().unwrap_or(0) < horizon {
-            state.volatile.acknowledged.insert(from, horizon);
-        }
-    }
-
-    /// Removes tombstones that every member has seen. §2: a death certificate may be removed once every node
-    /// has it; here, once every node also has all that it deletes.
-    fn collect(&self, state: &mut State<Self>) {
-        let stable = self.stable(&state.durable, &state.volatile.acknowledged);
-        if stable <= state.volatile.stable {
-            return;
-        }
-        state.volatile.stable = stable;
-        state.durable.collect(stable);
-        let State { durable, volatile } = state;
-        volatile
-            .hot
-            .retain(|key, _| durable.cells.contains_key(key));
     }
 }

@@ -155,19 +155,25 @@ impl Rebuild for Cap {
 
 impl Rebuild for Gossip {
     fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal> {
-        let disks = disks(copies, self.members, self.me)?;
-        let mut new = gossip::Durable::default();
+        let disks = disks(
+            copies,
+            self.members.ids().iter().copied().collect(),
+            self.me,
+        )?;
+        if disks.len() + 1 < self.members.ids().len() {
+            return Err(Refusal::Missing(NodeSet::EMPTY)); // Members whose ids no `NodeSet` holds.
+        }
+        let (mut new, mut index) = (gossip::Durable::default(), gossip::Index::default());
         // A tombstone is removed only once all have seen it, so no copy has what it deleted.
         for (key, cell) in disks.iter().flat_map(|disk| &disk.cells) {
-            for version in cell.versions() {
-                new.take(self.me, self.conflicts, key, version.clone());
-                // The node's own writes arrive out of order here: none counts as seen yet.
-                new.seen = Vector::new();
-            }
+            new.take(self.conflicts, key, cell.versions(), &mut index);
         }
-        for (node, disk) in copies {
+        for disk in disks {
             new.seen.merge(&disk.seen);
-            new.raise(self.me, disk.seen.get(*node));
+        }
+        // Own writes that arrived after a gap are in no digest.
+        for cell in new.cells.values() {
+            new.seen.raise(self.me, cell.context().get(self.me));
         }
         Ok(new)
     }

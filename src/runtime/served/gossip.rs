@@ -7,13 +7,12 @@ use super::{Answer, Command, Served, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::gossip::{
-    Call, Cell, Conflicts, Event, Exchange, Gossip, KEY_BYTES_MAX, Overwrites, Refusal,
-    VALUE_BYTES_MAX,
+    Call, Cell, Event, Gossip, KEY_BYTES_MAX, Overwrites, Refusal, VALUE_BYTES_MAX,
 };
 
 impl Served for Gossip {
     const NAME: &'static str = "gossip";
-    const VERSION: &'static str = "gossip/1";
+    const VERSION: &'static str = "gossip/2";
     type ClusterParameters = NodeSet;
     type Session = ();
 
@@ -22,14 +21,7 @@ impl Served for Gossip {
     }
 
     fn machine(cluster: &Cluster, node: NodeId) -> Self {
-        Self {
-            me: node,
-            members: cluster.quorums.members(),
-            conflicts: Conflicts::Siblings,
-            exchange: Some(Exchange::PushPull),
-            batch_max: 64,
-            interest: 2,
-        }
+        Self::new(node, cluster.quorums.members().into())
     }
 
     fn session(_: u64) {}

@@ -15,7 +15,7 @@ use quorate_protocols::membership::{Call, Event, Membership};
 
 impl Served for Membership {
     const NAME: &'static str = "membership";
-    const VERSION: &'static str = "membership/1";
+    const VERSION: &'static str = "membership/2";
     type ClusterParameters = NodeSet;
     type Session = ();
 
@@ -29,24 +29,9 @@ impl Served for Membership {
         let resource = members.pop().unwrap_or(me);
         let authority = members.pop().unwrap_or(me);
         let workers: NodeSet = members.into_iter().collect();
-        let nobody = NodeSet::EMPTY;
+
         Self {
-            swim: Swim {
-                me,
-                members: if workers.contains(me) {
-                    workers
-                } else {
-                    nobody
-                },
-                seeds: nobody,
-                helpers: 2,
-                updates_max: 8,
-                update_pings: 6,
-                health_max: 2,
-                period_ms: 200,
-                suspicion_periods: 8,
-                announce_periods: 5,
-            },
+            swim: Swim::new(me, workers.into()),
             singleton: Singleton {
                 lease: Lease {
                     me,

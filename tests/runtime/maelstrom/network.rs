@@ -93,6 +93,8 @@ pub(super) struct Network {
     /// The delay of every message, besides that of the faults.
     pub(super) latency_ms: u64,
     pub(super) lost: usize,
+    /// The number of messages between nodes.
+    sent: u32,
     pub(super) killed: usize,
 }
 
@@ -136,6 +138,8 @@ impl Network {
             last_receivers: BTreeMap::new(),
             latency_ms: 0,
             lost: 0,
+
+            sent: 0,
             killed: 0,
         };
         network.nodes = (0..count).map(|index| network.start_node(index)).collect();
@@ -191,7 +195,9 @@ impl Network {
     /// Puts a message in flight, or loses it.
     fn post(&mut self, message: Value) {
         let (src, dest) = (text(&message, "src"), text(&message, "dest"));
-        let is_lost = if src.starts_with('n') && dest.starts_with('n') {
+        let is_internal = src.starts_with('n') && dest.starts_with('n');
+        self.sent += u32::from(is_internal);
+        let is_lost = if is_internal {
             self.partition.contains(src) != self.partition.contains(dest)
                 || self.deaf.as_deref() == Some(dest)
                 || self.rng.u32(..100) < self.faults.loss
@@ -202,7 +208,12 @@ impl Network {
             self.lost += 1;
             return;
         }
-        let delay = self.latency_ms * 1000 + self.rng.u64(..=self.faults.delay_ms * 1000);
+        let latency_ms = if src == "c0" || dest == "c0" {
+            0
+        } else {
+            self.latency_ms
+        };
+        let delay = latency_ms * 1000 + self.rng.u64(..=self.faults.delay_ms * 1000);
         let arrival = Instant::now() + Duration::from_micros(delay);
         let id = self.next_id();
         self.in_flight.insert((arrival, id), message);
@@ -244,6 +255,36 @@ impl Network {
             wait = Duration::ZERO;
         }
         replies
+    }
+
+    /// Broadcasts and reads in turn at random nodes, for five seconds, with 100 ms between nodes. Returns the
+    /// messages between nodes, and for each element the time until the last read that lacked it.
+    pub(super) fn broadcast(&mut self, per_second: u32) -> (u32, Vec<Duration>) {
+        (self.latency_ms, self.sent) = (100, 0);
+        let started = Instant::now();
+        let (mut written, mut stale) = (Vec::new(), Vec::new());
+        for operation in 0..5 * per_second {
+            while started.elapsed() < Duration::from_secs(operation.into()) / per_second {
+                self.step();
+            }
+            let (node, now) = (self.rng.usize(..self.nodes.len()), Instant::now());
+            if operation % 2 == 0 {
+                self.ask(
+                    node,
+                    json!({ "type": "broadcast", "message": written.len() }),
+                );
+                written.push(now);
+                stale.push(Duration::ZERO);
+            } else {
+                let read = self.ask(node, json!({ "type": "read" }));
+                let read: BTreeSet<usize> =
+                    serde_json::from_value(read["messages"].clone()).unwrap();
+                for element in (0..written.len()).filter(|it| !read.contains(it)) {
+                    stale[element] = now - written[element];
+                }
+            }
+        }
+        (self.sent, stale)
     }
 
     /// Ends all nodes, which have to exit with status 0.

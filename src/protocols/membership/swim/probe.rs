@@ -1,9 +1,12 @@
 //! Probes: direct and indirect pings.
 
+use alloc::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
-use super::{Event, MemberState, MemberStates, Message, Status, Swim, Timer, Volatile};
-use quorate_machine::{NodeId, NodeSet, Outbox, State};
+use super::{MemberStates, Message, Swim, Timer, Volatile};
+use crate::values::group::hash;
+use quorate_machine::{NodeId, Outbox, State};
 
 /// The probe in progress. A member has at most one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -13,7 +16,7 @@ pub struct Probe {
     /// The number of the probe, which its answer repeats.
     pub number: u64,
     /// The members that were asked to ping as well.
-    pub asked: NodeSet,
+    pub asked: BTreeSet<NodeId>,
 }
 
 /// A ping on behalf of another member.
@@ -33,25 +36,44 @@ impl Relay {
 }
 
 impl Swim {
-    /// The members that may be pinged next. §4.3: each member once a round.
-    fn next_targets(&self, volatile: &Volatile) -> NodeSet {
-        self.live(volatile).difference(volatile.round)
+    /// An id up to the greatest known one, scattered by this member and `number`.
+    fn scatter(&self, volatile: &Volatile, number: u64) -> NodeId {
+        let last = volatile.view.last_key_value().map_or(0, |(node, _)| node.0);
+        NodeId(hash(self.me, number) % last.saturating_add(1))
     }
 
-    /// Sets the timers whose race decides the next ping.
-    pub(super) fn set_probe_timers(&self, volatile: &Volatile, out: &mut Outbox<Self>) {
-        let health = volatile.health;
-        for peer in self.next_targets(volatile) {
-            out.set_timer(Timer::Probe { peer, health });
+    /// Enters members into the race for the next probe, until it has two. §4.3: each member once a round.
+    pub(super) fn set_probe_timers(&self, volatile: &mut Volatile, out: &mut Outbox<Self>) {
+        if volatile.probe.is_some() {
+            return;
+        }
+        if volatile.round.is_empty() {
+            volatile.round = self.live(volatile).collect();
+        }
+        let (start, health) = (self.scatter(volatile, volatile.number), volatile.health);
+        for &peer in volatile.round.range(start..).chain(&volatile.round).take(2) {
+            if volatile.race.len() < 2 && volatile.race.insert(peer) {
+                out.set_timer(Timer::Probe { peer, health });
+            }
         }
     }
 
-    /// Cancels the timers of the probe in progress, and those of the race for the next one.
-    pub(super) fn cancel_probe(&self, peers: NodeSet, out: &mut Outbox<Self>) {
+    fn cancel_probe_timer(&self, peer: NodeId, out: &mut Outbox<Self>) {
         for health in 0..=self.health_max {
-            for peer in peers {
-                out.cancel_timer(Timer::Probe { peer, health });
-            }
+            out.cancel_timer(Timer::Probe { peer, health });
+        }
+    }
+
+    /// Cancels the race for the next probe.
+    pub(super) fn cancel_race(&self, volatile: &mut Volatile, out: &mut Outbox<Self>) {
+        while let Some(peer) = volatile.race.pop_first() {
+            self.cancel_probe_timer(peer, out);
+        }
+    }
+
+    /// Cancels the timers of the probe in progress.
+    pub(super) fn cancel_timeouts(&self, out: &mut Outbox<Self>) {
+        for health in 0..=self.health_max {
             out.cancel_timer(Timer::Direct { health });
             out.cancel_timer(Timer::Indirect { health });
         }
@@ -59,12 +81,9 @@ impl Swim {
 
     /// Ends the probe, and begins the next period.
     fn end_probe(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        self.cancel_probe(NodeSet::EMPTY, out);
+        self.cancel_timeouts(out);
         state.volatile.probe = None;
-        if self.next_targets(&state.volatile).is_empty() {
-            state.volatile.round = NodeSet::EMPTY;
-        }
-        self.set_probe_timers(&state.volatile, out);
+        self.set_probe_timers(&mut state.volatile, out);
     }
 
     /// Stops probing a member that no longer takes part.
@@ -74,36 +93,34 @@ impl Swim {
         peer: NodeId,
         out: &mut Outbox<Self>,
     ) {
-        state.volatile.round.remove(peer);
-        let probe = &state.volatile.probe;
-        if probe.as_ref().is_some_and(|probe| probe.target == peer) {
-            return self.end_probe(state, out);
-        }
-        for health in 0..=self.health_max {
-            out.cancel_timer(Timer::Probe { peer, health });
-        }
-        if probe.is_none() && self.next_targets(&state.volatile).is_empty() {
+        state.volatile.round.remove(&peer);
+        state.volatile.race.remove(&peer);
+        self.cancel_probe_timer(peer, out);
+        if state
+            .volatile
+            .probe
+            .as_ref()
+            .is_none_or(|probe| probe.target == peer)
+        {
             self.end_probe(state, out);
         }
     }
 
     /// Pings a member whose timer won the race.
     pub(super) fn ping(&self, state: &mut State<Self>, target: NodeId, out: &mut Outbox<Self>) {
-        let next_targets = self.next_targets(&state.volatile);
-        if state.volatile.probe.is_some() || !next_targets.contains(target) {
+        let volatile = &mut state.volatile;
+        if volatile.probe.is_some() || !volatile.round.remove(&target) {
             return; // One probe at a time, and each member once a round.
         }
-        self.cancel_probe(next_targets, out);
-        let volatile = &mut state.volatile;
+        self.cancel_race(volatile, out);
         volatile.number = volatile.number.wrapping_add(1);
-        volatile.round.insert(target);
-        let (number, asked) = (volatile.number, NodeSet::EMPTY);
+        let (number, asked) = (volatile.number, BTreeSet::new());
         volatile.probe = Some(Probe {
             target,
             number,
             asked,
         });
-        let states = self.with_updates(volatile, target, target);
+        let states = self.with_updates(volatile, target);
         self.count_ping(volatile, target);
         let health = volatile.health;
         let origin = self.me;
@@ -129,7 +146,7 @@ impl Swim {
         out: &mut Outbox<Self>,
     ) {
         self.merge(state, states, out);
-        let (target, states) = (self.me, self.with_updates(&state.volatile, from, self.me));
+        let (target, states) = (self.me, self.with_updates(&state.volatile, from));
         out.send(
             from,
             Message::Ack {
@@ -156,7 +173,7 @@ impl Swim {
             number,
             states,
         };
-        out.broadcast(helpers, &request);
+        out.broadcast(helpers.iter().copied(), &request);
         if let Some(probe) = &mut state.volatile.probe {
             probe.asked = helpers;
         }
@@ -164,16 +181,20 @@ impl Swim {
         out.set_timer(Timer::Indirect { health });
     }
 
-    /// The members to ask. They rotate from probe to probe if there are more than needed.
-    fn pick_helpers(&self, volatile: &Volatile, target: NodeId, number: u64) -> NodeSet {
-        let mut candidates = self.live(volatile);
-        candidates.remove(target);
-        let count = candidates.len() as u64;
-        let first = number.checked_rem(count).unwrap_or(0);
-        let skipped = usize::try_from(first).unwrap_or(0);
-        let in_turn = candidates.iter().cycle().skip(skipped);
-        let wanted = candidates.len().min(self.helpers as usize);
-        in_turn.take(wanted).collect()
+    /// The members to ask. They change from probe to probe if there are more than needed.
+    pub(super) fn pick_helpers(
+        &self,
+        volatile: &Volatile,
+        target: NodeId,
+        number: u64,
+    ) -> BTreeSet<NodeId> {
+        let (view, start) = (&volatile.view, self.scatter(volatile, !number));
+        view.range(start..)
+            .chain(view.range(..start))
+            .filter(|(node, member)| member.is_live() && ![self.me, target].contains(node))
+            .map(|(node, _)| *node)
+            .take(self.helpers as usize)
+            .collect()
     }
 
     /// Pings a member on behalf of another one.
@@ -222,7 +243,7 @@ impl Swim {
         volatile.number = latest.wrapping_add(1);
         if let Some(probe) = volatile.probe.as_mut().filter(|it| !it.asked.is_empty()) {
             probe.number = volatile.number;
-            self.cancel_probe(NodeSet::EMPTY, out);
+            self.cancel_timeouts(out);
             self.on_direct_timeout(state, out);
         }
     }
@@ -274,19 +295,12 @@ impl Swim {
 
     /// Suspects the member that answered neither directly nor through others.
     pub(super) fn on_indirect_timeout(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        let Some(Probe { target, asked, .. }) = state.volatile.probe else {
+        let Some(Probe { target, asked, .. }) = state.volatile.probe.take() else {
             return; // Answered.
         };
         self.lower_health(&mut state.volatile);
-        let member = state.volatile.view.get(&target).copied();
         self.end_probe(state, out);
-        // A suspicion is not repeated.
-        if let Some(member) = member.filter(|member| member.status == Status::Alive) {
-            let node = target;
-            out.emit(Event::Suspected { node, asked });
-            let status = Status::Suspect;
-            self.learn(state, target, MemberState { status, ..member }, out);
-        }
+        self.suspect(state, target, asked, out);
     }
 
     /// Lowers local health after a failure that this member may have caused itself.

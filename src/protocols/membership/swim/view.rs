@@ -1,16 +1,29 @@
 //! The view of a member, and its updates.
 
+use alloc::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
 use super::{
     Event, MEMBERS_MAX, MemberState, MemberStates, Message, Status, Swim, Timer, Volatile,
 };
-use quorate_machine::{NodeId, NodeSet, Outbox, State};
+use quorate_machine::{NodeId, Outbox, State};
+
+/// A member's part in the suspicion of another one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Suspicion {
+    /// True if it has raised or confirmed the suspicion.
+    pub is_counted: bool,
+    /// The number of times that its timer has fired.
+    pub timeouts: u8,
+}
 
 impl Swim {
     /// The other members that take part, as far as this one knows.
-    pub fn live(&self, volatile: &Volatile) -> NodeSet {
+    pub fn live(&self, volatile: &Volatile) -> impl Iterator<Item = NodeId> {
         let view = volatile.view.iter();
         let live = view.filter(|(node, member)| **node != self.me && member.is_live());
-        live.map(|(node, _)| *node).collect()
+        live.map(|(node, _)| *node)
     }
 
     /// True if this member announces itself to `peer`: a member believed dead, or a seed without a known
@@ -102,6 +115,12 @@ impl Swim {
         member: MemberState,
         out: &mut Outbox<Self>,
     ) {
+        if known
+            .is_some_and(|it| (it.incarnation, it.status) == (member.incarnation, member.status))
+        {
+            return; // A confirmation: the time counts from the suspicion.
+        }
+        state.volatile.suspicions.remove(&peer);
         if member.status == Status::Suspect {
             out.set_timer(Timer::Suspicion { peer });
         } else {
@@ -115,17 +134,53 @@ impl Swim {
         let was_live = known.is_some_and(MemberState::is_live);
         match (was_live, member.is_live()) {
             (false, true) => {
-                if state.volatile.probe.is_none() {
-                    let health = state.volatile.health;
-                    out.set_timer(Timer::Probe { peer, health });
-                }
+                state.volatile.round.insert(peer);
+                self.set_probe_timers(&mut state.volatile, out);
             }
             (true, false) => self.stop_probing(state, peer, out),
             (true, true) | (false, false) => {}
         }
     }
 
-    /// Declares a suspected member dead.
+    /// Raises or confirms the suspicion of a member whose probe failed.
+    pub(super) fn suspect(
+        &self,
+        state: &mut State<Self>,
+        node: NodeId,
+        asked: BTreeSet<NodeId>,
+        out: &mut Outbox<Self>,
+    ) {
+        let Some(mut member) = state.volatile.view.get(&node).copied() else {
+            return;
+        };
+        let is_counted = state
+            .volatile
+            .suspicions
+            .get(&node)
+            .is_some_and(|it| it.is_counted);
+        match member.status {
+            Status::Alive => member.status = Status::Suspect,
+            Status::Suspect if !is_counted && member.confirmations < self.confirmations_max => {
+                member.confirmations += 1;
+            }
+            Status::Suspect | Status::Dead | Status::Left => return,
+        }
+        out.emit(Event::Suspected { node, asked });
+        self.learn(state, node, member, out);
+        if member.confirmations < self.confirmations_max {
+            let suspicions = &mut state.volatile.suspicions;
+            suspicions
+                .entry_or_insert_with(node, Suspicion::default)
+                .is_counted = true;
+        }
+    }
+
+    /// The number of timeouts from a suspicion with these confirmations to a death.
+    pub(super) fn timeouts(&self, confirmations: u8) -> u8 {
+        2_u8.saturating_pow(self.confirmations_max.saturating_sub(confirmations).into())
+    }
+
+    /// Declares a suspected member dead if its time is over.
     pub(super) fn on_suspicion(
         &self,
         state: &mut State<Self>,
@@ -136,8 +191,16 @@ impl Swim {
             return; // Not suspected.
         };
         if member.status == Status::Suspect {
-            let status = Status::Dead;
-            self.learn(state, peer, MemberState { status, ..member }, out);
+            let suspicion = state
+                .volatile
+                .suspicions
+                .entry_or_insert_with(peer, Suspicion::default);
+            suspicion.timeouts += 1;
+            if suspicion.timeouts < self.timeouts(member.confirmations) {
+                return out.set_timer(Timer::Suspicion { peer });
+            }
+            let dead = MemberState::new(Status::Dead, member.incarnation);
+            self.learn(state, peer, dead, out);
         }
     }
 
@@ -150,14 +213,8 @@ impl Swim {
     }
 
     /// The states of [`Self::about`], and updates. §4.1: the updates sent least often go first.
-    pub(super) fn with_updates(
-        &self,
-        volatile: &Volatile,
-        to: NodeId,
-        node: NodeId,
-    ) -> MemberStates {
-        let mut states = self.about(volatile, node);
-        states.merge_left(&self.about(volatile, to));
+    pub(super) fn with_updates(&self, volatile: &Volatile, to: NodeId) -> MemberStates {
+        let mut states = self.about(volatile, to);
         for updated in self.next_updates(volatile, to) {
             if let Some(member) = volatile.view.get(&updated) {
                 states.insert(updated, *member);
@@ -167,14 +224,18 @@ impl Swim {
     }
 
     /// The members whose states are the updates on the next message to `to`.
-    fn next_updates(&self, volatile: &Volatile, to: NodeId) -> NodeSet {
+    fn next_updates(
+        &self,
+        volatile: &Volatile,
+        to: NodeId,
+    ) -> impl Iterator<Item = NodeId> + use<> {
         let mut updates: alloc::vec::Vec<(u32, NodeId)> = (volatile.updates.iter())
             .filter(|(node, _)| **node != to)
             .map(|(node, left)| (u32::MAX - left, *node))
             .collect();
         updates.sort_unstable();
         let first = updates.into_iter().take(self.updates_max as usize);
-        first.map(|(_, node)| node).collect()
+        first.map(|(_, node)| node)
     }
 
     /// Counts one ping for each update on it.

@@ -1,188 +1,312 @@
-//! Anti-entropy: two nodes compare digests and exchange the writes that either lacks.
+//! Anti-entropy: two nodes compare digests, and each fetches the writes that it lacks, origin by origin.
 
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::store::{is_of, is_sound, latest};
-use super::{Gossip, Key, Message, Value};
-use crate::values::clock::{Dot, Vector, Version};
-use quorate_machine::{NodeId, Outbox, State};
+use super::{Cell, Gossip, Key, Message, Timer, Update, Volatile};
+use crate::values::clock::{Dot, Vector};
+use quorate_machine::{Map, NodeId, Outbox, State};
 
-/// Limit on the versions in one message, in bytes. A single version may exceed it.
-pub const BATCH_BYTES_MAX: usize = 640;
+/// Limit on the cells in one datagram, in bytes. A single cell may exceed it.
+pub const BATCH_BYTES_MAX: usize = 1_024;
 
 /// Direction of an exchange (Demers et al., §1.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Exchange {
-    /// The receiver of the digest gets what it lacks, by a digest of its own.
+    /// The receiver of the digest gets what it lacks.
     Push,
-    /// The sender of the digest gets what it lacks.
+    /// The sender of the digest gets what it lacks, by a digest in return.
     Pull,
     /// Both get what they lack.
     PushPull,
 }
 
-impl Exchange {
-    fn pushes(self) -> bool {
-        self != Self::Pull
-    }
-
-    fn pulls(self) -> bool {
-        self != Self::Push
-    }
+/// The writes that a node has of the origins in one block.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Digest {
+    /// Direction of the exchange.
+    pub exchange: Exchange,
+    /// Number of the block.
+    pub block: usize,
+    /// Latest seen time of each origin.
+    pub seen: Vector,
+    /// A hash of the later writes that the node stores, for each origin with any (`gossip/strays-hidden`).
+    pub strays: Map<NodeId, u64>,
 }
 
-/// Position in an answer that takes several messages.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// The place of a batch in its answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Batch {
+    /// The whole answer.
+    Only,
+    /// A batch that ends with the write of this time. More follow.
+    Until(u64),
+    /// The last of several.
+    Last,
+}
+
+/// Position in an answer of several batches. Valid only at the peer that gave it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cursor {
-    /// Digest of the receiver after the last message.
-    pub upto: Vector,
-    /// The last received version, by key and dot.
-    pub after: (Key, Dot),
+    /// The [`Update::upto`] of the latest batch.
+    pub upto: u64,
+    /// The time with which it ended.
+    pub until: u64,
+}
+
+/// A fetch that is repeated while it has no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Repair {
+    /// The node to ask.
+    pub peer: NodeId,
+    /// Position in its answer, once that has begun.
+    pub cursor: Option<Cursor>,
+    /// Timeouts since the latest batch.
+    pub retries: u8,
 }
 
 impl Gossip {
-    /// Sends this node's digest to `peer`.
-    pub(super) fn send_digest(
-        state: &State<Self>,
-        peer: NodeId,
-        exchange: Exchange,
-        out: &mut Outbox<Self>,
-    ) {
-        let digest = Message::Digest {
+    fn block(&self, block: usize) -> &[NodeId] {
+        let mut blocks = self.members.ids().chunks(self.block_size.max(1));
+        blocks.nth(block).unwrap_or_default()
+    }
+
+    /// Sets the timer of the exchange that follows the one with `last`.
+    pub(super) fn schedule_exchange(&self, last: Option<NodeId>, out: &mut Outbox<Self>) {
+        if let Some(peer) = self.exchange.and(self.members.next_peer(self.me, last)) {
+            out.set_timer(Timer::Gossip(peer));
+        }
+    }
+
+    /// Begins an exchange: with the digest itself if that is one block, or else with its hashes.
+    pub(super) fn begin_exchange(&self, state: &State<Self>, peer: NodeId, out: &mut Outbox<Self>) {
+        self.schedule_exchange(Some(peer), out);
+        match (self.exchange, &state.volatile.index.summary(self)[..]) {
+            (None, _) => {}
+            (Some(exchange), [_]) => out.send(peer, self.digest(state, exchange, 0)),
+            (Some(_), hashes) => out.send(peer, Message::Summary(hashes.to_vec())),
+        }
+    }
+
+    fn digest(&self, state: &State<Self>, exchange: Exchange, block: usize) -> Message {
+        let origins = self.block(block).iter();
+        let seen = origins
+            .map(|it| (*it, state.durable.seen.get(*it)))
+            .collect();
+        let mut strays = state.volatile.index.strays.clone();
+        strays.retain(|origin, _| self.block(block).contains(origin));
+        Message::Digest(Digest {
             exchange,
-            seen: state.durable.seen.clone(),
-            resume: state.volatile.resume.get(&peer).cloned(),
-        };
-        out.send(peer, digest);
+            block,
+            seen,
+            strays,
+        })
     }
 
-    /// Answers a digest.
-    pub(super) fn on_digest(
-        &self,
-        state: &mut State<Self>,
-        from: NodeId,
-        exchange: Exchange,
-        seen: &Vector,
-        resume: Option<Cursor>,
-        out: &mut Outbox<Self>,
-    ) {
-        if !is_of(seen, self.members) {
-            return; // Invalid: no member sends this.
-        }
-        self.acknowledge(state, from, seen);
-        self.collect(state);
-        let ours = &state.durable.seen;
-        if exchange.pulls() && !seen.dominates(ours) {
-            // Ignores a cursor that this node cannot have given.
-            let resume = resume.filter(|cursor| ours.dominates(&cursor.upto));
-            self.send_delta(state, from, seen, resume, out);
-        }
-        if exchange.pushes() && !ours.dominates(seen) {
-            Self::send_digest(state, from, Exchange::Pull, out);
-        }
-    }
-
-    /// Sends the versions that a peer lacks, as many as fit one message, starting after its cursor.
-    fn send_delta(
+    /// Answers a summary with the blocks that differ.
+    pub(super) fn on_summary(
         &self,
         state: &State<Self>,
-        to: NodeId,
-        question: &Vector,
-        resume: Option<Cursor>,
+        from: NodeId,
+        hashes: &[u64],
         out: &mut Outbox<Self>,
     ) {
-        let durable = &state.durable;
-        let (upto, after) = match resume {
-            Some(Cursor { upto, after }) => (upto, Some(after)),
-            None => (durable.seen.clone(), None),
+        let reversed = match self.exchange {
+            Some(Exchange::Push) => Exchange::Pull,
+            Some(Exchange::Pull) => Exchange::Push,
+            Some(Exchange::PushPull) | None => Exchange::PushPull,
         };
-        let start = after
-            .as_ref()
-            .map_or(Bound::Unbounded, |(key, _)| Bound::Included(key.clone()));
-        let is_left = |key: &Key, dot: Dot| {
-            after
-                .as_ref()
-                .is_none_or(|(last, taken)| (last, taken) < (key, &dot))
-        };
-        let mut versions: Vec<(Key, Version<Value>)> = Vec::new();
-        let (mut more, mut bytes) = (None, 0);
-        'cells: for (key, cell) in durable.cells.range((start, Bound::Unbounded)) {
-            for version in cell.versions() {
-                if question.covers(version.dot) || !is_left(key, version.dot) {
-                    continue;
-                }
-                bytes += weight(key, version);
-                let is_full =
-                    versions.len() >= self.batch_max.max(1) as usize || bytes > BATCH_BYTES_MAX;
-                if is_full && let Some((key, last)) = versions.last() {
-                    more = Some((key.clone(), last.dot));
-                    break 'cells;
-                }
-                versions.push((key.clone(), version.clone()));
+        for (block, ours) in state.volatile.index.summary(self).iter().enumerate() {
+            if hashes.get(block) != Some(ours) {
+                out.send(from, self.digest(state, reversed, block));
             }
         }
-        let delta = Message::Delta {
-            question: question.clone(),
-            upto,
-            versions,
-            more,
-        };
-        out.send(to, delta);
     }
 
-    /// Stores the versions that this node lacked, and asks for the next message if there are more.
-    #[expect(clippy::too_many_arguments, reason = "they are the message's fields")]
+    /// Fetches what this node lacks, and offers what the peer lacks. An offer costs a round trip more than
+    /// the writes would, in which most of those that are merely on their way arrive.
+    pub(super) fn on_digest(
+        &self,
+        state: &State<Self>,
+        from: NodeId,
+        digest: &Digest,
+        out: &mut Outbox<Self>,
+    ) {
+        let mut is_ahead = false;
+        for &origin in self.block(digest.block) {
+            let (ours, theirs) = (state.durable.seen.get(origin), digest.seen.get(origin));
+            let strays = (
+                state.volatile.index.strays.get(&origin),
+                digest.strays.get(&origin),
+            );
+            let strays_differ = ours == theirs && strays.0 != strays.1;
+            is_ahead |= theirs < ours || (strays_differ && strays.0.is_some());
+            if digest.exchange == Exchange::Pull {
+                continue;
+            }
+            let begun = state.volatile.repairs.get(&origin).and_then(|it| it.cursor);
+            if ours < theirs && begun.is_none_or(|it| it.upto == ours) {
+                out.send(from, fetch(state, origin, None));
+            } else if strays_differ && strays.1.is_some() && begun.is_none() {
+                // An empty interval, and all that lies beyond it.
+                let (upto, until) = (ours, ours);
+                out.send(from, fetch(state, origin, Some(Cursor { upto, until })));
+            }
+        }
+        if is_ahead && digest.exchange != Exchange::Push {
+            out.send(from, self.digest(state, Exchange::Push, digest.block));
+        }
+    }
+
+    /// Sends one batch of the keys that an origin wrote after `after`, in the order of its last writes.
+    pub(super) fn on_fetch(
+        &self,
+        state: &State<Self>,
+        from: NodeId,
+        after: Dot,
+        cursor: Option<Cursor>,
+        is_bulk: bool,
+        out: &mut Outbox<Self>,
+    ) {
+        let (origin, after) = (after.node, after.counter);
+        let seen = state.durable.seen.get(origin);
+        let (upto, mut until, mut batch) = match cursor {
+            Some(Cursor { upto, until }) => (upto, until, Batch::Last),
+            None => (seen, after, Batch::Only),
+        };
+        if (upto <= after && cursor.is_none()) || seen < upto {
+            return; // This node has nothing new, or cannot have given the cursor.
+        }
+        // Writes seen since then lie ahead of the cursor, unless strays have taken it beyond `upto`.
+        let upto = if until <= upto { seen } else { upto };
+        let bytes_max = BATCH_BYTES_MAX * if is_bulk { 16 } else { 1 };
+        let (mut cells, mut bytes) = (Vec::new(), 0);
+        // Beyond `upto`, too: a key that was written again has moved there.
+        for (time, key) in state.volatile.index.written(origin, until) {
+            let cell = state.durable.cell(key);
+            bytes += weight(key, &cell);
+            let is_full = cells.len() >= self.batch_max || bytes > bytes_max;
+            if is_full && !cells.is_empty() && until < time {
+                batch = Batch::Until(until);
+                break;
+            }
+            cells.push((key.clone(), cell));
+            until = time;
+        }
+        let update = Update {
+            origin,
+            after,
+            upto,
+            cells,
+        };
+        out.send(from, Message::Delta(update, batch));
+    }
+
+    /// Stores a batch, and asks for the next one. Only the last makes the writes count as seen.
     pub(super) fn on_delta(
         &self,
         state: &mut State<Self>,
         from: NodeId,
-        question: &Vector,
-        upto: Vector,
-        versions: Vec<(Key, Version<Value>)>,
-        more: Option<(Key, Dot)>,
+        update: &Update,
+        batch: Batch,
         out: &mut Outbox<Self>,
     ) {
-        if !is_of(&upto, self.members) {
-            return; // Invalid: no member sends this.
+        let Update { origin, upto, .. } = *update;
+        if update.after != state.durable.seen.get(origin) {
+            return; // Another answer or a push was faster.
         }
-        if !self.is_open(question, &state.durable.seen) {
-            // The node has seen more since it asked. The answer would do no harm, but ignoring it leaves at
-            // most one useful answer in flight.
-            return;
-        }
-        for (key, version) in versions {
-            if is_sound(self.members, &key, &version) {
-                (state.durable).take(self.me, self.conflicts, &key, version);
+        self.store(state, update, out);
+        let repair = state.volatile.repairs.get(&origin);
+        let begun = repair.and_then(|it| Some((it.peer, it.cursor?)));
+        let Batch::Until(until) = batch else {
+            // Strays alone end no other repair than their own.
+            if update.after < upto || begun.is_some_and(|(_, at)| at.upto == upto) {
+                self.advance(state, origin, upto, out);
             }
-        }
-        if let Some(after) = more {
-            (state.volatile.resume).insert(from, Cursor { upto, after });
-            Self::send_digest(state, from, Exchange::Pull, out);
+            if batch == Batch::Only {
+                // The subtree has probably missed the same writes.
+                self.forward(&mut state.volatile, update, out);
+            }
             return;
+        };
+        let cursor = Some(Cursor { upto, until });
+        // Follows one answer at a time, however many peers have begun one. One of strays alone gives way.
+        let is_next = |(peer, at): (NodeId, Cursor)| {
+            (peer == from && at.upto <= upto && at.until < until)
+                || (at.upto == update.after && at.upto < upto)
+        };
+        if begun.is_none_or(is_next) {
+            let (peer, retries) = (from, 0);
+            state.volatile.repairs.insert(
+                origin,
+                Repair {
+                    peer,
+                    cursor,
+                    retries,
+                },
+            );
+            out.send(from, fetch(state, origin, cursor));
+            out.set_timer(Timer::Repair(origin));
         }
-        // The last message, and this node has received all before it. So it now has everything that the
-        // sender had seen when it sent the first.
-        state.volatile.resume.remove(&from);
-        state.durable.seen.merge(&upto);
-        let clock = latest(&state.durable.seen);
-        state.durable.raise(self.me, clock);
-        self.acknowledge(state, from, &upto);
-        self.collect(state);
     }
 
-    /// True if the node has seen no more writes of others since it asked. Its own writes do not matter, as no
-    /// peer sends it those.
-    fn is_open(&self, question: &Vector, seen: &Vector) -> bool {
-        let mut others = self.peers().iter();
-        others.all(|peer| question.get(peer) == seen.get(peer))
+    /// Notes that a push of `peer` skipped writes of `origin`. They may only be late, so the fetch waits for a
+    /// timer, as in Plumtree.
+    pub(super) fn on_gap(
+        volatile: &mut Volatile,
+        peer: NodeId,
+        origin: NodeId,
+        out: &mut Outbox<Self>,
+    ) {
+        match volatile.repairs.get(&origin) {
+            Some(repair) if repair.cursor.is_some() => return,
+            Some(_) => {}
+            None => out.set_timer(Timer::Repair(origin)),
+        }
+        let (cursor, retries) = (None, 0);
+        volatile.repairs.insert(
+            origin,
+            Repair {
+                peer,
+                cursor,
+                retries,
+            },
+        );
+    }
+
+    /// Fetches again, or gives the peer up, so that another one can be asked.
+    pub(super) fn retry(&self, state: &mut State<Self>, origin: NodeId, out: &mut Outbox<Self>) {
+        let Some(mut repair) = state.volatile.repairs.remove(&origin) else {
+            return;
+        };
+
+        if repair.retries < self.retries_max {
+            repair.retries += 1;
+            state.volatile.repairs.insert(origin, repair);
+            out.set_timer(Timer::Repair(origin));
+        }
+        out.send(repair.peer, fetch(state, origin, repair.cursor));
     }
 }
 
-/// Upper bound on the encoded length of a version, in bytes.
-pub(super) fn weight(key: &str, version: &Version<Value>) -> usize {
-    let value = version.value.as_deref().unwrap_or_default().len();
-    key.len() + value + 11 * version.past.iter().count() + 24
+fn fetch(state: &State<Gossip>, node: NodeId, cursor: Option<Cursor>) -> Message {
+    let counter = state.durable.seen.get(node);
+    let after = Dot { node, counter };
+    let repair = state.volatile.repairs.get(&node);
+    let is_bulk =
+        cursor.is_some_and(|it| counter < it.until) && repair.is_none_or(|it| it.retries == 0);
+    Message::Fetch {
+        after,
+        cursor,
+        is_bulk,
+    }
+}
+
+/// Upper bound on the encoded length of a key and its cell, in bytes.
+fn weight(key: &Key, cell: &Cell) -> usize {
+    let versions = cell.versions().iter().map(|version| {
+        version.value.as_deref().map_or(0, str::len) + 12 * version.past.iter().count() + 17
+    });
+    key.len() + 3 + versions.sum::<usize>()
 }

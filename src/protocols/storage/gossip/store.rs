@@ -5,29 +5,27 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Conflicts, Key, Overwrites, Value};
+use super::{Conflicts, Gossip, Key, Overwrites, Value};
 use crate::values::clock::{Dot, Exhausted, Siblings, Stamp, Vector, Version};
-use quorate_machine::{Map, NodeId, NodeSet};
+use crate::values::group::{Group, hash};
+use quorate_machine::{Map, NodeId};
 
 /// Limit on the length of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 64;
-/// Limit on the length of a value, in bytes. With the longest key, the longest past and two vectors of
-/// [`MEMBERS_MAX`] it fits one datagram.
+/// Limit on the length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 384;
-/// Limit on the members, as a vector has an entry for each.
-pub const MEMBERS_MAX: usize = 16;
 /// Limit on the siblings of a key that a write may leave unread.
 pub const SIBLINGS_MAX: usize = 16;
 
-/// The versions of one key; with [`Conflicts::LastWriterWins`], only one.
+/// The versions of one key; with [`Conflicts::LastWriterWins`], only one, whose past counts those
+/// that it has superseded here.
 pub type Cell = Siblings<Value>;
 
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
     /// Digest: for each node, the time up to which this node has seen its writes. Each of those is in
-    /// `cells`, was superseded, or was deleted with a tombstone that every member had seen. The entry of this
-    /// node is its clock: its next write is later.
+    /// `cells`, was superseded, or was deleted with a tombstone that every member had seen. Only writes change it.
     pub seen: Vector,
     /// Versions of each key, including tombstones.
     pub cells: Map<Key, Cell>,
@@ -88,17 +86,17 @@ pub(super) fn latest(vector: &Vector) -> u64 {
 }
 
 /// True if it has entries of members only.
-pub(super) fn is_of(vector: &Vector, members: NodeSet) -> bool {
+pub(super) fn is_of(vector: &Vector, members: &Group) -> bool {
     vector.iter().all(|(node, _)| members.contains(node))
 }
 
-/// True if a member may have made this version: it names only members, fits a datagram, and is later than
+/// True if a member may have made this version: it names only members, fits a datagram, and is no earlier than
 /// what it overwrites.
-pub(super) fn is_sound(members: NodeSet, key: &str, version: &Version<Value>) -> bool {
+pub(super) fn is_sound(members: &Group, key: &str, version: &Version<Value>) -> bool {
     let Version { dot, past, value } = version;
     members.contains(dot.node)
         && is_of(past, members)
-        && latest(past) < dot.counter
+        && latest(past) <= dot.counter
         && !too_long(key, value.as_deref().unwrap_or_default())
 }
 
@@ -118,97 +116,185 @@ impl Durable {
         cell.flat_map(Siblings::values).flatten().cloned().collect()
     }
 
-    /// Advances the clock of `me` to at least `time`.
-    pub(crate) fn raise(&mut self, me: NodeId, time: u64) {
-        self.seen.merge(&Vector::from_iter([(me, time)]));
-    }
-
-    /// Writes or deletes at `me`, later than all that the node has seen and its client has read.
-    pub(super) fn write(
-        &mut self,
+    /// The next version of a key at `me`, later than all that the node has seen and its client has read.
+    pub(super) fn next_version(
+        &self,
         me: NodeId,
         conflicts: Conflicts,
-        key: Key,
+        key: &str,
         value: Value,
         overwrites: Overwrites,
-    ) -> Result<(Dot, Vector), Exhausted> {
-        let cell = self.cell(&key);
+    ) -> Result<Version<Value>, Exhausted> {
+        let local = self.cell(key).context();
+        let clock = latest(&self.seen).max(latest(&local));
         let read = match overwrites {
-            Overwrites::Local => cell.context(),
+            Overwrites::Local => local,
             Overwrites::Read(context) => context,
         };
-        let clock = latest(&self.seen).max(latest(&read));
-        let counter = clock.checked_add(1).ok_or(Exhausted)?;
+        let counter = clock.max(latest(&read)).checked_add(1).ok_or(Exhausted)?;
         let dot = Dot { node: me, counter };
-        let (mut versions, past) = match conflicts {
-            // The new version has the largest stamp of all.
-            Conflicts::LastWriterWins => (Vec::new(), Vector::new()),
-            Conflicts::Siblings => (cell.versions().to_vec(), read),
+        let past = match conflicts {
+            Conflicts::LastWriterWins => Vector::new(),
+            Conflicts::Siblings => read,
         };
-        versions.retain(|version| !past.covers(version.dot));
-        versions.push(Version {
-            dot,
-            past: past.clone(),
-            value,
-        });
-        self.put(key, versions);
-        self.raise(me, counter);
-        Ok((dot, past))
+        Ok(Version { dot, past, value })
     }
 
-    /// Stores a version of another node. True if it is new.
+    /// Merges versions into the cell of a key. True if that changed it.
     pub(crate) fn take(
         &mut self,
-        me: NodeId,
         conflicts: Conflicts,
         key: &Key,
-        version: Version<Value>,
+        received: &[Version<Value>],
+        index: &mut Index,
     ) -> bool {
-        let mut versions = self.cell(key).versions().to_vec();
-        if versions.iter().any(|known| known.dot == version.dot) {
-            return false;
+        let old = self.cell(key);
+        let mut versions = old.versions().to_vec();
+        for new in received {
+            let is_known = |known: &Version<Value>| {
+                known.dot == new.dot || conflicts.is_superseded(new, known)
+            };
+            // Seen before and absent now: it was superseded or deleted, and this is a late copy. This check
+            // allows tombstones to be removed.
+            if !self.seen.covers(new.dot) && !versions.iter().any(is_known) {
+                versions.retain(|known| !conflicts.is_superseded(known, new));
+                versions.push(new.clone());
+            }
         }
-        // Seen before and absent now: it was superseded or deleted, and this is a late copy. This check
-        // allows tombstones to be removed.
-        if self.seen.covers(version.dot) {
-            return false;
+        if let (Conflicts::LastWriterWins, [winner]) = (conflicts, &mut versions[..]) {
+            // A peer that fetches the writes of a loser's origin must get the winner.
+            for other in old.versions().iter().chain(received) {
+                winner.past.merge(&other.past);
+                if other.dot != winner.dot {
+                    winner.past.raise(other.dot.node, other.dot.counter);
+                }
+            }
         }
-        let dot = version.dot;
-        if (versions.iter()).any(|known| conflicts.is_superseded(&version, known)) {
+        versions != old.versions() && self.put(key, versions, index)
+    }
+
+    /// Replaces a cell. False if a version overwrites another, which no member causes.
+    fn put(&mut self, key: &Key, mut versions: Vec<Version<Value>>, index: &mut Index) -> bool {
+        versions.sort_unstable_by_key(|version| version.dot);
+        let Ok(cell) = Cell::try_from(versions) else {
             return false;
-        }
-        versions.retain(|known| !conflicts.is_superseded(known, &version));
-        versions.push(version);
-        self.put(key.clone(), versions);
-        // Later writes of this node get a later time.
-        self.raise(me, dot.counter);
+        };
+        let new = cell.context();
+        let old = if new.is_empty() {
+            self.cells.remove(key)
+        } else {
+            self.cells.insert(key.clone(), cell)
+        };
+        index.replace(key, &old.unwrap_or_default().context(), &new, &self.seen);
         true
     }
 
-    fn put(&mut self, key: Key, mut versions: Vec<Version<Value>>) {
-        versions.sort_unstable_by_key(|version| version.dot);
-        // Never fails: none of these versions overwrites another.
-        if let Ok(cell) = Cell::try_from(versions) {
-            self.cells.insert(key, cell);
+    /// Removes the tombstones of writes up to the time `stable`, which every member has seen.
+    pub(super) fn collect(&mut self, stable: u64, index: &mut Index) {
+        let stays =
+            |version: &&Version<Value>| version.value.is_some() || stable < version.dot.counter;
+        for (key, cell) in &self.cells.clone() {
+            let left = cell.versions().iter().filter(stays);
+            if left.clone().count() < cell.versions().len() {
+                self.put(key, left.cloned().collect(), index);
+            }
+        }
+    }
+}
+
+/// The time of the latest tombstone in these cells, or 0.
+pub(super) fn latest_tombstone<'a>(cells: impl Iterator<Item = &'a Cell>) -> u64 {
+    let tombstones = cells
+        .flat_map(Cell::versions)
+        .filter(|it| it.value.is_none());
+    tombstones.map(|it| it.dot.counter).max().unwrap_or(0)
+}
+
+/// A function of the disk, kept so that an exchange scans neither the store nor the digest.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Index {
+    /// For each key, the last write of each origin, superseded or not.
+    writes: Map<(NodeId, u64, Key), ()>,
+    /// For each block of the digest, the XOR of the hashes of its entries.
+    hashes: Vec<u64>,
+    /// For each origin, the XOR of the hashes of its *strays*: writes that are stored but not yet seen, because
+    /// they came after a gap or in the cell of another write. If the origin dies, they may stay so.
+    pub(super) strays: Map<NodeId, u64>,
+}
+
+/// Omits the content, which repeats the disk.
+impl core::fmt::Debug for Index {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str("Index")
+    }
+}
+
+impl Index {
+    /// The index of a disk.
+    pub fn of(gossip: &Gossip, disk: &Durable) -> Self {
+        let mut index = Self::default();
+        let blocks = gossip
+            .members
+            .ids()
+            .len()
+            .div_ceil(gossip.block_size.max(1));
+        index.hashes.resize(blocks, 0);
+        for (origin, time) in disk.seen.iter() {
+            index.rehash(gossip, origin, 0, time);
+        }
+        for (key, cell) in &disk.cells {
+            index.replace(key, &Vector::new(), &cell.context(), &disk.seen);
+        }
+        index
+    }
+
+    /// The hash of each block, with its strays.
+    pub(super) fn summary(&self, gossip: &Gossip) -> Vec<u64> {
+        let mut hashes = self.hashes.clone();
+        for (origin, strays) in &self.strays {
+            if let Some(rank) = gossip.members.rank(*origin) {
+                hashes[rank / gossip.block_size.max(1)] ^= hash(*origin, *strays);
+            }
+        }
+        hashes
+    }
+
+    fn toggle_strays(&mut self, origin: NodeId, hash: u64) {
+        let strays = self.strays.remove(&origin).unwrap_or(0) ^ hash;
+        self.strays
+            .extend((strays != 0).then_some((origin, strays)));
+    }
+
+    /// Follows an entry of the digest from `old` to `new`.
+    pub(super) fn rehash(&mut self, gossip: &Gossip, origin: NodeId, old: u64, new: u64) {
+        let covered = self.written(origin, old).take_while(|it| it.0 <= new);
+        let covered = covered.fold(0, |all, it| all ^ hash(origin, it.0));
+        self.toggle_strays(origin, covered);
+        if let Some(rank) = gossip.members.rank(origin) {
+            self.hashes[rank / gossip.block_size.max(1)] ^= hash(origin, old) ^ hash(origin, new);
         }
     }
 
-    /// Removes the tombstones of writes up to the time `stable`, which every member has seen.
-    pub(super) fn collect(&mut self, stable: u64) {
-        let is_obsolete =
-            |version: &Version<Value>| version.value.is_none() && version.dot.counter <= stable;
-        let stale = (self.cells.iter()).filter(|(_, cell)| cell.versions().iter().any(is_obsolete));
-        let stale: Vec<(Key, Cell)> = stale
-            .map(|(key, cell)| (key.clone(), cell.clone()))
-            .collect();
-        for (key, cell) in stale {
-            let mut versions = cell.versions().to_vec();
-            versions.retain(|version| !is_obsolete(version));
-            if versions.is_empty() {
-                self.cells.remove(&key);
-            } else {
-                self.put(key, versions);
+    fn replace(&mut self, key: &Key, old: &Vector, new: &Vector, seen: &Vector) {
+        for (origin, time) in old.iter().filter(|(it, time)| new.get(*it) != *time) {
+            self.writes.remove(&(origin, time, key.clone()));
+            if seen.get(origin) < time {
+                self.toggle_strays(origin, hash(origin, time));
             }
         }
+        for (origin, time) in new.iter().filter(|(it, time)| old.get(*it) != *time) {
+            self.writes.insert((origin, time, key.clone()), ());
+            if seen.get(origin) < time {
+                self.toggle_strays(origin, hash(origin, time));
+            }
+        }
+    }
+
+    /// The keys that `origin` last wrote after the time `after`, by increasing time.
+    pub(super) fn written(&self, origin: NodeId, after: u64) -> impl Iterator<Item = (u64, &Key)> {
+        (self
+            .writes
+            .range((origin, after.saturating_add(1), Key::new())..))
+        .map_while(move |((node, time, key), ())| (*node == origin).then_some((*time, key)))
     }
 }

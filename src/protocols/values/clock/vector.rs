@@ -126,7 +126,7 @@ impl Vector {
     }
 
     /// Raises the count of `node` to at least `count`.
-    pub(super) fn raise(&mut self, node: NodeId, count: u64) {
+    pub(crate) fn raise(&mut self, node: NodeId, count: u64) {
         if self.get(node) < count {
             self.0.insert(node, count);
         }

@@ -1,0 +1,87 @@
+//! Measures the deployed machines of gossip and SWIM with up to 1,000 members. `many/README.md` has results.
+
+use std::ops::Range;
+use std::path::PathBuf;
+
+use clap::{Args, value_parser};
+use quorate_protocols::values::group::MEMBERS_MAX;
+use quorate_runtime::configuration::Protocol;
+
+pub mod gossip;
+mod network;
+pub mod swim;
+
+pub use network::{Plan, percentile};
+
+#[derive(Args)]
+#[command(next_help_heading = "Many members")]
+pub(crate) struct Arguments {
+    /// Measure gossip or membership with this many members: the machines alone, without the runtime.
+    #[arg(long, conflicts_with_all = ["log", "mutant", "mutants"],
+        value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(2..=MEMBERS_MAX))]
+    pub(crate) members: Option<usize>,
+    /// The percentages of lost datagrams.
+    #[arg(long, requires = "members", default_value = "0,5,20", value_delimiter = ',', value_parser = value_parser!(u8).range(..100))]
+    loss: Vec<u8>,
+    /// The simulated time of each seed in which clients write, or before a member dies.
+    #[arg(long, requires = "members", default_value_t = 10, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    seconds: u32,
+    /// Each second: writes of gossip [default: 10], or forced false suspicions of membership [default: 0]
+    #[arg(long, requires = "members", value_parser = value_parser!(u32).range(..=1_000))]
+    rate: Option<u32>,
+    /// Draw the spread of gossip's writes into this SVG file.
+    #[arg(long, requires = "members", value_name = "FILE")]
+    plot: Option<PathBuf>,
+}
+
+impl Arguments {
+    /// Prints a table with a row for each rate of loss. False if a write or a death did not reach all.
+    pub(crate) fn run(
+        &self,
+        protocols: &[Protocol],
+        members: usize,
+        seeds: Range<u64>,
+    ) -> Result<bool, String> {
+        let plans = |rate| {
+            self.loss.iter().map(move |&loss| Plan {
+                members,
+                loss,
+                seconds: self.seconds,
+                rate: self.rate.unwrap_or(rate),
+            })
+        };
+        let mut missed = 0;
+        match protocols {
+            _ if seeds.is_empty() => return Err("give at least one seed".into()),
+            [Protocol::Gossip] => {
+                println!("{}", gossip::HEADER);
+                let reports =
+                    plans(10).map(|plan| gossip::run(plan, gossip::Fault::None, seeds.clone()));
+                let reports: Vec<_> = reports.inspect(|report| println!("{report}")).collect();
+                missed = reports.iter().map(|report| report.missed).sum();
+                if let Some(path) = &self.plot {
+                    std::fs::write(path, gossip::plot(&reports))
+                        .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+                }
+            }
+            [Protocol::Membership] if self.plot.is_none() => {
+                println!("{}", swim::HEADER);
+                for report in plans(0).map(|plan| swim::run(plan, seeds.clone())) {
+                    println!("{report}");
+                    missed += report.missed;
+                }
+            }
+            _ => {
+                return Err(
+                    "--members takes either gossip or membership, and --plot gossip".into(),
+                );
+            }
+        }
+        if missed > 0 {
+            println!(
+                "{missed} times a member knew nothing after a minute; the table leaves these out"
+            );
+        }
+        Ok(missed == 0)
+    }
+}

@@ -1,0 +1,187 @@
+//! Machines on a lossy network, with a clock of milliseconds. A seed determines a run.
+
+use std::collections::VecDeque;
+use std::ops::{Range, RangeInclusive};
+
+use fastrand::Rng;
+use postcard::ser_flavors::Size;
+use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State};
+use quorate_protocols::values::group::Group;
+use quorate_runtime::wire::{DATAGRAM_BYTES_MAX, FRAME_BYTES};
+
+/// The time after the end of a [`Plan`] by which news must have reached all, in milliseconds.
+pub(super) const DEADLINE_MS: u32 = 60_000;
+
+/// The size of an experiment.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Plan {
+    pub members: usize,
+    /// The percentage of lost datagrams.
+    pub loss: u8,
+    pub seconds: u32,
+    /// Writes, or forced suspicions, per second.
+    pub rate: u32,
+}
+
+impl Plan {
+    /// True `rate` times a second.
+    pub(super) fn is_due(self, now_ms: u32) -> bool {
+        now_ms % 1_000 * self.rate % 1_000 < self.rate
+    }
+}
+
+/// The least of the sorted values that this percentage of them does not exceed; 0 of none.
+pub fn percentile(sorted: &[u32], percent: usize) -> u32 {
+    let count = (sorted.len() * percent).div_ceil(100);
+    sorted[..count].last().copied().unwrap_or(0)
+}
+
+/// Sent datagrams, lost or not. Unlike in the runtime, no two messages share one, and none is compressed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Traffic {
+    pub messages: u64,
+    /// Bytes with frames, without the headers of UDP and IP.
+    pub bytes: u64,
+}
+
+pub(super) struct Node<M: Machine> {
+    machine: M,
+    pub(super) state: State<M>,
+    /// The timers that are set, and their times.
+    timers: Vec<(M::Timer, u32)>,
+}
+
+/// Gets the time, the node, its state and its events after each step.
+pub(super) type Observer<'a, M> =
+    &'a mut dyn FnMut(u32, usize, &State<M>, &[<M as Machine>::Event]);
+
+pub(super) struct Network<M: Machine> {
+    pub(super) nodes: Vec<Node<M>>,
+    pub(super) now: u32,
+    pub(super) rng: Rng,
+    pub(super) traffic: Traffic,
+    /// The nodes on one side of a partition.
+    pub(super) side: Range<usize>,
+    pub(super) dead: Option<usize>,
+    loss: u8,
+    latency_ms: RangeInclusive<u32>,
+    /// The inputs of this millisecond and of each later one.
+    calendar: VecDeque<Vec<(usize, Input<M>)>>,
+}
+
+pub(super) fn index(node: NodeId) -> usize {
+    usize::try_from(node.0).expect("a member")
+}
+
+impl<M: Machine> Network<M> {
+    pub(super) fn boot(
+        plan: Plan,
+        latency_ms: RangeInclusive<u32>,
+        seed: u64,
+        machine: fn(NodeId, Group) -> M,
+    ) -> Self {
+        let mut network = Self {
+            nodes: Vec::new(),
+            now: 0,
+            rng: Rng::with_seed(seed),
+            traffic: Traffic::default(),
+            side: 0..0,
+            dead: None,
+            loss: plan.loss,
+            latency_ms,
+            calendar: VecDeque::new(),
+        };
+        let group = Group::first(plan.members);
+        for &me in group.ids() {
+            let (machine, timers) = (machine(me, group.clone()), Vec::new());
+            let (mut durable, mut out) = Default::default();
+            let volatile = machine.boot(&mut durable, &mut out);
+            let state = State { durable, volatile };
+            network.nodes.push(Node {
+                machine,
+                state,
+                timers,
+            });
+            network.perform(index(me), out);
+        }
+        network
+    }
+
+    /// Runs one millisecond.
+    pub(super) fn tick(&mut self, observe: Observer<'_, M>) {
+        let due = self.calendar.front_mut().map(std::mem::take);
+        for (at, input) in due.unwrap_or_default() {
+            let happens = match &input {
+                Input::Timer(timer) => {
+                    let is_due = |it: &mut (M::Timer, u32)| it.1 == self.now && it.0 == *timer;
+                    self.nodes[at].timers.extract_if(.., is_due).count() > 0
+                }
+                Input::Message { from, .. } => self.are_linked(index(*from), at),
+                Input::Call(_) => true,
+            };
+            if happens && self.dead != Some(at) {
+                self.step(at, input, observe);
+            }
+        }
+        self.calendar.pop_front();
+        self.now += 1;
+    }
+
+    /// Gives an input to a node. Nodes never restart here, so nothing is persisted.
+    pub(super) fn step(&mut self, at: usize, input: Input<M>, observe: Observer<'_, M>) {
+        let Node { machine, state, .. } = &mut self.nodes[at];
+        let mut out = Outbox::default();
+        match input {
+            Input::Call(call) => machine.on_call(state, call, &mut out),
+            Input::Message { from, message } => machine.on_message(state, from, message, &mut out),
+            Input::Timer(timer) => machine.on_timer(state, timer, &mut out),
+        }
+        let events = self.perform(at, out);
+        observe(self.now, at, &self.nodes[at].state, &events);
+    }
+
+    fn are_linked(&self, one: usize, other: usize) -> bool {
+        self.side.contains(&one) == self.side.contains(&other)
+    }
+
+    fn perform(&mut self, at: usize, mut out: Outbox<M>) -> Vec<M::Event> {
+        let mut events = Vec::new();
+        for output in out.drain() {
+            let node = &mut self.nodes[at];
+            match output {
+                Output::Send { to, message } => self.send(at, index(to), message),
+                Output::SetTimer(timer) => {
+                    let Range { start, end } = node.machine.delay(&timer);
+                    let [start, end] =
+                        [start, end].map(|it| u32::try_from(it.as_millis()).expect("days"));
+                    let delay = self.rng.u32(start..end);
+                    node.timers.retain(|it| it.0 != timer);
+                    node.timers.push((timer.clone(), self.now + delay));
+                    self.schedule(delay, at, Input::Timer(timer));
+                }
+                Output::CancelTimer(timer) => node.timers.retain(|it| it.0 != timer),
+                Output::Event(event) => events.push(event),
+            }
+        }
+        events
+    }
+
+    fn send(&mut self, from: usize, to: usize, message: M::Message) {
+        let bytes = postcard::serialize_with_flavor(&message, Size::default()).expect("plain data");
+        let datagrams = bytes.div_ceil(DATAGRAM_BYTES_MAX - FRAME_BYTES);
+        self.traffic.messages += datagrams as u64;
+        self.traffic.bytes += (bytes + datagrams * FRAME_BYTES) as u64;
+        if self.are_linked(from, to) && (0..datagrams).all(|_| self.loss <= self.rng.u8(..100)) {
+            let (delay, from) = (self.rng.u32(self.latency_ms.clone()), NodeId(from as u64));
+            self.schedule(delay, to, Input::Message { from, message });
+        }
+    }
+
+    fn schedule(&mut self, delay: u32, at: usize, input: Input<M>) {
+        assert!(delay > 0, "the present millisecond has begun");
+        if self.calendar.len() <= delay as usize {
+            self.calendar.resize_with(delay as usize + 1, Vec::new);
+        }
+        self.calendar[delay as usize].push((at, input));
+    }
+}
