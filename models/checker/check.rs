@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use serde::Serialize;
 use stateright::{Checker as _, Model as _};
@@ -10,8 +9,8 @@ use stateright::{Checker as _, Model as _};
 use crate::action::Action;
 use crate::counterexample::Counterexample;
 use crate::engine::{
-    Options, Outcome, Progress, Stop, TransitionCount, Verdict, Workers, collision,
-    ignore_progress, search, search_with,
+    Options, Outcome, Stop, TransitionCount, Verdict, Watch, Workers, collision, ignore_progress,
+    search, search_with,
 };
 use crate::property::Kind;
 use crate::random_walk::{Walked, Walks, walk};
@@ -50,6 +49,8 @@ pub enum Depth {
     Default,
     /// Runs with `--deep`, or `DEEP=1 cargo test`.
     Deep,
+    /// Runs only if it is named: it needs all of a machine.
+    Huge,
 }
 
 /// A world and its expected result. The world is built when it is needed.
@@ -105,14 +106,11 @@ pub struct Report {
 pub struct Settings {
     /// The options of each engine; when it stops is up to the expected result.
     pub options: Options,
-    /// The workers that search together.
+    /// The workers that search together. Each check has a folder of its own in that of the checkpoints.
     pub workers: Workers,
     /// Search on after a violation.
     pub keeps_going: bool,
 }
-
-/// Learns how far a search is, and may stop it.
-pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + 'a;
 
 impl Check {
     /// Expects every property to hold, in so many states and transitions.
@@ -143,6 +141,15 @@ impl Check {
     pub fn deep(self) -> Self {
         Self {
             depth: Depth::Deep,
+            ..self
+        }
+    }
+
+    /// The same check, too large even for `--deep`.
+    #[must_use]
+    pub fn huge(self) -> Self {
+        Self {
+            depth: Depth::Huge,
             ..self
         }
     }
@@ -218,13 +225,17 @@ impl Check {
         settings: &Settings,
         watch: &mut Watch<'_>,
     ) -> Result<Report, String> {
-        let world = Arc::new(self.world());
+        let world = self.world();
         world.validate()?;
         let mut options = self.options(settings.options);
         if settings.keeps_going {
             options.stop = Stop::Never;
         }
-        let outcome = search_with(&world, options, &settings.workers, watch)?;
+        let mut workers = settings.workers.clone();
+        if let Some(folder) = &mut workers.checkpoint {
+            folder.push(format!("{protocol}.{}", world.name()).replace(['/', '\\'], "-"));
+        }
+        let outcome = search_with(&world, options, &workers, watch)?;
         let refuted = match outcome.verdict {
             Verdict::Refuted { property } => Some(property),
             Verdict::Exhausted | Verdict::Bounded { .. } => None,
@@ -250,7 +261,10 @@ impl Check {
             collision: if settings.options.exact {
                 0.0
             } else {
-                collision(outcome.unique)
+                collision(
+                    outcome.unique,
+                    outcome.sizes.nodes + outcome.sizes.messages + outcome.sizes.environments,
+                )
             },
             coverage: outcome.coverage,
             properties: world.properties().len(),
@@ -347,7 +361,7 @@ impl Check {
             depth: found.depth,
             cut_off: 0,
             seconds: found.seconds,
-            collision: collision(found.unique),
+            collision: collision(0, found.unique),
             coverage: Vec::new(),
             properties: world.properties().len(),
             verdict: verdict.to_string(),

@@ -1,12 +1,13 @@
 //! The command line of a registry of protocols: [`main`] is all of `main`.
 
+use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -128,15 +129,18 @@ struct CheckArguments {
     /// Search on after a violation, to count all states.
     #[arg(long)]
     keep_going: bool,
-    /// Keep whole states instead of their fingerprints, so that no two are ever taken for one.
+    /// Keep whole states instead of their fingerprints, so that no two are ever taken for one. One thread searches each world.
     #[arg(long)]
     exact: bool,
-    /// The threads that search one world together.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1024))]
-    workers: u16,
+    /// The threads: they take a small world each, and a large one together [default: one for each core]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    workers: Option<u16>,
+    /// Keep each complete level in this folder. After Ctrl-C or a crash, the same command resumes from there.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["hosts", "exact"])]
+    checkpoint: Option<PathBuf>,
     /// A file that lists the processes that search together, one host:port a line. Start all with the same arguments but
     /// --process. Nothing is authenticated: use it on a trusted network.
-    #[arg(long, requires = "process")]
+    #[arg(long, requires_all = ["process", "workers"], conflicts_with = "exact")]
     hosts: Option<PathBuf>,
     /// The place of this process in the list; the first is 0.
     #[arg(long, requires = "hosts")]
@@ -144,8 +148,8 @@ struct CheckArguments {
     /// Stop at about this many states. The verdict is then BOUNDED.
     #[arg(long)]
     states: Option<usize>,
-    /// Keep states that wait to be expanded on disk beyond this many megabytes. Visited states stay in memory.
-    #[arg(long, conflicts_with_all = ["workers", "hosts"])]
+    /// Megabytes for states that wait to be expanded; the others wait in TMPDIR. Visited states stay in memory [default: 256]
+    #[arg(long)]
     memory: Option<usize>,
     /// The search engine.
     #[arg(long, value_enum, default_value_t = Engine::Quorate)]
@@ -429,7 +433,9 @@ impl Totals {
     fn print(&self, is_stopped: bool) {
         println!();
         if is_stopped {
-            println!("Interrupted: the totals are of the checks that ran.");
+            println!(
+                "Interrupted: the totals are of the checks that ran. A run with --checkpoint DIR can be resumed."
+            );
         }
         let all = self.worlds + self.mutants;
         if self.mismatches > 0 {
@@ -451,7 +457,7 @@ impl Totals {
         }
         if self.collision > 0.0 {
             println!(
-                "States are compared by 64-bit hashes: the chance of a missed one is below {:.0e} per world.",
+                "States are compared by hashes: the chance of a missed one is at most {:.1e} per world.",
                 self.collision
             );
         }
@@ -463,49 +469,117 @@ fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, 
     let stopped = stop_on_interrupt()?;
     let is_text = arguments.format == Format::Text;
     let (mut totals, mut reports) = (Totals::default(), Vec::new());
+    let mut jobs = Vec::new();
     for protocol in chosen(registry, &arguments.protocols)? {
-        if is_text {
-            println!("\n{}: {}", protocol.name, protocol.summary);
-        }
-        let blocks = [
-            (
-                "Worlds: every property must hold in every state",
-                &protocol.worlds,
+        match &arguments.world {
+            Some(name) => jobs.push((protocol, find_check(protocol, name)?)),
+            None => jobs.extend(
+                protocol
+                    .checks()
+                    .filter(|check| {
+                        check.depth == Depth::Default
+                            || check.depth == Depth::Deep && arguments.deep
+                    })
+                    .map(|check| (protocol, check)),
             ),
-            ("Seeded bugs: each must be caught", &protocol.mutants),
-        ];
-        let wanted = match &arguments.world {
-            Some(name) => Some(find_check(protocol, name)?.name()),
-            None => None,
-        };
-        for (title, checks) in blocks {
-            let is_wanted = |check: &&Check| match &wanted {
-                Some(name) => check.name() == *name,
-                None => check.depth == Depth::Default || arguments.deep,
-            };
-            let checks: Vec<&Check> = checks.iter().filter(is_wanted).collect();
-            if is_text && !checks.is_empty() {
-                println!("\n  {title}");
-            }
-            for check in checks {
-                if stopped.load(Ordering::Relaxed) {
-                    break;
-                }
-                let report = run_one(protocol, check, arguments.engine, &settings, &stopped)?;
+        }
+    }
+    // Threads that share a world each compute its steps, so that pays only where they would be idle, or memory is short.
+    let states = |(_, check): &Job<'_>| {
+        if let Expected::Holds { unique, .. } = check.expected {
+            unique
+        } else {
+            0
+        }
+    };
+    let all: usize = jobs.iter().map(states).sum();
+    let is_shared = |job: &Job<'_>| {
+        arguments.hosts.is_some()
+            || job.1.depth != Depth::Default
+            || all < states(job) * settings.workers.threads
+    };
+    let mut heading = ("", "");
+    for jobs in jobs.chunk_by(|one, next| !is_shared(one) && !is_shared(next)) {
+        run_all(
+            jobs,
+            arguments.engine,
+            &settings,
+            &stopped,
+            &mut |protocol, report| {
                 if is_text {
+                    let title = match report.expected {
+                        Expected::Violates { .. } => "Seeded bugs: each must be caught",
+                        Expected::Unpinned | Expected::Holds { .. } => {
+                            "Worlds: every property must hold in every state"
+                        }
+                    };
+                    if heading.0 != protocol.name {
+                        println!("\n{}: {}", protocol.name, protocol.summary);
+                    }
+                    if heading != (protocol.name, title) {
+                        println!("\n  {title}");
+                    }
+                    heading = (protocol.name, title);
                     print_row(&report, arguments.coverage);
                 }
                 totals.add(&report);
                 reports.push(report);
-            }
-        }
+            },
+        )?;
     }
     if is_text {
         totals.print(stopped.load(Ordering::Relaxed));
     } else {
         println!("{}", json(&reports));
     }
-    Ok(ExitCode::from(u8::from(0 < totals.mismatches)))
+    Ok(ExitCode::from(u8::from(
+        0 < totals.mismatches || reports.len() < jobs.len(),
+    )))
+}
+
+type Job<'a> = (&'a Protocol, &'a Check);
+
+/// Runs checks side by side, and hands on their reports in order.
+fn run_all(
+    jobs: &[Job<'_>],
+    engine: Engine,
+    settings: &Settings,
+    stopped: &AtomicBool,
+    take: &mut dyn FnMut(&Protocol, Report),
+) -> Result<(), String> {
+    let (mut settings, lanes) = (settings.clone(), settings.workers.threads.min(jobs.len()));
+    settings.workers.threads /= lanes;
+    let (started, taken, (sender, finished)) =
+        (AtomicUsize::new(0), AtomicUsize::new(0), channel());
+    let run_next = || {
+        let at = started.fetch_add(1, Ordering::Relaxed);
+        let job = jobs.get(at).filter(|_| unless(stopped).is_continue())?;
+        Some((
+            at,
+            run_one(*job, engine, &settings, stopped, &|| {
+                taken.load(Ordering::Relaxed) == at
+            }),
+        ))
+    };
+    std::thread::scope(|scope| {
+        for sender in vec![sender; lanes] {
+            scope.spawn(move || std::iter::from_fn(run_next).all(|done| sender.send(done).is_ok()));
+        }
+        let (mut early, mut next) = (BTreeMap::new(), 0);
+        for (at, report) in finished {
+            early.insert(at, report);
+            while let Some(report) = early.remove(&next) {
+                clear();
+                take(
+                    jobs[next].0,
+                    report.inspect_err(|_| stopped.store(true, Ordering::Relaxed))?,
+                );
+                next += 1;
+            }
+            taken.store(next, Ordering::Relaxed);
+        }
+        Ok(())
+    })
 }
 
 fn settings(arguments: &CheckArguments) -> Result<Settings, String> {
@@ -520,19 +594,23 @@ fn settings(arguments: &CheckArguments) -> Result<Settings, String> {
             ..Options::default()
         },
         workers: Workers {
-            threads: arguments.workers.into(),
+            threads: arguments.workers.map_or_else(
+                || std::thread::available_parallelism().map_or(1, usize::from),
+                usize::from,
+            ),
+            checkpoint: arguments.checkpoint.clone(),
             processes: processes(arguments.hosts.as_deref(), arguments.process)?,
         },
     };
     let options = &settings.options;
     let is_ours_alone = options.exact
-        || settings.workers.threads > 1
+        || settings.workers.checkpoint.is_some()
         || settings.workers.processes.is_some()
         || options.states_max.is_some()
         || options.memory.is_some();
     if arguments.engine == Engine::Stateright && is_ours_alone {
         return Err(
-            "stateright's engine takes none of --exact, --workers, --hosts, --states and --memory"
+            "stateright's engine takes none of --exact, --checkpoint, --hosts, --states and --memory"
                 .into(),
         );
     }
@@ -540,20 +618,21 @@ fn settings(arguments: &CheckArguments) -> Result<Settings, String> {
 }
 
 fn run_one(
-    protocol: &Protocol,
-    check: &Check,
+    (protocol, check): Job<'_>,
     engine: Engine,
     settings: &Settings,
     stopped: &AtomicBool,
+    is_shown: &dyn Fn() -> bool,
 ) -> Result<Report, String> {
     let name = check.name();
-    check.world().validate()?;
     let mut due = Duration::ZERO;
     let mut watch = |progress: &Progress| {
-        show(&name, check.expected, progress, &mut due);
+        if is_shown() {
+            show(&name, check.expected, progress, &mut due);
+        }
         unless(stopped)
     };
-    let report = std::thread::scope(|scope| {
+    std::thread::scope(|scope| {
         let (_searching, ended) = channel::<()>();
         scope.spawn(move || {
             let is_long = ended.recv_timeout(LONG) == Err(RecvTimeoutError::Timeout);
@@ -563,11 +642,12 @@ fn run_one(
         });
         match engine {
             Engine::Quorate => check.run(protocol.name, settings, &mut watch),
-            Engine::Stateright => Ok(check.run_by_stateright(protocol.name)),
+            Engine::Stateright => check
+                .world()
+                .validate()
+                .map(|()| check.run_by_stateright(protocol.name)),
         }
-    });
-    clear();
-    report
+    })
 }
 
 /// The time after which a search says why it may not end, and shows its progress in a file, too.
@@ -651,7 +731,11 @@ fn print_row(report: &Report, coverage: bool) {
 /// fewer lines.
 fn show(world: &str, expected: Expected, progress: &Progress, due: &mut Duration) {
     let (mut out, now) = (std::io::stderr(), progress.elapsed);
-    if now < *due || now < LONG && !out.is_terminal() {
+    if now < *due {
+        return;
+    }
+    if now < LONG && !out.is_terminal() {
+        *due = LONG;
         return;
     }
     let end = if out.is_terminal() {
@@ -666,9 +750,14 @@ fn show(world: &str, expected: Expected, progress: &Progress, due: &mut Duration
     let share = match expected {
         Expected::Holds { unique, .. } if progress.unique <= unique => {
             let done = progress.unique as f64 / unique.max(1) as f64;
-            let left = progress.elapsed.as_secs_f64() * (1.0 / done - 1.0);
-            let left = Duration::try_from_secs_f64(left.round()).unwrap_or_default();
-            format!(", {:.0}%, {left:?} left", 100.0 * done)
+            let found = progress.unique.saturating_sub(progress.resumed).max(1);
+            let left = now.as_secs_f64() * (unique - progress.unique) as f64 / found as f64;
+            let (left, unit) = if left < 120.0 {
+                (left, "s")
+            } else {
+                (left / 60.0, "min")
+            };
+            format!(", {:.0}%, {left:.0} {unit} left", 100.0 * done)
         }
         Expected::Unpinned | Expected::Holds { .. } | Expected::Violates { .. } => String::new(),
     };
@@ -716,7 +805,7 @@ fn reductions(
             );
         }
         for check in &protocol.worlds {
-            if check.depth == Depth::Deep {
+            if check.depth != Depth::Default {
                 continue;
             }
             check.world().validate()?;

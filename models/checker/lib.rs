@@ -1,7 +1,7 @@
 //! Checks distributed protocols: every interleaving, crash, partition and Byzantine behaviour of a finite world.
 //!
 //! A [`world::World`] is nodes of any [`quorate_machine::Machine`], scripted clients, a budget of faults, and the
-//! properties asked of them. [`engine::search`] visits every reachable state. Three verdicts: EXHAUSTED, BOUNDED, REFUTED, the
+//! properties asked of them. [`engine::search()`] visits every reachable state. Three verdicts: EXHAUSTED, BOUNDED, REFUTED, the
 //! last with a shortest [`trace`].
 //!
 //! For a protocol of your own, begin at [`World::of`](world::World::of). To read the checker: [`world`] first, then [`property`], then [`engine`].
@@ -12,6 +12,7 @@ pub mod brute_force;
 pub mod calls;
 pub mod causality;
 pub mod check;
+pub mod checked;
 #[cfg(feature = "cli")]
 pub mod cli;
 pub mod counterexample;

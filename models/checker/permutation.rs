@@ -138,7 +138,7 @@ impl Permutation {
 /// The encoding of a value, as a tree.
 pub(crate) fn content<T: Value>(value: &T) -> Content {
     let content = Serializer::new().serialize(value);
-    content.expect("a value has an encoding").into_owned()
+    content.expect("a value has an encoding")
 }
 
 pub(crate) fn node_id(content: &Content) -> Option<NodeId> {

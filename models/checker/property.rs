@@ -1,5 +1,6 @@
 //! Properties, and how much of a state each looks at.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use quorate_machine::{Machine, NodeSet};
 
 use crate::ghost::Ghost;
-use crate::node::Node;
+use crate::node::{AnyEnvelope, AnyNode, Node};
 use crate::state::{Client, Observed, Parts, Snapshot, WithoutMessages};
 use crate::value::AnyValue;
 
@@ -105,11 +106,19 @@ pub(crate) enum Scope {
 /// A condition on the clients.
 pub(crate) type ClientCondition = Arc<dyn Fn(&[Client]) -> bool + Send + Sync>;
 
+/// The pairs of a key and a value in nodes and in messages.
+pub(crate) struct Pairs {
+    pub(crate) of_node: Box<dyn Fn(&AnyNode) -> Vec<[AnyValue; 2]> + Send + Sync>,
+    pub(crate) of_message: Box<dyn Fn(&AnyEnvelope) -> Vec<[AnyValue; 2]> + Send + Sync>,
+}
+
 /// A condition on a state.
 #[derive(Clone)]
 pub(crate) enum Condition {
     /// On the clients alone.
     Clients(ClientCondition),
+    /// No key has two values.
+    OneValue(Arc<Pairs>),
     /// On so much of a state.
     Of(Scope, Arc<dyn Fn(&Parts<'_>) -> bool + Send + Sync>),
 }
@@ -118,6 +127,16 @@ impl Condition {
     pub(crate) fn holds(&self, parts: &Parts<'_>) -> bool {
         match self {
             Self::Clients(condition) => condition(&parts.environment.clients),
+            Self::OneValue(pairs) => {
+                let kept = parts.nodes().iter().flat_map(|node| (pairs.of_node)(node));
+                let sent = parts
+                    .messages()
+                    .iter()
+                    .flat_map(|sent| (pairs.of_message)(sent));
+                let mut known = BTreeMap::new();
+                kept.chain(sent)
+                    .all(|[key, value]| *known.entry(key).or_insert(value.clone()) == value)
+            }
             Self::Of(_, condition) => condition(parts),
         }
     }
@@ -137,7 +156,7 @@ impl Condition {
         condition: impl Fn(&[&Node<M>]) -> bool + Send + Sync + 'static,
     ) -> Self {
         let erased = move |parts: &Parts<'_>| {
-            let nodes: Vec<&Node<M>> = parts.nodes.iter().map(|node| node.typed()).collect();
+            let nodes: Vec<&Node<M>> = parts.nodes().iter().map(|node| node.typed()).collect();
             condition(&nodes)
         };
         Self::Of(Scope::Nodes, Arc::new(erased))
@@ -181,7 +200,8 @@ impl Property {
     pub(crate) fn is_of_environment(&self) -> bool {
         let looks_there = match &self.condition {
             Condition::Clients(_) | Condition::Of(Scope::Observed, _) => true,
-            Condition::Of(Scope::Nodes | Scope::WithoutMessages | Scope::Whole, _) => false,
+            Condition::OneValue(_)
+            | Condition::Of(Scope::Nodes | Scope::WithoutMessages | Scope::Whole, _) => false,
         };
         looks_there && matches!(self.kind, Kind::Always | Kind::Sometimes)
     }

@@ -103,11 +103,7 @@ impl WorldState {
     }
 
     pub(crate) fn parts(&self) -> Parts<'_> {
-        Parts::new(
-            self.nodes.iter().collect(),
-            self.network.iter().collect(),
-            &self.environment,
-        )
+        Parts::new(&self.nodes, &*self.network, &self.environment)
     }
 }
 
@@ -149,7 +145,9 @@ impl fmt::Debug for WorldState {
 
 /// A state as its parts, wherever they are kept.
 pub(crate) struct Parts<'a> {
-    pub(crate) nodes: Vec<&'a AnyNode>,
+    nodes: Vec<&'a AnyNode>,
+    /// True if a condition has asked for more than the running nodes.
+    pub(crate) were_all_read: Cell<bool>,
     messages: Vec<&'a Shared<AnyEnvelope>>,
     were_read: Cell<bool>,
     pub(crate) environment: &'a Environment,
@@ -157,19 +155,25 @@ pub(crate) struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     pub(crate) fn new(
-        nodes: Vec<&'a AnyNode>,
-        messages: Vec<&'a Shared<AnyEnvelope>>,
+        nodes: impl IntoIterator<Item = &'a AnyNode>,
+        messages: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>,
         environment: &'a Environment,
     ) -> Self {
         Self {
-            nodes,
-            messages,
+            nodes: nodes.into_iter().collect(),
+            messages: messages.into_iter().collect(),
             were_read: Cell::new(false),
+            were_all_read: Cell::new(false),
             environment,
         }
     }
 
-    fn messages(&self) -> &[&'a Shared<AnyEnvelope>] {
+    pub(crate) fn nodes(&self) -> &[&'a AnyNode] {
+        self.were_all_read.set(true);
+        &self.nodes
+    }
+
+    pub(crate) fn messages(&self) -> &[&'a Shared<AnyEnvelope>] {
         self.were_read.set(true);
         &self.messages
     }
@@ -235,19 +239,19 @@ impl<'a, M: Machine, G: Ghost<M>> WithoutMessages<'a, M, G> {
     pub fn nodes(
         &self,
     ) -> impl DoubleEndedIterator<Item = &'a Node<M>> + ExactSizeIterator + use<'a, M, G> {
-        self.parts.nodes.iter().map(|node| node.typed())
+        self.parts.nodes().iter().map(|node| node.typed())
     }
 
     /// The node of this id, if there is one.
     pub fn node(&self, id: NodeId) -> Option<&'a Node<M>> {
         let place = usize::try_from(id.0).ok()?;
-        self.parts.nodes.get(place).map(|node| node.typed())
+        self.parts.nodes().get(place).map(|node| node.typed())
     }
 
     /// The states of the nodes that run.
     pub fn running(&self) -> impl Iterator<Item = (NodeId, &'a State<M>)> + use<'a, M, G> {
-        let nodes = (0..).map(NodeId).zip(self.nodes());
-        nodes.filter_map(|(id, node)| Some((id, node.up()?)))
+        let nodes = (0..).map(NodeId).zip(&self.parts.nodes);
+        nodes.filter_map(|(id, node)| Some((id, node.typed().up()?)))
     }
 
     /// The contents of the disks, of nodes that run and of those that do not.
@@ -283,7 +287,7 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
         WorldState {
             nodes: self
                 .parts
-                .nodes
+                .nodes()
                 .iter()
                 .map(|node| (*node).clone())
                 .collect(),

@@ -22,7 +22,7 @@ use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, State, Value};
 
 use crate::action::Cut;
 use crate::bounded::{TimerBound, Unbounded};
@@ -31,7 +31,7 @@ use crate::memo::Memo;
 use crate::mutant::{Mutation, Variant};
 pub use crate::node::Disk;
 use crate::node::{AnyMachine, AnyNode, Node};
-use crate::property::{Condition, Kind, Plan, Property, Recovery, Within};
+use crate::property::{Condition, Kind, Pairs, Plan, Property, Recovery, Within};
 use crate::signature::{Permute, Typed};
 use crate::state::{
     AnyEnvelope, Bug, Client, Envelope, Observed, Parts, Snapshot, WithoutMessages, WorldState,
@@ -480,6 +480,30 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         condition: impl Fn(&[&Node<M>]) -> bool + Send + Sync + 'static,
     ) -> Self {
         self.property(name, Kind::Always, Condition::nodes(condition))
+    }
+
+    /// Safety: no key has two values on all disks and in all messages together, as "a version names one value".
+    /// Evaluated once for each distinct set of pairs, where [`World::always`] would be for each state.
+    #[must_use]
+    pub fn always_one_value<K: Value, V: Value>(
+        self,
+        name: &'static str,
+        on_disk: fn(&M::Durable) -> Vec<(K, V)>,
+        in_message: fn(&M::Message) -> Vec<(K, V)>,
+    ) -> Self {
+        let erased = |pairs: Vec<(K, V)>| {
+            pairs
+                .into_iter()
+                .map(|(key, value)| [AnyValue::new(key), AnyValue::new(value)])
+                .collect()
+        };
+        let pairs = Pairs {
+            of_node: Box::new(move |node| {
+                erased(node.typed::<M>().durable().map(on_disk).unwrap_or_default())
+            }),
+            of_message: Box::new(move |sent| erased(in_message(sent.message.typed()))),
+        };
+        self.property(name, Kind::Always, Condition::OneValue(Arc::new(pairs)))
     }
 
     /// Safety of a state without its messages: cheaper than [`World::always`].

@@ -149,7 +149,7 @@ impl ClientHistory {
         for event in self.history.events() {
             if event.id() != id {
                 let recorded = others.record(event.clone());
-                debug_assert!(recorded.is_ok(), "a part of a history is a history");
+                assert!(recorded.is_ok(), "a part of a history is a history");
             }
         }
         self.history = others;

@@ -1,16 +1,19 @@
 //! The engine against brute force on random worlds, alone and with several workers and processes.
 
+use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::ops::ControlFlow;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
 use proptest::prelude::*;
 use quorate_checker::brute_force::{Counts, count};
 use quorate_checker::check::{Count, Settings};
+use quorate_checker::checked::Checked;
 use quorate_checker::engine::{
-    Checked, Options, Outcome, Processes, Progress, Stop, Workers, example, ignore_progress,
-    search, search_with,
+    Options, Outcome, Processes, Progress, Stop, Workers, example, ignore_progress, search,
+    search_with,
 };
 use quorate_checker::property::Kind;
 use quorate_checker::reference::Reference;
@@ -159,6 +162,7 @@ fn search_as(process: usize, list: &str) -> String {
     let workers = Workers {
         threads: 2,
         processes: Some(Processes::new(list, process).expect("a list of hosts")),
+        checkpoint: None,
     };
     let outcome = search_with(
         &violated_world(),
@@ -200,6 +204,7 @@ fn search_until_lost(given: &str) {
     let workers = Workers {
         threads: 1,
         processes: Some(Processes::new(list, process).expect("a list of hosts")),
+        checkpoint: None,
     };
     // Process 1 ends in the middle of the search, as by SIGKILL.
     let mut watch = |progress: &Progress| {
@@ -230,9 +235,10 @@ fn if_a_process_is_lost_the_other_ends_without_a_verdict() {
     let left = first.wait_with_output().expect("the first process ends");
     let printed = String::from_utf8_lossy(&left.stdout);
     let error = String::from_utf8_lossy(&left.stderr);
-    assert_eq!(left.status.code(), Some(2), "{printed}{error}");
-    assert!(!printed.contains("verdict"), "{printed}");
-    assert!(error.contains("another process is lost"), "{error}");
+    assert!(
+        printed.contains("verdict: Err(\"another process is lost"),
+        "{printed}{error}"
+    );
 }
 
 #[test]
@@ -338,6 +344,96 @@ fn states_that_wait_on_disk_are_expanded() {
     let outcome = search(&world, few, &mut ignore_progress);
     assert_eq!(outcome.verdict.to_string(), "BOUNDED");
     assert!(20_000 <= outcome.unique && 0 < outcome.waiting && outcome.waiting < outcome.unique);
+}
+
+/// Searches with checkpoints, and stops at about so many states.
+fn resume(
+    world: &AnyWorld,
+    folder: &Path,
+    threads: usize,
+    states: usize,
+) -> Result<Outcome, String> {
+    let workers = Workers {
+        threads,
+        processes: None,
+        checkpoint: Some(folder.into()),
+    };
+    let options = Options {
+        states_max: Some(states),
+        memory: Some(10_000),
+        ..Options::default()
+    };
+    search_with(world, options, &workers, &mut ignore_progress)
+}
+
+#[test]
+fn a_search_resumes_with_any_number_of_workers() {
+    let symmetric = register::protocol()
+        .check("clients-apart")
+        .expect("a world")
+        .world();
+    for world in [&*violated_world(), &symmetric] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let resume =
+            |threads, states| resume(world, folder.path(), threads, states).expect("it resumes");
+        for (threads, states) in [(2, 0), (1, 300), (3, 6_000), (2, 15_000)] {
+            assert!(resume(threads, states).waiting > 0);
+        }
+        assert!(resume(1, 0).unique > 6_000, "it does not start again");
+        let whole = facts(&search(world, Options::default(), &mut ignore_progress));
+        assert_eq!(facts(&resume(3, usize::MAX)), whole);
+        assert_eq!(facts(&resume(1, 0)), whole, "the result is kept");
+        assert_eq!(
+            fs::read_dir(&folder).expect("a folder").count(),
+            2,
+            "the manifest and the lock"
+        );
+    }
+}
+
+#[test]
+fn a_damaged_or_foreign_checkpoint_is_refused() {
+    let (world, folder) = (two_phase(4), tempfile::tempdir().expect("a folder"));
+    resume(&world, folder.path(), 1, 200).expect("it starts");
+    let refusal = |world| resume(world, folder.path(), 2, 0).expect_err("no verdict");
+    let other = two_phase(5);
+    assert!(refusal(&other).contains("another world"));
+    for file in fs::read_dir(&folder).expect("a folder") {
+        let path = file.expect("a file").path();
+        let sound = fs::read(&path).expect("a file");
+        let Some((last, rest)) = sound.split_last() else {
+            continue;
+        };
+        for damaged in [&[], rest, &[rest, &[last ^ 1]].concat()] {
+            fs::write(&path, damaged).expect("a file");
+            assert!(
+                refusal(&world).contains("remove that folder"),
+                "{}",
+                path.display()
+            );
+        }
+        fs::write(&path, sound).expect("a file");
+    }
+    assert_eq!(
+        resume(&world, folder.path(), 2, usize::MAX).map(|found| found.unique),
+        Ok(1_568)
+    );
+}
+
+#[test]
+fn a_property_that_panics_ends_all_workers() {
+    let world = two_phase(6).always("panics", |state| {
+        assert!(state.messages().count() < 12);
+        true
+    });
+    let workers = Workers {
+        threads: 3,
+        ..Workers::default()
+    };
+    let searching = std::thread::spawn(move || {
+        search_with(&world, Options::default(), &workers, &mut ignore_progress).is_ok()
+    });
+    assert!(searching.join().is_err());
 }
 
 #[test]

@@ -8,8 +8,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::interner::NodeStatus;
-use super::space::{Input, Space};
+use super::numbers::{Input, short};
+use super::space::Space;
 
 /// A kind of event, and the number of transitions in which it changed the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,26 +67,31 @@ impl Space<'_> {
         for call in interner.calls() {
             times.insert(call, 0);
         }
-        for envelope in 0..self.envelopes.len() {
-            times.insert(interner.name(0, Input::Message(number(envelope))), 0);
+        // Naming is slow, so inputs are counted first. Here a timer has its number, not its index in a node.
+        let mut inputs: BTreeMap<Input, u64> = (0..short(self.envelopes.len()))
+            .map(|at| (Input::Message(at), 0))
+            .collect();
+        for timer in (0..short(self.nodes.len()))
+            .flat_map(|node| self.timers(node))
+            .filter(|timer| timer.may_fire)
+        {
+            inputs.insert(Input::Timer(timer.number), 0);
         }
-        for node in (0..self.nodes.len()).map(number) {
-            if let NodeStatus::Up(timers) = &self.nodes.get(node).status {
-                for (at, _) in (0..).zip(timers).filter(|(_, timer)| timer.may_fire) {
-                    times.insert(interner.name(node, Input::Timer(at)), 0);
-                }
+        for (detail, (_, fired)) in self
+            .details
+            .iter()
+            .zip(&self.stepped)
+            .filter(|(_, (_, fired))| *fired > 0)
+        {
+            let mut input = detail.input;
+            if let Input::Timer(at) = &mut input {
+                *at = self.timers(detail.before)[*at as usize].number;
             }
+            *inputs.entry(input).or_insert(0) += fired;
         }
-        for (detail, fired) in self.details.iter().zip(&self.fired) {
-            if *fired > 0 {
-                let name = interner.name(detail.before, detail.input);
-                *times.entry(name).or_insert(0) += *fired;
-            }
+        for (input, fired) in inputs {
+            *times.entry(interner.name(input)).or_insert(0) += fired;
         }
         by_kind(times)
     }
-}
-
-fn number(at: usize) -> u32 {
-    u32::try_from(at).expect("fewer than 2^32 parts")
 }

@@ -10,11 +10,12 @@
 //! The counterexample is a *lasso*: a shortest path into the component and a fair cycle in it. If no action
 //! requires fairness, the run may stop there, and the cycle is empty.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-use super::StateVectors;
-
-use super::space::{ActionId, Memo, Sink, Space, StateVector};
+use super::numbers::{ActionId, Fingerprint, StateVector, low, short};
+use super::space::Space;
+use super::state_vectors::StateVectors;
+use super::successors::Successors;
 
 /// The state graph.
 #[derive(Default)]
@@ -33,31 +34,6 @@ struct Graph {
 /// Stands for every state outside the boundary.
 const OUTSIDE: u32 = u32::MAX;
 const UNSEEN: u32 = u32::MAX;
-
-/// Successors, each with the action that leads to it.
-#[derive(Default)]
-struct Buffer {
-    vectors: StateVectors,
-    actions: Vec<ActionId>,
-    current: Option<ActionId>,
-}
-
-impl Sink for Buffer {
-    const ACTIONS: bool = true;
-
-    fn action(&mut self, action: ActionId) {
-        self.current = Some(action);
-    }
-
-    fn accepts(&mut self, _: u64) -> bool {
-        true
-    }
-
-    fn buffer(&mut self, _: u64) -> &mut StateVectors {
-        self.actions.extend(self.current);
-        &mut self.vectors
-    }
-}
 
 /// A lasso that violates a property: indices of actions among those offered, along the path and once around
 /// the cycle.
@@ -87,7 +63,7 @@ pub(super) fn lasso(space: &mut Space<'_>, property: usize) -> Option<Vec<usize>
 impl Graph {
     fn new(space: &mut Space<'_>, property: usize) -> Self {
         let mut graph = Self::default();
-        let mut numbers: Memo<u32> = Memo::default();
+        let mut numbers: HashMap<Fingerprint, u32> = HashMap::new();
         let (vector, fingerprint) = space.initial();
         graph.add(
             &vector,
@@ -97,14 +73,21 @@ impl Graph {
             misses(space, property, &vector),
         );
         numbers.insert(fingerprint, 0);
-        let mut buffer = Buffer::default();
+
         let mut at = 0;
         while at < graph.vectors.len() {
             let number = short(at);
-            let (vector, fingerprint) = graph.vectors.get(at);
-            space.expand(vector, fingerprint, &mut buffer);
-            for (place, action) in buffer.actions.drain(..).enumerate() {
-                let (vector, fingerprint) = buffer.vectors.get(place);
+            let mut successors = Successors {
+                actions: Some(Vec::new()),
+                ..Successors::default()
+            };
+            space.expand(graph.vectors.get(at).0, &mut successors);
+            let vectors = successors.build_all(space, graph.vectors.get(at).0);
+            let actions = successors.actions.unwrap_or_default();
+            for place in 0..vectors.len() {
+                let (_, action) =
+                    actions[actions.partition_point(|(first, _)| *first <= place) - 1];
+                let (vector, fingerprint) = vectors.get(place);
                 let known = numbers.get(&fingerprint).copied();
                 let next = known.unwrap_or_else(|| {
                     if !space.is_within_boundary(vector) {
@@ -120,7 +103,7 @@ impl Graph {
                 });
                 graph.edges.push((action, next));
             }
-            buffer.vectors.clear();
+
             graph.ends.push(graph.edges.len());
             at += 1;
         }
@@ -130,7 +113,7 @@ impl Graph {
     fn add(
         &mut self,
         vector: &StateVector,
-        fingerprint: u64,
+        fingerprint: Fingerprint,
         level: usize,
         parent: Option<(u32, ActionId)>,
         misses: bool,
@@ -142,7 +125,7 @@ impl Graph {
     }
 
     fn fingerprint(&self, state: u32) -> u64 {
-        self.vectors.get(state as usize).1
+        low(self.vectors.get(state as usize).1)
     }
 
     fn edges(&self, state: u32) -> &[(ActionId, u32)] {
@@ -323,13 +306,9 @@ fn retrace(space: &mut Space<'_>, graph: &Graph, steps: &[(ActionId, u32)]) -> V
             offered == action
                 && next
                     .as_ref()
-                    .is_some_and(|(_, fingerprint)| *fingerprint == wanted)
+                    .is_some_and(|(_, fingerprint)| low(*fingerprint) == wanted)
         });
         path.push(taken.expect("the path can be replayed"));
     }
     path
-}
-
-fn short(at: usize) -> u32 {
-    u32::try_from(at).expect("fewer than 2^32 states")
 }

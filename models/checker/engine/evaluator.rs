@@ -1,125 +1,226 @@
 //! Evaluation of the properties in each visited state.
 //!
 //! Most states differ from some other only in their messages, and most properties never look at those. So a property
-//! is evaluated once for all such states, until it first asks for the messages, and in every state from then on.
+//! is evaluated once for each *core*, the nodes and the environment, until it first asks for the messages, and in
+//! every state from then on. Sets of properties have a bit for the index of each.
 
-use foldhash::fast::FixedState;
-use hashbrown::HashSet;
-use smallvec::SmallVec;
-
-use super::recovery::Recoveries;
-use super::space::{Space, StateVector};
-use crate::property::{Condition, Kind, Property, Scope};
-
+use super::interned::Interned;
+use super::memo::Cache;
+use super::numbers::{ENVELOPE, NODE, NONE, StateVector, bits, hash_all, low, mix, short};
+use super::recovery::{Recoveries, Recovering};
+use super::space::Space;
+use super::symmetry::Symmetry;
+use crate::property::{Condition, Kind, Pairs, Property, Scope};
+use crate::value::{AnyValue, fingerprint};
 use crate::world::AnyWorld;
 
-/// The size at which the set of evaluated states is emptied: it bounds the memory, and changes no result.
-const EVALUATED_MAX: usize = 900_000;
-
-/// Evaluates each property in every new state until it is decided. Sets of properties have a bit for the index of each.
+/// Evaluates each property in every new state until it is decided.
+#[derive(Default)]
 pub(super) struct Evaluator<'w> {
     properties: &'w [Property],
-    /// The level at which each property was decided, by a counterexample or by an example of a `sometimes`.
-    pub(super) decided: Vec<Option<usize>>,
-    /// True if a property is violated.
-    pub(super) violated: bool,
-    /// Undecided properties of the environment alone.
-    observed: u64,
-    /// Other undecided properties of states.
+    /// Undecided properties.
     open: u64,
-    /// Properties that have asked for the messages.
-    reading_messages: u64,
-    /// The nodes and the environment of evaluated states.
-    evaluated: HashSet<SmallVec<[u32; 6]>, FixedState>,
-    /// Undecided recoveries, and the space that they share.
+    /// Properties of the environment alone, of the nodes alone, of the core, and of the whole state.
+    of_environment: u64,
+    of_nodes: u64,
+    of_core: u64,
+    of_state: u64,
+    of_pairs: Vec<(usize, PairSets<'w>)>,
+    /// Evaluated cores, each with the permutation that sorts it, or [`NONE`] if its nodes tie.
+    cores: Cache<u32>,
+    /// Evaluated cores and lists of nodes, up to symmetry.
+    classes: Cache,
     recoveries: Vec<(usize, Recoveries<'w>)>,
-    recovering: Option<Space<'w>>,
+    recovering: Option<Recovering<'w>>,
 }
 
 impl<'w> Evaluator<'w> {
-    /// An evaluator of the properties for which `wanted` is true.
-    pub(super) fn new(world: &'w AnyWorld, wanted: impl Fn(usize) -> bool) -> Self {
-        let (mut observed, mut open, mut recoveries) = (0, 0, Vec::new());
-        let properties = world.properties();
-        for (place, property) in properties.iter().enumerate().filter(|(at, _)| wanted(*at)) {
+    /// An evaluator of all properties. If `exact`, only recoveries are remembered by hashes.
+    pub(super) fn new(world: &'w AnyWorld, exact: bool) -> Self {
+        let mut new = Self {
+            properties: world.properties(),
+            open: u64::MAX,
+            ..Self::default()
+        };
+        for (place, property) in world.properties().iter().enumerate() {
             match (property.kind, &property.condition) {
                 // Checked on runs, in `cycles.rs`.
                 (Kind::Eventually, _) => {}
-                (Kind::Recovers { within }, _) => {
-                    recoveries.push((place, Recoveries::new(within, property)));
-                }
-                (Kind::Always | Kind::Sometimes, Condition::Of(Scope::Observed, _)) => {
-                    observed |= 1 << place;
-                }
-                (Kind::Always | Kind::Sometimes, _) => open |= 1 << place,
+                (Kind::Recovers { within }, _) => new
+                    .recoveries
+                    .push((place, Recoveries::new(within, property))),
+                (_, Condition::Of(Scope::Observed, _)) => new.of_environment |= 1 << place,
+                _ if exact => new.of_state |= 1 << place,
+                (_, Condition::OneValue(pairs)) => new.of_pairs.push((place, PairSets::new(pairs))),
+                (_, Condition::Of(Scope::Nodes, _)) => new.of_nodes |= 1 << place,
+                _ => new.of_core |= 1 << place,
             }
         }
-        Self {
-            properties,
-            decided: vec![None; properties.len()],
-            violated: false,
-            observed,
-            open,
-            reading_messages: 0,
-            evaluated: HashSet::default(),
-            recovering: (!recoveries.is_empty()).then(|| Space::new(world.recovering())),
-            recoveries,
-        }
+        new.recovering = (!new.recoveries.is_empty()).then(|| Recovering::new(world));
+        new
     }
 
-    /// Evaluates the open properties in a new state. True if that decides one.
-    pub(super) fn evaluate(
+    /// Begins again, with these properties.
+    pub(super) fn ask(&mut self, open: u64) {
+        (self.open, self.cores, self.classes) = (open, Cache::default(), Cache::default());
+        self.of_pairs
+            .iter_mut()
+            .for_each(|(_, sets)| sets.seen = Cache::default());
+    }
+
+    /// Prepares for deciding in these states.
+    pub(super) fn prefetch<'v>(
+        &self,
+        space: &Space<'_>,
+        vectors: impl Iterator<Item = &'v StateVector>,
+    ) {
+        self.cores
+            .prefetch(vectors.map(|vector| hash_all(0, &vector[..=space.node_count])));
+    }
+
+    /// The open properties that a state decides, by a counterexample or by an example of a `sometimes`.
+    pub(super) fn decide(
         &mut self,
         space: &Space<'_>,
+        symmetry: &mut Symmetry,
         vector: &StateVector,
-        level: usize,
-    ) -> bool {
-        let (nodes, environment, _) = space.parts(vector);
-        let mut found = space.decides(environment) & self.observed;
-        let mut asked = self.open & self.reading_messages;
-        if asked != self.open
-            && self
-                .evaluated
-                .insert(SmallVec::from_slice(&vector[..=nodes.len()]))
+    ) -> u64 {
+        let core = &vector[..=space.node_count];
+        let mut found = space.decides(core[space.node_count]) & self.of_environment & self.open;
+        let mut asked = self.of_state;
+        for (place, sets) in &mut self.of_pairs {
+            asked |= u64::from(sets.is_new(space, vector)) << *place;
+        }
+        if self.open & (self.of_nodes | self.of_core) != 0
+            || self.recovering.is_some() && self.open != 0
         {
-            asked = self.open;
-            if EVALUATED_MAX < self.evaluated.len() {
-                self.evaluated.clear();
-            }
+            let (hash, mut is_new) = (hash_all(0, core), false);
+            let sorting = self.cores.get(hash).unwrap_or_else(|| {
+                let (key, permutation) = symmetry.canonical(space, core, space.fingerprint(core));
+                is_new = symmetry.is_trivial() || self.classes.is_new(low(key));
+                if is_new {
+                    asked |= self.of_core;
+                    // With one environment, a new core has new nodes.
+                    let is_alone = space.environments.len() == 1;
+                    if self.of_nodes != 0
+                        && (is_alone
+                            || self.classes.is_new(low(symmetry.image_of(
+                                space,
+                                permutation,
+                                NODE,
+                                &core[..space.node_count],
+                            ))))
+                    {
+                        asked |= self.of_nodes;
+                    }
+                }
+                self.cores
+                    .insert(hash, symmetry.sorting(space, core).unwrap_or(NONE))
+            });
+            found |= self.recover(space, symmetry, vector, sorting, is_new);
         }
+        asked &= self.open;
         if asked != 0 {
-            let parts = space.view(vector);
-            for (place, property) in among(self.properties, asked) {
-                let decides =
-                    property.condition.holds(&parts) == (property.kind == Kind::Sometimes);
-                found |= u64::from(decides) << place;
-                self.reading_messages |= u64::from(parts.were_messages_read()) << place;
+            let parts = space.view(if asked & !self.of_nodes == 0 {
+                core
+            } else {
+                vector
+            });
+            for place in bits(asked) {
+                let property = &self.properties[place];
+                found |= u64::from(
+                    property.condition.holds(&parts) == (property.kind == Kind::Sometimes),
+                ) << place;
+                self.of_state |= u64::from(parts.were_messages_read()) << place & self.of_core;
             }
         }
-        if let Some(recovering) = &mut self.recovering {
-            for (place, recoveries) in &mut self.recoveries {
-                found |= u64::from(!recoveries.reach(space, recovering, vector)) << *place;
-            }
-        }
-        if found != 0 {
-            self.decide(found, level);
-        }
-        found != 0
+        self.open &= !found;
+        found
     }
 
-    fn decide(&mut self, found: u64, level: usize) {
-        self.observed &= !found;
-        self.open &= !found;
-        self.recoveries.retain(|(place, _)| found >> place & 1 == 0);
-        for (place, property) in among(self.properties, found) {
-            self.decided[place] = Some(level);
-            self.violated |= property.kind != Kind::Sometimes;
+    /// The open recoveries that fail. They break ties by node ids, so they start from a canonical permutation of
+    /// the state, whichever one the search came upon.
+    fn recover(
+        &mut self,
+        space: &Space<'_>,
+        symmetry: &mut Symmetry,
+        vector: &StateVector,
+        sorting: u32,
+        is_new_core: bool,
+    ) -> u64 {
+        let Some(recovering) = &mut self.recovering else {
+            return 0;
+        };
+        let mut failed = 0;
+        for (place, recoveries) in &mut self.recoveries {
+            let plan = &self.properties[*place].plan;
+            if self.open >> *place & 1 == 0
+                || plan
+                    .when
+                    .as_ref()
+                    .is_some_and(|when| !when.holds(&space.view(vector)))
+            {
+                continue;
+            }
+            let mut fails = |vector: &StateVector| {
+                let permutation = match sorting {
+                    NONE => {
+                        symmetry
+                            .canonical(space, vector, space.fingerprint(vector))
+                            .1
+                    }
+                    sorting => sorting,
+                };
+                recovering.import(space, symmetry, permutation, vector);
+                !recoveries.succeed(recovering)
+            };
+            let core = &vector[..=space.node_count];
+            let fails = (is_new_core || plan.when.is_some()) && fails(core)
+                || plan.delivers && core.len() < vector.len() && fails(vector);
+            failed |= u64::from(fails) << *place;
         }
+        failed
     }
 }
 
-/// The properties of a set, each with its index.
-fn among(properties: &[Property], set: u64) -> impl Iterator<Item = (usize, &Property)> {
-    let all = properties.iter().enumerate();
-    all.filter(move |(place, _)| set >> place & 1 == 1)
+/// The sets of pairs of keys and values that states had.
+struct PairSets<'w> {
+    pairs: &'w Pairs,
+    numbers: Interned<[AnyValue; 2]>,
+    /// The pairs of each node and message, a bit for each. The last bit stands for all further pairs.
+    of_parts: [Vec<u128>; 2],
+    seen: Cache,
+}
+
+impl<'w> PairSets<'w> {
+    fn new(pairs: &'w Pairs) -> Self {
+        Self {
+            pairs,
+            numbers: Interned::default(),
+            of_parts: Default::default(),
+            seen: Cache::default(),
+        }
+    }
+
+    /// False if an earlier state had the same pairs.
+    fn is_new(&mut self, space: &Space<'_>, vector: &StateVector) -> bool {
+        let (nodes, _, envelopes) = space.parts(vector);
+        let mut set = 0;
+        for (kind, parts) in [(NODE, nodes), (ENVELOPE, envelopes)] {
+            let known = &mut self.of_parts[kind];
+            while known.len() < space.count(kind) {
+                let pairs = space
+                    .interner()
+                    .pairs(self.pairs, kind, short(known.len()))
+                    .into_iter();
+                known.push(pairs.fold(0, |set, pair| {
+                    set | 1 << self.numbers.put(fingerprint(&pair), pair).min(127)
+                }));
+            }
+            set = parts
+                .iter()
+                .fold(set, |set, part| set | known[*part as usize]);
+        }
+        set >> 127 != 0 || self.seen.is_new(mix(mix(0, low(set)), low(set >> 64)))
+    }
 }

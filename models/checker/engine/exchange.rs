@@ -3,18 +3,22 @@
 //! Each engine numbers nodes, messages and environments on its own. A state is sent as a vector of the
 //! sender's numbers. Before the first use of a number, the sender defines it by its origin: the step, the
 //! node and the input. The receiver computes the same step. Steps are pure functions, so both get the same
-//! content, and machines and ghosts need no encoding. The fingerprint of each state is sent along and must
+//! content, and machines and ghosts need no encoding. The sum of the fingerprints is sent along and must
 //! agree, which detects different builds.
 
 use serde::{Deserialize, Serialize};
 
-use super::space::{
-    ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, Origin, Space, StateVector, each_part,
-};
+use super::level::{Chunk, Level};
+use super::numbers::{ENVELOPE, ENVIRONMENT, Fingerprint, Input, KINDS, NODE, NONE, short};
+use super::space::{Origin, Space, each_part};
+
+/// States, the definitions of the numbers that are new to the receiver, and the sum of their fingerprints.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Parcel(Vec<Definition>, Chunk, Fingerprint);
 
 /// The origin of parts, in the sender's numbers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Definition {
+enum Definition {
     /// The initial state: nodes, environment, messages in the order of their content.
     Initial(Vec<u32>),
     /// A step of a node.
@@ -62,7 +66,7 @@ pub(super) struct Encoder {
     parts: [NumberSet; KINDS],
     observations: NumberSet,
     /// Definitions that were not sent yet.
-    pub(super) definitions: Vec<Definition>,
+    definitions: Vec<Definition>,
 }
 
 #[derive(Default)]
@@ -84,22 +88,28 @@ impl NumberSet {
 
 impl Encoder {
     /// An encoder that begins with the definition of the initial state.
-    pub(super) fn new(space: &Space<'_>, initial: &StateVector) -> Self {
+    pub(super) fn new(space: &mut Space<'_>) -> Self {
+        let (initial, _) = space.initial();
         let mut encoder = Self::default();
-        for (kind, part) in each_part(space.node_count, initial) {
+        for (kind, part) in each_part(space.node_count, &initial) {
             encoder.parts[kind].insert(part);
         }
-        encoder
-            .definitions
-            .push(Definition::Initial(in_order(space, initial)));
+        encoder.definitions.push(Definition::Initial(initial));
         encoder
     }
 
-    /// Defines every part of a state that the other engine does not know.
-    pub(super) fn define(&mut self, space: &Space<'_>, vector: &StateVector) {
-        for (kind, part) in each_part(space.node_count, vector) {
-            self.part(space, kind, part);
+    /// Packs states for the other engine, which must unpack all parcels in order.
+    pub(super) fn pack(&mut self, space: &Space<'_>, chunk: Chunk) -> Parcel {
+        let mut sum: Fingerprint = 0;
+        for vector in chunk.vectors() {
+            for (kind, part) in each_part(space.node_count, vector) {
+                if !self.parts[kind].contains(part) {
+                    self.part(space, kind, part);
+                }
+            }
+            sum = sum.wrapping_add(space.fingerprint(vector));
         }
+        Parcel(std::mem::take(&mut self.definitions), chunk, sum)
     }
 
     fn part(&mut self, space: &Space<'_>, kind: usize, part: u32) {
@@ -180,7 +190,7 @@ impl Encoder {
             self.part(space, ENVELOPE, envelope);
         }
         let stepped = space.stepped(step);
-        let sent: Vec<u32> = space.sent(step).collect();
+        let sent: Vec<u32> = space.sent(step).to_vec();
         self.parts[NODE].insert(stepped.after);
         for envelope in &sent {
             self.parts[ENVELOPE].insert(*envelope);
@@ -207,19 +217,14 @@ pub(super) struct Decoder {
 
 /// Two engines disagree on the behaviour of the world.
 #[derive(Debug)]
-pub(super) struct Mismatch;
+struct Mismatch;
 
 impl Decoder {
     /// Computes the parts of a definition and maps their numbers.
-    pub(super) fn define(
-        &mut self,
-        space: &mut Space<'_>,
-        definition: &Definition,
-    ) -> Result<(), Mismatch> {
+    fn define(&mut self, space: &mut Space<'_>, definition: &Definition) -> Result<(), Mismatch> {
         match definition {
             Definition::Initial(theirs) => {
-                let (vector, _) = space.initial();
-                let ours = in_order(space, &vector);
+                let (ours, _) = space.initial();
                 if ours.len() != theirs.len() {
                     return Err(Mismatch);
                 }
@@ -242,7 +247,7 @@ impl Decoder {
                 let step = space.step(before, input).ok_or(Mismatch)?;
                 let stepped = space.stepped(step);
                 put(&mut self.parts[NODE], *after, stepped.after);
-                let ours: Vec<u32> = space.sent(step).collect();
+                let ours: Vec<u32> = space.sent(step).to_vec();
                 self.put_all(ENVELOPE, sent, &ours)?;
                 if (*observation == NONE) != (stepped.observation == NONE) {
                     return Err(Mismatch);
@@ -264,9 +269,9 @@ impl Decoder {
                 let received = received
                     .iter()
                     .map(|envelope| self.ours(ENVELOPE, *envelope));
-                let mut received: Vec<u32> = received.collect::<Result<_, _>>()?;
-                received.sort_unstable();
-                let forgeries = space.forgeries(*byzantine as usize, received);
+                let received: Vec<u32> = received.collect::<Result<_, _>>()?;
+
+                let forgeries = space.forgeries(*byzantine as usize, &received);
                 let ours = space.forgeries.get(forgeries).forged.iter();
                 let ours: Vec<u32> = ours.map(|(_, envelope)| *envelope).collect();
                 self.put_all(ENVELOPE, forged, &ours)?;
@@ -323,26 +328,33 @@ impl Decoder {
         known.filter(|ours| *ours != NONE).ok_or(Mismatch)
     }
 
-    /// Appends a state to `into`, in our numbers.
-    pub(super) fn translate(
-        &self,
-        node_count: usize,
-        theirs: &StateVector,
-        into: &mut Vec<u32>,
-    ) -> Result<(), Mismatch> {
-        if theirs.len() <= node_count {
-            return Err(Mismatch);
-        }
-        let start = into.len();
-        for node in &theirs[..node_count] {
-            into.push(self.ours(NODE, *node)?);
-        }
-        into.push(self.ours(ENVIRONMENT, theirs[node_count])?);
-        for envelope in &theirs[node_count + 1..] {
-            into.push(self.ours(ENVELOPE, *envelope)?);
-        }
-        into[start + node_count + 1..].sort_unstable();
-        Ok(())
+    /// Appends the states of a parcel to a level, in our numbers.
+    pub(super) fn unpack(
+        &mut self,
+        space: &mut Space<'_>,
+        parcel: &Parcel,
+        into: &mut Level,
+    ) -> Result<(), String> {
+        let Parcel(definitions, chunk, sum) = parcel;
+        let mut unpack = || {
+            definitions
+                .iter()
+                .try_for_each(|definition| self.define(space, definition))?;
+            let (mut rest, mut ours) = (*sum, Vec::new());
+            for theirs in chunk
+                .vectors()
+                .filter(|theirs| space.node_count < theirs.len())
+            {
+                ours.clear();
+                for (kind, part) in each_part(space.node_count, theirs) {
+                    ours.push(self.ours(kind, part)?);
+                }
+                rest = rest.wrapping_sub(space.fingerprint(&ours));
+                into.push(&ours);
+            }
+            (rest == 0).then_some(()).ok_or(Mismatch)
+        };
+        unpack().map_err(|Mismatch| "a step had two different results: machines must be pure, and all processes of one build".into())
     }
 }
 
@@ -352,20 +364,4 @@ fn put(numbers: &mut Vec<u32>, theirs: u32, ours: u32) {
         numbers.resize((place + 1).next_power_of_two(), NONE);
     }
     numbers[place] = ours;
-}
-
-/// The parts of the initial state, in an order that does not depend on numbers.
-fn in_order(space: &Space<'_>, vector: &StateVector) -> Vec<u32> {
-    let (nodes, environment, envelopes) = space.parts(vector);
-    let envelopes = space.by_content(envelopes);
-    nodes
-        .iter()
-        .copied()
-        .chain([environment])
-        .chain(envelopes)
-        .collect()
-}
-
-fn short(place: usize) -> u32 {
-    u32::try_from(place).expect("a world has at most 64 nodes")
 }

@@ -5,27 +5,25 @@ use std::ops::Range;
 use quorate_machine::{NodeId, NodeSet};
 use smallvec::SmallVec;
 
-use super::interner::{NodeStatus, RECEIVER, SENDER, Steps};
-use super::space::{ActionId, EnvelopeEntry, Input, NONE, Sink, Space, StateVector, Stepped};
+use super::interner::{NodeStatus, Steps};
+use super::memo::pair;
+use super::numbers::{ActionId, Fingerprint, Input, NONE, StateVector, bits, short};
+use super::space::{EnvelopeEntry, STUTTERS, Space, Stepped};
+use super::successors::{Successor, Successors};
 use crate::state::Adversary;
 
 /// The state that is being expanded.
 #[derive(Clone, Copy)]
 pub(super) struct Source<'r> {
     pub(super) vector: &'r StateVector,
-    fingerprint: u64,
+    fingerprint: Fingerprint,
     /// The cut in force: its index in the world's list.
     pub(super) cut: Option<usize>,
 }
 
 impl Space<'_> {
     /// Passes every successor of a state to `sink`, and returns their number.
-    pub(super) fn expand<S: Sink>(
-        &mut self,
-        vector: &StateVector,
-        fingerprint: u64,
-        sink: &mut S,
-    ) -> usize {
+    pub(super) fn expand(&mut self, vector: &StateVector, sink: &mut Successors) -> usize {
         let (nodes, environment, envelopes) = self.parts(vector);
         if self.has_failed(environment) {
             return 0;
@@ -33,7 +31,7 @@ impl Space<'_> {
         let Adversary { cuts, cut, .. } = self.environments.get(environment).adversary;
         let source = Source {
             vector,
-            fingerprint,
+            fingerprint: self.prepare(vector),
             cut,
         };
         if self.rules.in_persistent_sets {
@@ -52,19 +50,26 @@ impl Space<'_> {
             }
         }
         let mut count = 0;
-        for envelope in envelopes {
-            let EnvelopeEntry { from, to } = *self.envelopes.get(*envelope);
-            if let Some(step) = self.effective_delivery(nodes[to], *envelope)
-                && !self.blocks(cut, from, to)
-            {
-                sink.action(ActionId::Deliver(*envelope));
-                count += self.apply(source, to, step, environment, sink);
+        for envelopes in envelopes.chunks(16) {
+            // All steps are looked up first, so that cache misses overlap.
+            let (mut steps, mut effective) = ([NONE; 16], 0);
+            for (at, envelope) in envelopes.iter().enumerate() {
+                steps[at] =
+                    self.marked_step(nodes[self.receiver(*envelope)], Input::Message(*envelope));
+                effective |= u64::from(steps[at] & STUTTERS == 0) << at;
+            }
+            for at in bits(effective) {
+                let EnvelopeEntry { from, to, .. } = *self.envelopes.get(envelopes[at]);
+                if !self.blocks(cut, from, to) {
+                    sink.action(ActionId::Deliver(envelopes[at]));
+                    count += self.apply(source, to, steps[at], environment, sink);
+                }
             }
         }
         for (place, node) in nodes.iter().enumerate() {
             for at in self.own_steps(*node) {
                 let step = self.own_steps[at as usize];
-                if S::ACTIONS {
+                if sink.actions.is_some() {
                     sink.action(self.own_action(*node, place, step));
                 }
                 count += self.apply(source, place, step, environment, sink);
@@ -73,23 +78,55 @@ impl Space<'_> {
         count + self.expand_environment(source, sink)
     }
 
+    /// Notes what all successors of a state need to know of its messages, and returns its fingerprint.
+    fn prepare(&mut self, vector: &StateVector) -> Fingerprint {
+        let (nodes, _, envelopes) = self.parts(vector);
+        self.scratch.expansions += 1;
+        for envelope in envelopes {
+            self.envelopes.get_mut(*envelope).seen = self.scratch.expansions;
+        }
+        if self.rules.drops_obsolete {
+            self.scratch.kept.clear();
+            for envelopes in envelopes.chunks(64) {
+                let (mut at_sender, mut at_receiver) = (0, 0);
+                for (at, envelope) in envelopes.iter().enumerate() {
+                    let EnvelopeEntry { from, to, .. } = *self.envelopes.get(*envelope);
+                    at_sender |=
+                        u64::from(from == to || self.is_obsolete_for(nodes[from], *envelope)) << at;
+                }
+                // No message of a state is obsolete at both ends.
+                for at in bits(!at_sender & u64::MAX >> (64 - envelopes.len())) {
+                    at_receiver |= u64::from(
+                        self.is_obsolete_for(nodes[self.receiver(envelopes[at])], envelopes[at]),
+                    ) << at;
+                }
+                let start = self.scratch.kept.len();
+                self.scratch.kept.resize(start + nodes.len(), 0);
+                let kept = &mut self.scratch.kept[start..];
+                bits(at_sender)
+                    .for_each(|at| kept[self.envelopes.get(envelopes[at]).to] |= 1 << at);
+                bits(at_receiver)
+                    .for_each(|at| kept[self.envelopes.get(envelopes[at]).from] |= 1 << at);
+            }
+        }
+        self.fingerprint(vector)
+    }
+
     /// Expands the steps of an isolated node alone.
-    fn expand_isolated<S: Sink>(
+    fn expand_isolated(
         &mut self,
         source: Source<'_>,
         place: usize,
-        sink: &mut S,
+        sink: &mut Successors,
     ) -> usize {
         let (nodes, environment, envelopes) = self.parts(source.vector);
-        let to_it = envelopes.iter().copied();
-        let to_it = to_it.filter(|envelope| self.receiver(*envelope) == place);
-        let inbox: SmallVec<[u32; 16]> = to_it.collect();
+        let inbox = self.inbox(envelopes, place);
         if self.rules.steps != Steps::Single {
-            return self.expand_fused_at(source, place, &inbox, sink);
+            return self.expand_fused_at(source, place, inbox, sink);
         }
         let mut count = 0;
         for envelope in inbox {
-            if let Some(step) = self.effective_delivery(nodes[place], envelope) {
+            if let Some(step) = self.effective_delivery(nodes[place], *envelope) {
                 count += self.apply(source, place, step, environment, sink);
             }
         }
@@ -131,10 +168,27 @@ impl Space<'_> {
     }
 
     /// The steps that need no message and no call: timers that fire, and restarts.
+    #[inline]
     pub(super) fn own_steps(&mut self, node: u32) -> Range<u32> {
-        if let Some(known) = &self.nodes.get(node).own_steps {
-            return known.clone();
+        self.nodes
+            .get(node)
+            .own_steps
+            .clone()
+            .unwrap_or_else(|| self.find_own_steps(node))
+    }
+
+    /// Appends the steps on these inputs that change something to `own_steps`, and returns their range.
+    fn list_steps(&mut self, node: u32, inputs: Vec<Input>) -> Range<u32> {
+        let start = short(self.own_steps.len());
+        for input in inputs {
+            let step = self.effective_step(node, input);
+            self.own_steps.extend(step);
         }
+        start..short(self.own_steps.len())
+    }
+
+    #[cold]
+    fn find_own_steps(&mut self, node: u32) -> Range<u32> {
         let inputs: Vec<Input> = match &self.nodes.get(node).status {
             NodeStatus::Up(timers) => {
                 let firing = (0..).zip(timers).filter(|(_, timer)| timer.may_fire);
@@ -143,13 +197,7 @@ impl Space<'_> {
             NodeStatus::Down(unflushed) => (0..=*unflushed).map(Input::Boot).collect(),
             NodeStatus::Byzantine => Vec::new(),
         };
-        let mut own_steps: Vec<u32> = (inputs.into_iter())
-            .filter_map(|input| self.effective_step(node, input))
-            .collect();
-        let place = |length| u32::try_from(length).expect("fewer than 2^32 steps");
-        let start = place(self.own_steps.len());
-        self.own_steps.append(&mut own_steps);
-        let range = start..place(self.own_steps.len());
+        let range = self.list_steps(node, inputs);
         self.nodes.get_mut(node).own_steps = Some(range.clone());
         range
     }
@@ -180,151 +228,97 @@ impl Space<'_> {
         place: usize,
         step: u32,
         environment: u32,
-        sink: &mut impl Sink,
+        sink: &mut Successors,
     ) -> usize {
-        let Stepped {
-            after,
-            sends,
-            observation,
-        } = self.stepped[step as usize];
-        let Source {
-            vector,
-            fingerprint,
-            ..
-        } = source;
-        if sends == NONE
-            && observation == NONE
-            && environment == vector[self.node_count]
-            && !self.rules.drops_obsolete
-        {
-            let fingerprint = fingerprint
-                .wrapping_sub(self.nodes.fingerprint(vector[place]))
-                .wrapping_add(self.nodes.fingerprint(after));
-            if sink.accepts(fingerprint) {
-                sink.buffer(fingerprint)
-                    .push_changed(vector, place, after, fingerprint);
-            }
-            self.fired[step as usize] += 1;
-            return 1;
-        }
-        self.apply_with_effects(source, place, step, environment, sink)
+        let stepped = self.stepped(step);
+        let environment = self.after_observation(environment, stepped.observation);
+        let count = usize::from(self.change(source, place, stepped, environment, sink));
+        self.stepped[step as usize].1 += count as u64;
+        count
     }
 
-    /// The general case of [`Self::apply`]: the step sends, emits events, or makes messages obsolete.
-    #[inline(never)]
-    fn apply_with_effects(
+    /// Passes on the state with a new node at `place`, its messages and a new environment. False if it is no successor.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "the innermost loop")]
+    fn change(
         &mut self,
         source: Source<'_>,
         place: usize,
-        step: u32,
+        stepped: Stepped,
         environment: u32,
-        sink: &mut impl Sink,
-    ) -> usize {
-        let Stepped {
-            after,
-            sends,
-            observation,
-        } = self.stepped[step as usize];
-        let Source {
+        sink: &mut Successors,
+    ) -> bool {
+        let (
+            Stepped {
+                after,
+                sends,
+                observation,
+            },
             vector,
-            fingerprint,
-            ..
-        } = source;
-        let before = vector[place];
-        let mut fingerprint = fingerprint
+        ) = (stepped, source.vector);
+        let (before, old) = (vector[place], vector[self.node_count]);
+        let mut fingerprint = source
+            .fingerprint
             .wrapping_sub(self.nodes.fingerprint(before))
             .wrapping_add(self.nodes.fingerprint(after));
-        self.child.clear();
-        self.child.extend_from_slice(vector);
-        self.child[place] = after;
-        if after != before {
-            self.drop_obsolete(place, &mut fingerprint);
+        if environment != old {
+            if self.is_excluded(environment) {
+                return false;
+            }
+            fingerprint = fingerprint
+                .wrapping_sub(self.environments.fingerprint(old))
+                .wrapping_add(self.environments.fingerprint(environment));
         }
-        let any_new = self.send(place, sends, &mut fingerprint);
-        let environment_after = self.after_observation(environment, observation);
-        self.child[self.node_count] = environment_after;
-        if after == before
-            && !any_new
-            && observation == NONE
-            && environment_after == vector[self.node_count]
-        {
-            return 0; // All of its messages were sent before or are obsolete.
-        }
-        if environment_after != vector[self.node_count] && self.is_excluded(environment_after) {
-            return 0;
-        }
-        self.fired[step as usize] += 1;
-        let old = self.environments.fingerprint(vector[self.node_count]);
-        let fingerprint = fingerprint
-            .wrapping_sub(old)
-            .wrapping_add(self.environments.fingerprint(environment_after));
-        if sink.accepts(fingerprint) {
-            sink.buffer(fingerprint).push(&self.child, fingerprint);
-        }
-        1
-    }
-
-    /// Drops messages from `self.child` that became obsolete when the node at `place` changed.
-    fn drop_obsolete(&mut self, place: usize, fingerprint: &mut u64) {
-        if !self.rules.drops_obsolete {
-            return;
-        }
-        let mut kept = self.node_count + 1;
-        let before = kept..self.child.len();
-        for at in before {
-            let envelope = self.child[at];
-            let sent = self.envelopes.get(envelope);
-            let touches = sent.from == place || sent.to == place;
-            if touches && self.is_obsolete(envelope, place) {
-                *fingerprint = fingerprint.wrapping_sub(self.envelopes.fingerprint(envelope));
-            } else {
-                self.child[kept] = envelope;
-                kept += 1;
+        let first = sink.envelopes.len();
+        if self.rules.drops_obsolete && after != before {
+            for (word, envelopes) in vector[self.node_count + 1..].chunks(64).enumerate() {
+                let mut obsolete = 0;
+                for at in bits(self.scratch.kept[word * self.node_count + place]) {
+                    obsolete |= u64::from(self.is_obsolete_for(after, envelopes[at])) << at;
+                }
+                for at in bits(obsolete) {
+                    sink.envelopes.push(envelopes[at]);
+                    fingerprint =
+                        fingerprint.wrapping_sub(self.envelopes.fingerprint(envelopes[at]));
+                }
             }
         }
-        self.child.truncate(kept);
-    }
-
-    /// Adds the messages of a step to `self.child`, unless they are there or obsolete. True if any is new.
-    fn send(&mut self, place: usize, sends: u32, fingerprint: &mut u64) -> bool {
-        if sends == NONE {
-            return false;
-        }
-        let start = self.node_count + 1;
-        let mut any_new = false;
-        for at in 0..self.sends.get(sends).len() {
-            let envelope = self.sends.get(sends)[at];
-            if let Err(at) = self.child[start..].binary_search(&envelope)
-                && !self.is_obsolete(envelope, place)
+        let dropped = sink.envelopes.len();
+        if sends != NONE {
+            for at in 0..self.sends[sends as usize] as usize {
+                let envelope = self.sends[sends as usize + 1 + at];
+                let EnvelopeEntry { to, seen, .. } = *self.envelopes.get(envelope);
+                if seen == self.scratch.expansions
+                    || self.rules.drops_obsolete
+                        && self.is_obsolete_for(after, envelope)
+                        && (to == place || self.is_obsolete_for(vector[to], envelope))
+                {
+                    continue;
+                }
+                sink.envelopes.push(envelope);
+                fingerprint = fingerprint.wrapping_add(self.envelopes.fingerprint(envelope));
+            }
+            if after == before
+                && sink.envelopes.len() == first
+                && observation == NONE
+                && environment == old
             {
-                self.child.insert(start + at, envelope);
-                *fingerprint = fingerprint.wrapping_add(self.envelopes.fingerprint(envelope));
-                any_new = true;
+                return false; // All of its messages were sent before or are obsolete.
             }
         }
-        any_new
-    }
-
-    /// True if a message is obsolete in `self.child`. The end that `changed` is checked first: if it still
-    /// needs the message, the other one is skipped.
-    #[inline]
-    fn is_obsolete(&mut self, envelope: u32, changed: usize) -> bool {
-        if !self.rules.drops_obsolete {
-            return false;
-        }
-        let sent = self.envelopes.get(envelope);
-        let (sender, receiver) = ((sent.from, SENDER), (sent.to, RECEIVER));
-        let (first, second) = if sent.from == changed {
-            (sender, receiver)
-        } else {
-            (receiver, sender)
-        };
-        self.is_obsolete_for(self.child[first.0], envelope, first.1)
-            && self.is_obsolete_for(self.child[second.0], envelope, second.1)
+        sink.fingerprints.push(fingerprint);
+        sink.list.push(Successor {
+            source: sink.source,
+            place: short(place),
+            node: after,
+            environment,
+            bounds: [short(first), short(dropped), short(sink.envelopes.len())],
+        });
+        true
     }
 
     /// Expands calls, crashes, cuts and forged messages.
-    fn expand_environment(&mut self, source: Source<'_>, sink: &mut impl Sink) -> usize {
+    fn expand_environment(&mut self, source: Source<'_>, sink: &mut Successors) -> usize {
         let environment = source.vector[self.node_count];
         let mut count = 0;
         for at in 0..self.environments.get(environment).calls.len() {
@@ -350,7 +344,7 @@ impl Space<'_> {
     }
 
     /// Expands cuts of the network, or their healing.
-    pub(super) fn expand_cuts(&mut self, source: Source<'_>, sink: &mut impl Sink) -> usize {
+    pub(super) fn expand_cuts(&mut self, source: Source<'_>, sink: &mut Successors) -> usize {
         let environment = source.vector[self.node_count];
         let Adversary { cuts, cut, .. } = self.environments.get(environment).adversary;
         if cuts == 0 && cut.is_none() {
@@ -362,17 +356,12 @@ impl Space<'_> {
         let next = self.cuts(environment);
         for next in &next {
             self.faults[1 + usize::from(cut.is_some())] += 1;
-            let fingerprint = (source.fingerprint)
-                .wrapping_sub(self.environments.fingerprint(environment))
-                .wrapping_add(self.environments.fingerprint(*next));
-            if sink.accepts(fingerprint) {
-                sink.buffer(fingerprint).push_changed(
-                    source.vector,
-                    self.node_count,
-                    *next,
-                    fingerprint,
-                );
-            }
+            let same = Stepped {
+                after: source.vector[0],
+                sends: NONE,
+                observation: NONE,
+            };
+            self.change(source, 0, same, *next, sink);
         }
         next.len()
     }
@@ -383,7 +372,7 @@ impl Space<'_> {
         client: u32,
         call: u32,
         place: usize,
-        sink: &mut impl Sink,
+        sink: &mut Successors,
     ) -> usize {
         let (nodes, environment, _) = self.parts(source.vector);
         let is_contact = self.rules.contacts[client as usize].contains(NodeId(place as u64));
@@ -397,7 +386,7 @@ impl Space<'_> {
         }
     }
 
-    fn expand_crash(&mut self, source: Source<'_>, node: NodeId, sink: &mut impl Sink) -> usize {
+    fn expand_crash(&mut self, source: Source<'_>, node: NodeId, sink: &mut Successors) -> usize {
         let place = usize::try_from(node.0).unwrap_or(usize::MAX);
         let (nodes, ..) = self.parts(source.vector);
         let crashed = nodes.get(place).and_then(|node| self.crashed(*node));
@@ -410,58 +399,62 @@ impl Space<'_> {
         source: Source<'_>,
         place: usize,
         crashed: u32,
-        sink: &mut impl Sink,
+        sink: &mut Successors,
     ) -> usize {
-        let (nodes, environment, _) = self.parts(source.vector);
-        let before = nodes[place];
-        let Some(environment_after) = self.after_crash(environment, place) else {
-            return 0;
+        let stepped = Stepped {
+            after: crashed,
+            sends: NONE,
+            observation: NONE,
         };
-        if self.is_excluded(environment_after) {
-            return 0;
-        }
-        self.child.clear();
-        self.child.extend_from_slice(source.vector);
-        self.child[place] = crashed;
-        self.child[self.node_count] = environment_after;
-        let mut fingerprint = (source.fingerprint)
-            .wrapping_sub(self.nodes.fingerprint(before))
-            .wrapping_add(self.nodes.fingerprint(crashed))
-            .wrapping_sub(self.environments.fingerprint(environment))
-            .wrapping_add(self.environments.fingerprint(environment_after));
-        self.drop_obsolete(place, &mut fingerprint);
-        self.faults[0] += 1;
-        if sink.accepts(fingerprint) {
-            sink.buffer(fingerprint).push(&self.child, fingerprint);
-        }
-        1
+        let environment = self.after_crash(source.vector[self.node_count], place);
+        let happens = environment
+            .is_some_and(|environment| self.change(source, place, stepped, environment, sink));
+        self.faults[0] += u64::from(happens);
+        happens.into()
     }
 
     fn expand_forgeries(
         &mut self,
         source: Source<'_>,
         byzantine: NodeId,
-        sink: &mut impl Sink,
+        sink: &mut Successors,
     ) -> usize {
         let (nodes, environment, envelopes) = self.parts(source.vector);
         let me = usize::try_from(byzantine.0).unwrap_or(usize::MAX);
-        let received = envelopes.iter().copied();
-        let received: Vec<u32> = received
-            .filter(|envelope| self.receiver(*envelope) == me)
-            .collect();
-        let forgeries = self.forgeries(me, received);
+        let forgeries = self.forgeries(me, self.inbox(envelopes, me));
         let mut count = 0;
-        for at in 0..self.forgeries.get(forgeries).forged.len() {
-            let (to, envelope) = self.forgeries.get(forgeries).forged[at];
-            if self.blocks(source.cut, me, to) {
+        for (place, node) in nodes.iter().enumerate() {
+            if self.blocks(source.cut, me, place) || place == me {
                 continue;
             }
-            if let Some(step) = self.effective_delivery(nodes[to], envelope) {
-                let applied = self.apply(source, to, step, environment, sink);
-                self.faults[3] += applied as u64;
-                count += applied;
+            let key = pair(*node, forgeries);
+            let steps = self.deceptions.get(&key).cloned().unwrap_or_else(|| {
+                let forged = self
+                    .forgeries
+                    .get(forgeries)
+                    .forged
+                    .iter()
+                    .filter(|(to, _)| *to == place);
+                let steps = self.list_steps(
+                    *node,
+                    forged
+                        .map(|(_, envelope)| Input::Message(*envelope))
+                        .collect(),
+                );
+                self.deceptions.insert(key, steps.clone());
+                steps
+            });
+            for at in steps {
+                count += self.apply(
+                    source,
+                    place,
+                    self.own_steps[at as usize],
+                    environment,
+                    sink,
+                );
             }
         }
+        self.faults[3] += count as u64;
         count
     }
 

@@ -17,7 +17,10 @@ use quorate_machine::NodeId;
 
 use super::expand::Source;
 use super::interner::NodeStatus;
-use super::space::{Input, Memo, NONE, Reach, Sink, Space, Stepped, pair};
+use super::memo::{WordMap, pair};
+use super::numbers::{Input, NONE, low, short};
+use super::space::{Reach, Space, Stepped};
+use super::successors::Successors;
 
 /// The cause of a visible change of a node.
 #[derive(Clone, Copy)]
@@ -40,7 +43,7 @@ impl Cause {
 
 impl Space<'_> {
     /// Passes every successor of a state to `sink` in fused steps, and returns their number.
-    pub(super) fn expand_fused<S: Sink>(&mut self, source: Source<'_>, sink: &mut S) -> usize {
+    pub(super) fn expand_fused(&mut self, source: Source<'_>, sink: &mut Successors) -> usize {
         let (nodes, environment, _) = self.parts(source.vector);
         let inboxes = self.collect_inboxes(source);
         let mut count = 0;
@@ -73,23 +76,23 @@ impl Space<'_> {
     }
 
     /// Expands the fused steps of one node, without calls and crashes.
-    pub(super) fn expand_fused_at<S: Sink>(
+    pub(super) fn expand_fused_at(
         &mut self,
         source: Source<'_>,
         place: usize,
         inbox: &[u32],
-        sink: &mut S,
+        sink: &mut Successors,
     ) -> usize {
         let reach = self.reach(source.vector[place], inbox);
         self.expand_reach(source, place, reach, sink)
     }
 
-    fn expand_reach<S: Sink>(
+    fn expand_reach(
         &mut self,
         source: Source<'_>,
         place: usize,
         reach: u32,
-        sink: &mut S,
+        sink: &mut Successors,
     ) -> usize {
         let (_, environment, _) = self.parts(source.vector);
         let mut count = 0;
@@ -115,9 +118,7 @@ impl Space<'_> {
         }
         for byzantine in self.rules.byzantine {
             let me = usize::try_from(byzantine.0).unwrap_or(usize::MAX);
-            let to_me = envelopes.iter().copied();
-            let to_me = to_me.filter(|envelope| self.receiver(*envelope) == me);
-            let forgeries = self.forgeries(me, to_me.collect());
+            let forgeries = self.forgeries(me, self.inbox(envelopes, me));
             for (to, envelope) in &self.forgeries.get(forgeries).forged {
                 if !self.blocks(source.cut, me, *to) {
                     inboxes[*to].push(*envelope);
@@ -126,7 +127,7 @@ impl Space<'_> {
         }
         if !self.rules.byzantine.is_empty() {
             for inbox in &mut inboxes {
-                inbox.sort_unstable();
+                self.interner().sort(inbox);
                 inbox.dedup();
             }
         }
@@ -137,7 +138,7 @@ impl Space<'_> {
     fn reach(&mut self, node: u32, inbox: &[u32]) -> u32 {
         let sum = inbox
             .iter()
-            .map(|envelope| self.envelopes.fingerprint(*envelope));
+            .map(|envelope| low(self.envelopes.fingerprint(*envelope)));
         let fingerprint = sum.fold(0, u64::wrapping_add);
         let inboxes = &mut self.fusion.inboxes;
         let number = match inboxes.find(fingerprint, |known| **known == *inbox) {
@@ -156,7 +157,7 @@ impl Space<'_> {
 
     fn find_reach(&mut self, node: u32, inbox: &[u32]) -> Reach {
         let (mut nodes, mut distances) = (vec![node], vec![0]);
-        let mut places: Memo<u32> = Memo::default();
+        let mut places: WordMap<u32> = WordMap::default();
         places.insert(u64::from(node), 0);
         let (mut edges, mut steps) = (Vec::new(), Vec::new());
         let mut at = 0;
@@ -173,7 +174,7 @@ impl Space<'_> {
                     steps.push((short(at), step));
                     continue;
                 }
-                self.fired[step as usize] += 1;
+                self.stepped[step as usize].1 += 1;
                 let after = self.stepped(step).after;
                 let to = *places.entry(u64::from(after)).or_insert_with(|| {
                     nodes.push(after);
@@ -305,8 +306,4 @@ impl Space<'_> {
         };
         self.step(other, input)
     }
-}
-
-fn short(place: usize) -> u32 {
-    u32::try_from(place).expect("fewer than 2^32 parts")
 }

@@ -46,11 +46,6 @@ impl<T> Interned<T> {
         &self.values[number as usize]
     }
 
-    /// Mutable access, for data that is no part of the content.
-    pub(crate) fn get_mut(&mut self, number: u32) -> &mut T {
-        &mut self.values[number as usize]
-    }
-
     /// The content hash of a value.
     pub(crate) fn fingerprint(&self, number: u32) -> u64 {
         self.fingerprints[number as usize]

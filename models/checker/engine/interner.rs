@@ -4,7 +4,6 @@
 //! are numbered separately, from zero, in the order in which they were found.
 
 use std::cell::OnceCell;
-use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 
@@ -14,7 +13,7 @@ use super::numbers::{ActionId, ENVELOPE, Input, NODE, NONE};
 use crate::action::{Action, Cut};
 use crate::node::{AnyNode, NodeInput, Status};
 use crate::permutation::Permutation;
-use crate::property::{Condition, Kind, Property, Scope};
+use crate::property::{Condition, Kind, Pairs, Property, Scope};
 use crate::recovery;
 use crate::signature::Signature;
 use crate::state::{Adversary, AnyEnvelope, Client, Environment, Failure, Parts, WorldState};
@@ -44,8 +43,6 @@ struct Sent {
     content: Shared<AnyEnvelope>,
     from: usize,
     to: usize,
-    /// The rank of the message in the order of content.
-    rank: u32,
 }
 
 /// The observable part of a step: its events, and a failure.
@@ -60,13 +57,14 @@ pub(super) struct Interner<'w> {
     pub(super) world: &'w AnyWorld,
     nodes: Interned<Placed>,
     envelopes: Interned<Sent>,
-    /// All messages in the order of their content.
+    /// Messages in the order of their content, and the index there of each.
     ranked: Vec<u32>,
+    pub(super) ranks: Vec<u32>,
     environments: Interned<Environment>,
     observations: Interned<Observation>,
     timers: Interned<AnyValue>,
-    /// The delay of each timer in a recovery, by its number and its node.
-    delays: Vec<Box<[OnceCell<Duration>]>>,
+    /// The delay of each timer in a recovery, in nanoseconds, by its number and its node.
+    delays: Vec<Box<[OnceCell<u64>]>>,
     /// The last path that was replayed: indices of its actions, and its final state.
     path: (Vec<usize>, WorldState),
 }
@@ -82,6 +80,7 @@ impl<'w> Interner<'w> {
             nodes: Interned::default(),
             envelopes: Interned::default(),
             ranked: Vec::new(),
+            ranks: Vec::new(),
             environments: Interned::default(),
             observations: Interned::default(),
             timers: Interned::default(),
@@ -127,15 +126,19 @@ impl<'w> Interner<'w> {
         let node_count = self.world.len();
         let place = |id: NodeId| usize::try_from(id.0).ok().filter(|at| *at < node_count);
         let (from, to) = (place(content.from)?, place(content.to)?);
-        let sent = Sent {
-            content,
-            from,
-            to,
-            rank: 0,
-        };
+        let sent = Sent { content, from, to };
         let envelope = self.envelopes.add(fingerprint, sent);
-        if self.world.is_recovering {
-            return Some(envelope); // A recovery never sorts its messages, and has many.
+        self.ranks.push(NONE);
+        // A recovery has many messages, and sorts only those that it starts with.
+        if !self.world.is_recovering {
+            self.rank(envelope);
+        }
+        Some(envelope)
+    }
+
+    fn rank(&mut self, envelope: u32) {
+        if self.ranks[envelope as usize] != NONE {
+            return;
         }
         let content = |envelope: &u32| &self.envelopes.get(*envelope).content;
         let at = self
@@ -143,9 +146,8 @@ impl<'w> Interner<'w> {
             .partition_point(|other| content(other) < content(&envelope));
         self.ranked.insert(at, envelope);
         for (rank, envelope) in (0..).zip(&self.ranked).skip(at) {
-            self.envelopes.get_mut(*envelope).rank = rank;
+            self.ranks[*envelope as usize] = rank;
         }
-        Some(envelope)
     }
 
     fn number_environment(&mut self, environment: Environment) -> u32 {
@@ -190,23 +192,22 @@ impl<'w> Interner<'w> {
         &self.nodes.get(node).content
     }
 
-    fn environment_content(&self, environment: u32) -> &Environment {
+    pub(super) fn environment_content(&self, environment: u32) -> &Environment {
         self.environments.get(environment)
     }
 
     /// A state as the properties see it.
     pub(super) fn parts(&self, state: StateRef<'_>) -> Parts<'_> {
-        let mut envelopes = state.envelopes.to_vec();
-        self.sort(&mut envelopes);
-        let messages = (envelopes.iter()).map(|envelope| &self.envelopes.get(*envelope).content);
+        let messages =
+            (state.envelopes.iter()).map(|envelope| &self.envelopes.get(*envelope).content);
         Parts::new(
             self.node_contents(state.nodes),
-            messages.collect(),
+            messages,
             self.environment_content(state.environment),
         )
     }
 
-    fn node_contents(&self, nodes: &[u32]) -> Vec<&AnyNode> {
+    pub(super) fn node_contents(&self, nodes: &[u32]) -> Vec<&AnyNode> {
         nodes.iter().map(|node| self.node_content(*node)).collect()
     }
 
@@ -276,7 +277,7 @@ impl<'w> Interner<'w> {
                 .collect(),
             cut_budget: faults.cut_budget,
             byzantine: faults.byzantine,
-            symmetric: self.world.symmetric.clone(),
+
             properties: self.world.properties.clone(),
             drops_obsolete: self.world.obsolete.is_some(),
             steps: self.world.steps,
@@ -342,7 +343,7 @@ impl<'w> Interner<'w> {
 
     /// Sorts messages by content: by receiver, by sender, by message.
     pub(super) fn sort(&self, envelopes: &mut [u32]) {
-        envelopes.sort_unstable_by_key(|envelope| self.envelopes.get(*envelope).rank);
+        envelopes.sort_unstable_by_key(|envelope| self.ranks[*envelope as usize]);
     }
 
     /// The effect of an input on a node, unless it is impossible.
@@ -443,16 +444,44 @@ impl<'w> Interner<'w> {
         self.number_environment(next)
     }
 
-    /// The number of a part of another search. An environment loses its remaining faults.
-    pub(super) fn import(&mut self, other: &Interner<'_>, kind: usize, part: u32) -> u32 {
+    /// The number of the image of a part of another search, whose content hash is given. An environment loses its remaining faults.
+    pub(super) fn import(
+        &mut self,
+        other: &Interner<'_>,
+        kind: usize,
+        part: u32,
+        permutation: Option<&Permutation>,
+        hash: u64,
+    ) -> u32 {
+        let world = other.world;
         match kind {
-            NODE => self.number_node(other.nodes.get(part).place, other.node_content(part)),
+            NODE => {
+                let Placed { place, content } = other.nodes.get(part);
+                let Some(permutation) = permutation else {
+                    return self.number_node(*place, content);
+                };
+                self.nodes.find(hash, |_| true).unwrap_or_else(|| {
+                    self.number_node(
+                        place_of(permutation.node(NodeId(*place as u64))),
+                        &world.permuted_node(permutation, content),
+                    )
+                })
+            }
             ENVELOPE => {
-                let envelope = self.number_envelope(other.envelopes.get(part).content.clone());
-                envelope.expect("a message to a node of this world")
+                let content = &other.envelopes.get(part).content;
+                let image =
+                    permutation.map_or(content.clone(), |it| world.permuted_envelope(it, content));
+                let envelope = self
+                    .number_envelope(image)
+                    .expect("a message to a node of this world");
+                self.rank(envelope);
+                envelope
             }
             _ => {
-                let mut environment = other.environment_content(part).clone();
+                let mut environment = permutation.map_or_else(
+                    || other.environment_content(part).clone(),
+                    |it| other.permuted_environment(part, it),
+                );
                 environment.adversary.retire();
                 self.number_environment(environment)
             }
@@ -461,8 +490,6 @@ impl<'w> Interner<'w> {
 
     /// The messages that a Byzantine node can forge after it received these.
     pub(super) fn forgeries(&mut self, byzantine: usize, received: &[u32]) -> Vec<u32> {
-        let mut received = received.to_vec();
-        self.sort(&mut received);
         let received = received.iter();
         let seen: Vec<&AnyEnvelope> = received
             .map(|envelope| &*self.envelopes.get(*envelope).content)
@@ -476,21 +503,14 @@ impl<'w> Interner<'w> {
             .collect()
     }
 
-    /// The roles in which a node makes a message obsolete: [`SENDER`], [`RECEIVER`], or both.
-    pub(super) fn obsolete_roles(&self, node: u32, envelope: u32) -> u8 {
-        let Some(obsolete) = &self.world.obsolete else {
-            return 0;
-        };
-        let Placed { place, content } = self.nodes.get(node);
-        let sent = self.envelopes.get(envelope);
-        let mut roles = 0;
-        if sent.from == *place && (obsolete.sender)(&sent.content, content) {
-            roles |= SENDER;
-        }
-        if sent.to == *place && (obsolete.receiver)(&sent.content, content) {
-            roles |= RECEIVER;
-        }
-        roles
+    /// True if a node calls a message obsolete, as its sender, its receiver, or both.
+    pub(super) fn is_obsolete_for(&self, node: u32, envelope: u32) -> bool {
+        let (Placed { place, content }, sent) =
+            (self.nodes.get(node), self.envelopes.get(envelope));
+        self.world.obsolete.as_ref().is_some_and(|obsolete| {
+            (sent.from != *place || (obsolete.sender)(&sent.content, content))
+                && (sent.to != *place || (obsolete.receiver)(&sent.content, content))
+        })
     }
 
     /// The nodes to which a node may yet send something new.
@@ -516,9 +536,10 @@ impl<'w> Interner<'w> {
         }
     }
 
-    pub(super) fn delay(&self, place: usize, timer: u32) -> Duration {
+    pub(super) fn delay(&self, place: usize, timer: u32) -> u64 {
         let delay = || recovery::delay(self.world, NodeId(place as u64), self.timers.get(timer));
-        *self.delays[timer as usize][place].get_or_init(delay)
+        *self.delays[timer as usize][place]
+            .get_or_init(|| u64::try_from(delay().as_nanos()).unwrap_or(u64::MAX))
     }
 
     pub(super) fn events(&self, observation: u32) -> &[AnyValue] {
@@ -527,29 +548,16 @@ impl<'w> Interner<'w> {
 
     // Properties.
 
-    /// Evaluates a condition while no message is in flight.
-    pub(super) fn holds_without_messages(
-        &self,
-        condition: &Condition,
-        nodes: &[u32],
-        environment: u32,
-    ) -> bool {
-        let environment = self.environment_content(environment);
-        condition.holds(&Parts::new(
-            self.node_contents(nodes),
-            Vec::new(),
-            environment,
-        ))
+    pub(super) fn pairs(&self, pairs: &Pairs, kind: usize, part: u32) -> Vec<[AnyValue; 2]> {
+        match kind {
+            NODE => (pairs.of_node)(self.node_content(part)),
+            _ => (pairs.of_message)(&self.envelopes.get(part).content),
+        }
     }
 
-    /// The same for a condition that ignores the ghost.
-    pub(super) fn holds_without_history(
-        &self,
-        condition: &Condition,
-        nodes: &[u32],
-        clients: &[Client],
-    ) -> bool {
-        let environment = Environment {
+    /// An environment for conditions that look at its clients alone.
+    pub(super) fn without_history(&self, clients: &[Client]) -> Environment {
+        Environment {
             clients: clients.into(),
             ghost: self.world.ghost.clone(),
             adversary: Adversary {
@@ -558,12 +566,7 @@ impl<'w> Interner<'w> {
                 cut: None,
             },
             failure: None,
-        };
-        condition.holds(&Parts::new(
-            self.node_contents(nodes),
-            Vec::new(),
-            &environment,
-        ))
+        }
     }
 
     pub(super) fn is_within_boundary(&self, state: StateRef<'_>) -> bool {
@@ -662,18 +665,15 @@ impl<'w> Interner<'w> {
         offers
     }
 
-    /// The name of an input, for the coverage.
-    pub(super) fn name(&self, node: u32, input: Input) -> String {
+    /// The name of an input, for the coverage. A timer is given by its number.
+    pub(super) fn name(&self, input: Input) -> String {
         let named = |kind: &str, value: &AnyValue| format!("{kind} {}", variant(value));
         match input {
             Input::Message(envelope) => {
                 named("deliver", &self.envelopes.get(envelope).content.message)
             }
             Input::Call(call) => named("call", self.call(call)),
-            Input::Timer(at) => match self.node_content(node).timers().get(at as usize) {
-                Some(timer) => named("fire", timer),
-                None => "fire".to_owned(),
-            },
+            Input::Timer(timer) => named("fire", self.timers.get(timer)),
             Input::Boot(0) => "restart".to_owned(),
             Input::Boot(_) => "restart, writes lost".to_owned(),
         }
@@ -695,11 +695,6 @@ fn fingerprint_of(environment: &Environment) -> u64 {
     fingerprint(&(nodes, fingerprint(&no_messages), environment))
 }
 
-/// The role of the node that sent a message.
-pub(super) const SENDER: u8 = 1;
-/// The role of the node that receives it.
-pub(super) const RECEIVER: u8 = 2;
-
 /// A state in numbers. Messages are in the order of their content.
 #[derive(Clone, Debug)]
 pub(super) struct StateNumbers {
@@ -708,7 +703,7 @@ pub(super) struct StateNumbers {
     pub(super) envelopes: Vec<u32>,
 }
 
-/// A borrowed state in numbers. Messages are in any order.
+/// A borrowed state in numbers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StateRef<'a> {
     pub(super) nodes: &'a [u32],
@@ -762,13 +757,14 @@ pub(super) struct Effects {
     /// Messages in the order of sending.
     pub(super) sent: Vec<u32>,
     /// Timers that it sets.
-    pub(super) timers: Box<[u32]>,
+    pub(super) timers: Vec<u32>,
     /// The number of its observation, or [`super::numbers::NONE`].
     pub(super) observation: u32,
 }
 
 /// The fixed facts of a world.
 #[expect(clippy::struct_excessive_bools, reason = "each is a rule of its own")]
+#[derive(Debug)]
 pub(super) struct Rules {
     /// The number of nodes. In a state vector the environment follows them, then the messages.
     pub(super) node_count: usize,
@@ -782,7 +778,7 @@ pub(super) struct Rules {
     pub(super) cuts: Vec<Barrier>,
     pub(super) cut_budget: u32,
     pub(super) byzantine: NodeSet,
-    pub(super) symmetric: Vec<NodeSet>,
+
     pub(super) properties: Vec<Property>,
     /// True if obsolete messages are dropped.
     pub(super) drops_obsolete: bool,
@@ -793,6 +789,7 @@ pub(super) struct Rules {
 }
 
 /// A cut: for each node, those that it does not reach.
+#[derive(Debug)]
 pub(super) struct Barrier(Box<[NodeSet]>);
 
 impl Barrier {

@@ -2,6 +2,55 @@
 
 use serde::{Deserialize, Serialize};
 
+/// A state: the numbers of the nodes in order, of the environment, and of the messages in the order of their content.
+pub(super) type StateVector = [u32];
+
+/// The sum of the fingerprints of the parts of a state.
+pub(super) type Fingerprint = u128;
+
+const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
+
+#[expect(clippy::cast_possible_truncation, reason = "the lower half")]
+pub(super) fn low(fingerprint: Fingerprint) -> u64 {
+    fingerprint as u64
+}
+
+/// Adds a word to a hash.
+pub(super) fn mix(hash: u64, word: u64) -> u64 {
+    let product = u128::from(hash ^ word ^ 0x243f_6a88_85a3_08d3) * u128::from(ODD);
+    low(product) ^ low(product >> 64)
+}
+
+/// The fingerprint of a part with this content hash. Parts are few, so 64 bits tell them apart; sums of them are
+/// many, and need more.
+pub(super) fn widen(hash: u64) -> Fingerprint {
+    u128::from(mix(0, hash)) << 64 | u128::from(hash)
+}
+
+/// The indices of the bits that are set.
+pub(super) fn bits(mut set: u64) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        let at = set.trailing_zeros() as usize;
+        set &= set.checked_sub(1)?;
+        Some(at)
+    })
+}
+
+/// The hash of a list of numbers.
+pub(super) fn hash_all(seed: u64, numbers: &[u32]) -> u64 {
+    let (pairs, rest) = numbers.as_chunks();
+    let words = pairs
+        .iter()
+        .map(|[a, b]| u64::from(*b) << 32 | u64::from(*a));
+    words
+        .chain(rest.iter().map(|last| !u64::from(*last)))
+        .fold(mix(0, seed), mix)
+}
+
+pub(super) fn short(count: usize) -> u32 {
+    u32::try_from(count).expect("fewer than 2^32 parts")
+}
+
 /// Kinds of parts.
 pub(super) const NODE: usize = 0;
 pub(super) const ENVELOPE: usize = 1;

@@ -1,17 +1,10 @@
 //! Several processes, on one machine or on many, that search one world together.
 
-use std::any::Any;
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::sync::Once;
+
 use std::thread::sleep;
 use std::time::{Duration, Instant};
-
-#[cfg(feature = "workers")]
-use timely::communication::{
-    AllocatorBuilder, allocator::ProcessBuilder,
-    allocator::zero_copy::initialize::initialize_networking_from_sockets, initialize::Hooks,
-};
 
 use crate::value::fingerprint;
 
@@ -29,10 +22,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for a connected process to identify itself.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Version of the protocol between processes.
-const FORMAT: u64 = 1;
-
-#[cfg(feature = "workers")]
-type Builders = (Vec<AllocatorBuilder>, Box<dyn Any + Send>);
+const FORMAT: u64 = 2;
 
 impl Processes {
     /// Process number `process` of those that listen at the addresses in `list`: one `host:port` a line.
@@ -70,9 +60,11 @@ impl Processes {
     }
 
     /// Connects to the others, which must start the same search with the same number of workers.
-    #[cfg(feature = "workers")]
-    pub(super) fn connect(&self, world: &str, workers: usize) -> Result<Builders, String> {
-        exit_if_a_process_is_lost();
+    pub(super) fn connect(
+        &self,
+        world: &str,
+        workers: usize,
+    ) -> Result<Vec<Option<TcpStream>>, String> {
         let expected = self.agreement(world, workers);
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         let mine = &self.addresses[self.process];
@@ -91,14 +83,7 @@ impl Processes {
             accepted[caller - self.process - 1] = Some(socket);
         }
         sockets.extend(accepted);
-        let hooks = Hooks::default();
-        let threads =
-            ProcessBuilder::new_typed_vector(workers, hooks.refill.clone(), hooks.spill.clone());
-        let (builders, guard) =
-            initialize_networking_from_sockets(threads, sockets, self.process, workers, hooks)
-                .map_err(|error| format!("cannot talk to the others: {error}"))?;
-        let builders = builders.into_iter().map(AllocatorBuilder::Tcp).collect();
-        Ok((builders, Box::new(guard)))
+        Ok(sockets)
     }
 
     /// A fingerprint of everything that all processes must agree on.
@@ -189,25 +174,4 @@ fn handshake(mut socket: &TcpStream, ours: u64, process: usize) -> std::io::Resu
     socket.set_read_timeout(None)?;
     let id = usize::try_from(u64::from_be_bytes(word)).unwrap_or(usize::MAX);
     Ok((theirs, id))
-}
-
-/// Exits if another process is lost, since its states are lost too. `timely` detects that in a thread of its
-/// own, which panics with a documented message; nothing else reports it.
-fn exit_if_a_process_is_lost() {
-    static HOOK: Once = Once::new();
-    HOOK.call_once(|| {
-        let previous = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |info| {
-            let words = info.payload().downcast_ref::<String>();
-            let words = words.map(String::as_str).unwrap_or_default();
-            if words.starts_with("timely communication error") {
-                eprintln!(
-                    "cargo model: another process is lost, and its states with it: there is no \
-                     verdict; start all of them again ({words})"
-                );
-                std::process::exit(2);
-            }
-            previous(info);
-        }));
-    });
 }

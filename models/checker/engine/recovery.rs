@@ -6,39 +6,110 @@
 //! remaining faults.
 //!
 //! The less a goal looks at, the fewer recoveries are distinct: only a goal that looks at the history tells
-//! them apart by it. A goal is evaluated when no message is in flight.
+//! them apart by it, and so for nodes that are down for good. A goal is evaluated when no message is in flight.
 
-use std::collections::VecDeque;
-use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
-use smallvec::SmallVec;
 
 use super::interner::NodeStatus;
-use super::space::{ENVELOPE, ENVIRONMENT, Input, Memo, NODE, NONE, Space, StateVector};
+use super::memo::{Cache, pair};
+use super::numbers::{
+    ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, low, mix, short,
+};
+use super::space::Space;
+use super::symmetry::Symmetry;
 use crate::property::{Condition, Plan, Probe, Property, Within};
 use crate::recovery::{Attempts, DELIVERIES_MAX};
-use crate::state::Client;
-use crate::value::fingerprint;
+use crate::state::{Client, Parts};
+use crate::world::AnyWorld;
 
-type Nodes = SmallVec<[u32; 8]>;
+/// The space of recoveries, which leave the bounds of the world, and the state from which the next ones start.
+pub(super) struct Recovering<'w> {
+    space: Space<'w>,
+    /// The numbers of the parts of the searched space, by permutation and kind, or [`NONE`].
+    imported: Vec<[Vec<u32>; KINDS]>,
+    start: Vec<u32>,
+}
 
-/// The number of results at which all are forgotten: it bounds the memory, and changes no result.
-const KNOWN_MAX: usize = 1 << 24;
+impl<'w> Recovering<'w> {
+    pub(super) fn new(world: &'w AnyWorld) -> Self {
+        Self {
+            space: Space::new(world.recovering()),
+            imported: Vec::new(),
+            start: Vec::new(),
+        }
+    }
+
+    /// Makes a permutation of a searched state the start.
+    pub(super) fn import(
+        &mut self,
+        searched: &Space<'_>,
+        symmetry: &mut Symmetry,
+        index: u32,
+        vector: &StateVector,
+    ) {
+        if self.imported.len() <= index as usize {
+            self.imported
+                .resize_with(index as usize + 1, Default::default);
+        }
+        let (nodes, environment, envelopes) = searched.parts(vector);
+        self.start.clear();
+        for (kind, parts) in [
+            (NODE, nodes),
+            (ENVIRONMENT, &[environment]),
+            (ENVELOPE, envelopes),
+        ] {
+            let known = &mut self.imported[index as usize][kind];
+            if known.len() < searched.count(kind) {
+                known.resize(searched.count(kind), NONE);
+            }
+            self.start.extend(parts.iter().map(|part| {
+                let number = &mut known[*part as usize];
+                if *number == NONE {
+                    let hash = if kind == NODE {
+                        low(symmetry.image_of(searched, index, NODE, &[*part]))
+                    } else {
+                        0
+                    };
+                    *number =
+                        self.space
+                            .import(searched, kind, *part, symmetry.permutation(index), hash);
+                }
+                *number
+            }));
+        }
+        if let Some(permutation) = symmetry.permutation(index) {
+            for (id, node) in (0..).map(NodeId).zip(nodes) {
+                let place = usize::try_from(permutation.node(id).0).expect("a node of this world");
+                self.start[place] = self.imported[index as usize][NODE][*node as usize];
+            }
+            self.space
+                .interner()
+                .sort(&mut self.start[nodes.len() + 1..]);
+        }
+    }
+}
 
 /// A goal, and the known recoveries towards it.
 pub(super) struct Recoveries<'w> {
     limit: Within,
     property: &'w Property,
-    /// Hashes of starts from which every recovery succeeds, and of nodes that serve the new call.
-    good: Memo<()>,
+    /// Hashes of starts from which the recovery succeeds.
+    good: Cache,
     /// The cost of the timers that fire before the goal, by the hash of a place in a recovery.
-    known: Memo<u64>,
+    known: Cache<u64>,
+    /// Whether the goal is reached, by the hash of the nodes and the history.
+    reached: Cache<bool>,
+    schedule: Schedule<'w>,
+    /// The places that the recovery has passed, with the cost up to each.
+    path: Vec<(u64, u64)>,
+    /// The steps that the messages of the start cause, each with its node.
+    arrivals: Vec<(usize, u32)>,
 }
 
 /// The part of the environment that the goal looks at.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum History {
     /// The clients, by number. The schedule itself depends on them.
     Clients(u32),
@@ -51,191 +122,165 @@ enum History {
 /// A place in a recovery.
 struct Schedule<'w> {
     plan: &'w Plan,
-    nodes: Nodes,
+    nodes: Vec<u32>,
     history: History,
     /// In the order of sending.
-    in_flight: VecDeque<u32>,
-    due: Vec<(Duration, usize, u32)>,
-    now: Duration,
+    in_flight: Vec<u32>,
+    /// The timers that are set: nanoseconds until each is due, its node, and its number.
+    due: Vec<(u64, u32, u32)>,
     failed: bool,
+    /// The nodes that are down for good, a bit for each, and whether a goal has ever looked at more than the running ones.
+    down: u64,
+    sees_down: bool,
     attempts: Attempts,
 }
 
+const WAITING: History = History::Probe { is_served: false };
+
 impl<'w> Recoveries<'w> {
     pub(super) fn new(limit: Within, property: &'w Property) -> Self {
+        let schedule = Schedule {
+            plan: &property.plan,
+            nodes: Vec::new(),
+            history: WAITING,
+            in_flight: Vec::new(),
+            due: Vec::new(),
+            failed: false,
+            down: 0,
+            sees_down: false,
+            attempts: Attempts::default(),
+        };
         Self {
             limit,
             property,
-            good: Memo::default(),
-            known: Memo::default(),
+            good: Cache::default(),
+            known: Cache::default(),
+            reached: Cache::default(),
+            schedule,
+            path: Vec::new(),
+            arrivals: Vec::new(),
         }
     }
 
-    /// True if every recovery from a state of `searched` succeeds. Recoveries leave the bounds of the world, so
-    /// they have a `space` of their own.
-    pub(super) fn reach(
-        &mut self,
-        searched: &Space<'_>,
-        space: &mut Space<'_>,
-        vector: &StateVector,
-    ) -> bool {
-        let plan = &self.property.plan;
-        if (plan.when.as_ref()).is_some_and(|when| !when.holds(&searched.view(vector))) {
-            return true;
-        }
-        let (nodes, environment, envelopes) = searched.parts(vector);
-        if searched.has_failed(environment) {
+    /// True if the recovery in which the messages of the start arrive succeeds; if there are none, that with each
+    /// further failure, too.
+    pub(super) fn succeed(&mut self, recovering: &mut Recovering<'_>) -> bool {
+        let Recovering { space, start, .. } = recovering;
+        let (_, environment, envelopes) = space.parts(start);
+        if space.has_failed(environment) {
             return false;
         }
-        if KNOWN_MAX < self.good.len() + self.known.len() {
-            self.good.clear();
-            self.known.clear();
-        }
-        let environment = space.import(searched, ENVIRONMENT, environment);
-        let mut history = if plan.has_history {
-            History::Environment(environment)
-        } else {
-            History::Clients(space.clients_of(environment))
-        };
-        let mut nodes: Nodes = (nodes.iter())
-            .map(|node| space.import(searched, NODE, *node))
-            .collect();
-        if plan.restarts {
-            crash(
-                space,
-                &mut nodes,
-                &mut history,
-                NodeSet::first(searched.node_count),
-            );
-        }
-        let is_good = self.remembering(fingerprint(&(&nodes, history)), |this| {
-            [NodeSet::EMPTY].iter().chain(&plan.failures).all(|failed| {
-                let (mut nodes, mut history) = (nodes.clone(), history);
-                crash(space, &mut nodes, &mut history, *failed);
-                let schedule = Schedule::new(space, plan, &nodes, history, *failed);
-                this.follow(space, schedule)
-            })
-        });
-        if !is_good || !plan.delivers {
-            return is_good;
-        }
-        let mut envelopes = searched.by_content(envelopes);
-        for envelope in &mut envelopes {
-            *envelope = space.import(searched, ENVELOPE, *envelope);
-        }
-        let arrivals = arrivals(space, &nodes, &envelopes);
-        arrivals.is_empty()
-            || self.remembering(fingerprint(&(&nodes, history, &arrivals)), |this| {
-                let mut schedule = Schedule::new(space, plan, &nodes, history, NodeSet::EMPTY);
-                for (place, step) in &arrivals {
-                    schedule.apply(space, *place, *step);
+        self.schedule.reset(space, start);
+        let mut hash = self.schedule.hash();
+        self.arrivals.clear();
+        if !envelopes.is_empty() {
+            // Messages without effect are left out.
+            let nodes = &mut self.schedule.nodes;
+            for node in nodes.iter_mut() {
+                *node = restart(space, *node).map_or(*node, |step| space.stepped(step).after);
+            }
+            for envelope in envelopes {
+                let to = space.receiver(*envelope);
+                if let Some(step) = space.busy_delivery(nodes[to], *envelope) {
+                    nodes[to] = space.stepped(step).after;
+                    hash = mix(hash, step.into());
+                    self.arrivals.push((to, step));
                 }
-                this.follow(space, schedule)
+            }
+        }
+        let failures = if self.arrivals.is_empty() {
+            &self.property.plan.failures[..]
+        } else {
+            &[]
+        };
+        self.remembering(hash, |this| {
+            [NodeSet::EMPTY].iter().chain(failures).all(|failed| {
+                this.schedule.reset(space, start);
+                this.schedule.crash(space, *failed);
+                this.schedule.begin(space, *failed);
+                for (place, step) in &this.arrivals {
+                    this.schedule.apply(space, *place, *step);
+                }
+                this.path.clear();
+                this.follow(space)
             })
+        })
     }
 
-    fn remembering(&mut self, fingerprint: u64, is_good: impl FnOnce(&mut Self) -> bool) -> bool {
-        self.good.contains_key(&fingerprint)
-            || is_good(self) && self.good.insert(fingerprint, ()).is_none()
+    fn remembering(&mut self, hash: u64, is_good: impl FnOnce(&mut Self) -> bool) -> bool {
+        self.good.get(hash).is_some() || is_good(self).then(|| self.good.insert(hash, ())).is_some()
     }
 
     /// True if the schedule reaches its goal in time, and the new call is served then.
-    fn follow(&mut self, space: &mut Space<'_>, mut schedule: Schedule<'_>) -> bool {
-        let mut path: SmallVec<[(u64, u64); 32]> = SmallVec::new();
-        let mut spent = 0;
+    fn follow(&mut self, space: &mut Space<'_>) -> bool {
+        let (first, budget, mut spent) = (self.path.len(), self.limit.budget(), 0);
         let total = loop {
-            if self.limit.budget() < spent || !schedule.settle(space) {
+            let schedule = &mut self.schedule;
+            if budget < spent || !schedule.settle(space) {
                 return false;
             }
-            let refused = schedule.attempts.refused(schedule.callers(space));
-            let fingerprint = schedule.fingerprint(&refused);
-            if let Some(rest) = self.known.get(&fingerprint) {
-                break spent.saturating_add(*rest);
+            let (refused, state) = (
+                schedule.attempts.refused(schedule.callers(space)),
+                schedule.hash(),
+            );
+            let timers = schedule
+                .due
+                .iter()
+                .map(|(left, place, timer)| mix(mix(0, *left), pair(*place, *timer)));
+            let mut hash = mix(state, timers.fold(0, u64::wrapping_add));
+            for (client, next, node) in &refused {
+                hash = mix(mix(hash, pair(short(*client), *next)), node.0);
             }
-            path.push((spent, fingerprint));
-            if refused.is_empty() && schedule.reaches(space, &self.property.condition) {
+            let reached = std::hint::black_box(self.reached.get(state)); // Overlaps two cache misses.
+            if let Some(rest) = self.known.get(hash) {
+                break spent.saturating_add(rest);
+            }
+            self.path.push((spent, hash));
+            let goal = &self.property.condition;
+            if refused.is_empty()
+                && reached
+                    .unwrap_or_else(|| self.reached.insert(state, schedule.reaches(space, goal)))
+            {
                 if let Some(probe) = &self.property.plan.probe
                     && !matches!(schedule.history, History::Probe { .. })
-                    && !self.serves(space, &schedule.nodes, probe)
+                    && !self.serves(space, probe)
                 {
                     return false;
                 }
                 break spent;
             }
-            let before = schedule.now;
-            if !schedule.fire(space) {
+            let Some(waited) = schedule.fire(space) else {
                 return false;
-            }
-            spent += self.limit.cost(schedule.now.saturating_sub(before));
+            };
+            spent += self.limit.cost(Duration::from_nanos(waited));
         };
-        for (spent, fingerprint) in path {
-            self.known.insert(fingerprint, total - spent);
+        for (spent, hash) in self.path.drain(first..) {
+            self.known.insert(hash, total - spent);
         }
-        total <= self.limit.budget()
+        total <= budget
     }
 
     /// True if those of the nodes that run serve the new call.
-    fn serves(&mut self, space: &mut Space<'_>, nodes: &[u32], probe: &Probe) -> bool {
-        let waiting = History::Probe { is_served: false };
-        self.remembering(fingerprint(&(nodes, waiting)), |this| {
-            let all = NodeSet::first(nodes.len());
-            let mut schedule = Schedule::new(space, &this.property.plan, nodes, waiting, all);
-            let call = space.probe_number(probe);
+    fn serves(&mut self, space: &mut Space<'_>, probe: &Probe) -> bool {
+        self.schedule.history = WAITING;
+        self.remembering(self.schedule.hash(), |this| {
+            let (schedule, call) = (&mut this.schedule, space.probe_number(probe));
+            schedule.begin(space, NodeSet::first(schedule.nodes.len()));
             for place in places(probe.contacts) {
-                if schedule.history == waiting {
+                if schedule.history == WAITING {
                     schedule.step(space, place, Input::Call(call));
                     if !schedule.settle(space) {
                         return false;
                     }
                 }
             }
-            this.follow(space, schedule)
+            this.follow(space)
         })
     }
 }
 
 fn places(nodes: NodeSet) -> impl Iterator<Item = usize> {
     nodes.iter().filter_map(|node| usize::try_from(node.0).ok())
-}
-
-/// Lets those of the `failing` nodes crash that run.
-fn crash(space: &mut Space<'_>, nodes: &mut [u32], history: &mut History, failing: NodeSet) {
-    for place in places(failing) {
-        let Some(crashed) = space.crashed(nodes[place]) else {
-            continue;
-        };
-        nodes[place] = crashed;
-        match history {
-            History::Clients(clients) => *clients = space.clients_after_crash(*clients, place),
-            History::Environment(environment) => {
-                *environment = space.after_failure(*environment, place);
-            }
-            History::Probe { .. } => {}
-        }
-    }
-}
-
-/// The steps that the messages in flight cause, each with its node, without those that have no effect.
-fn arrivals(
-    space: &mut Space<'_>,
-    nodes: &[u32],
-    envelopes: &[u32],
-) -> SmallVec<[(usize, u32); 16]> {
-    let booted = |node: &u32| restart(space, *node).map_or(*node, |step| space.stepped(step).after);
-    let mut nodes: Nodes = nodes.iter().map(booted).collect();
-    let mut arrivals = SmallVec::new();
-    for envelope in envelopes {
-        let to = space.receiver(*envelope);
-        let Some(step) = space.step(nodes[to], Input::Message(*envelope)) else {
-            continue;
-        };
-        let after = space.stepped(step).after;
-        if after != nodes[to] || space.has_effects(step) {
-            arrivals.push((to, step));
-            nodes[to] = after;
-        }
-    }
-    arrivals
 }
 
 /// The step in which a node restarts, if it is down.
@@ -246,35 +291,61 @@ fn restart(space: &mut Space<'_>, node: u32) -> Option<u32> {
     }
 }
 
-impl<'w> Schedule<'w> {
-    /// Starts all timers, and restarts the nodes that are down but for those that `stay_down`.
-    fn new(
-        space: &mut Space<'_>,
-        plan: &'w Plan,
-        nodes: &[u32],
-        history: History,
-        stay_down: NodeSet,
-    ) -> Self {
-        let mut schedule = Self {
-            plan,
-            nodes: nodes.into(),
-            history,
-            in_flight: VecDeque::new(),
-            due: Vec::new(),
-            now: Duration::ZERO,
-            failed: false,
-            attempts: Attempts::default(),
+impl Schedule<'_> {
+    /// Takes the nodes and the history of a state.
+    fn reset(&mut self, space: &mut Space<'_>, start: &StateVector) {
+        let (nodes, environment, _) = space.parts(start);
+        nodes.clone_into(&mut self.nodes);
+        self.down = 0;
+        self.history = if self.plan.has_history {
+            History::Environment(environment)
+        } else {
+            History::Clients(space.clients_of(environment))
         };
-        for (place, node) in nodes.iter().enumerate() {
-            if let NodeStatus::Up(timers) = &space.nodes.get(*node).status {
-                for timer in timers {
-                    schedule.set_timer(space, place, timer.number);
+        if self.plan.restarts {
+            self.crash(space, NodeSet::first(nodes.len()));
+        }
+    }
+
+    /// Lets those of the `failing` nodes crash that run.
+    fn crash(&mut self, space: &mut Space<'_>, failing: NodeSet) {
+        for place in places(failing) {
+            let Some(crashed) = space.crashed(self.nodes[place]) else {
+                continue;
+            };
+            self.nodes[place] = crashed;
+            match &mut self.history {
+                History::Clients(clients) => *clients = space.clients_after_crash(*clients, place),
+                History::Environment(environment) => {
+                    *environment = space.after_failure(*environment, place);
                 }
-            } else if !stay_down.contains(NodeId(place as u64)) {
-                schedule.step(space, place, Input::Boot(0));
+                History::Probe { .. } => {}
             }
         }
-        schedule
+    }
+
+    /// Starts all timers, and restarts the nodes that are down but for those that `stay_down`.
+    fn begin(&mut self, space: &mut Space<'_>, stay_down: NodeSet) {
+        self.in_flight.clear();
+        self.due.clear();
+        (self.failed, self.attempts) = (false, Attempts::default());
+        for place in 0..self.nodes.len() {
+            for timer in space.timers(self.nodes[place]) {
+                self.due.push((
+                    space.interner().delay(place, timer.number),
+                    short(place),
+                    timer.number,
+                ));
+            }
+            if !stay_down.contains(NodeId(place as u64))
+                && let Some(step) = restart(space, self.nodes[place])
+            {
+                self.apply(space, place, step);
+            }
+            self.down |= u64::from(
+                stay_down.contains(NodeId(place as u64)) && !space.is_up(self.nodes[place]),
+            ) << place;
+        }
     }
 
     /// The clients, if they make calls.
@@ -288,43 +359,45 @@ impl<'w> Schedule<'w> {
         }
     }
 
-    fn reaches(&self, space: &Space<'_>, goal: &Condition) -> bool {
-        let (interner, nodes) = (space.interner(), &self.nodes);
-        match self.history {
-            History::Clients(clients) => {
-                interner.holds_without_history(goal, nodes, space.clients(clients))
+    fn reaches(&mut self, space: &Space<'_>, goal: &Condition) -> bool {
+        let (interner, until) = (
+            space.interner(),
+            self.plan
+                .probe
+                .as_ref()
+                .and_then(|probe| probe.until.as_ref()),
+        );
+        let (goal, environment) = match (self.history, until) {
+            (History::Clients(clients), _) => {
+                (goal, &interner.without_history(space.clients(clients)))
             }
-            History::Environment(environment) => {
-                interner.holds_without_messages(goal, nodes, environment)
+            (History::Environment(environment), _) => {
+                (goal, interner.environment_content(environment))
             }
-            History::Probe { is_served } => {
-                let until = self
-                    .plan
-                    .probe
-                    .as_ref()
-                    .and_then(|probe| probe.until.as_ref());
-                is_served
-                    || until.is_some_and(|until| interner.holds_without_history(until, nodes, &[]))
-            }
-        }
+            (WAITING, Some(until)) => (until, &interner.without_history(&[])),
+            (History::Probe { is_served }, _) => return is_served,
+        };
+        let parts = Parts::new(interner.node_contents(&self.nodes), [], environment);
+        let holds = goal.holds(&parts);
+        self.sees_down |= parts.were_all_read.get();
+        holds
     }
 
-    /// The hash of everything that influences the rest of the recovery, when no message is in flight.
-    fn fingerprint(&mut self, refused: &impl Hash) -> u64 {
-        let mut hasher = crate::value::hasher();
-        (&self.nodes, self.history, refused).hash(&mut hasher);
-        self.due.sort_unstable();
-        for (when, node, timer) in &self.due {
-            (when.saturating_sub(self.now), node, timer).hash(&mut hasher);
-        }
-        hasher.finish()
-    }
-
-    fn set_timer(&mut self, space: &Space<'_>, place: usize, timer: u32) {
-        self.due
-            .retain(|(_, node, other)| (*node, *other) != (place, timer));
-        let delay = space.interner().delay(place, timer);
-        self.due.push((self.now + delay, place, timer));
+    /// The hash of the history and of the nodes that matter. Hashes without the others are not used again once a goal has seen them.
+    fn hash(&self) -> u64 {
+        let history = match self.history {
+            History::Clients(number) | History::Environment(number) => pair(0, number),
+            History::Probe { is_served } => pair(1, is_served.into()),
+        };
+        let hidden = if self.sees_down { 0 } else { self.down };
+        let nodes = self.nodes.iter().enumerate().map(|(place, node)| {
+            if hidden >> place & 1 == 0 {
+                *node
+            } else {
+                NONE
+            }
+        });
+        nodes.fold(mix(0, history), |hash, node| mix(hash, node.into()))
     }
 
     /// Gives an input to a node, if it can happen there.
@@ -355,25 +428,39 @@ impl<'w> Schedule<'w> {
                 }
             }
         }
-        self.in_flight.extend(space.sent(step));
-        for timer in space.timers_set(step) {
-            self.set_timer(space, place, *timer);
+        let [sent, set, ended] = space.effects(step);
+        sent.iter()
+            .for_each(|envelope| self.in_flight.push(*envelope));
+        for timer in set.iter().chain(ended) {
+            if let Some(at) = self
+                .due
+                .iter()
+                .position(|(_, node, other)| (*node as usize, other) == (place, timer))
+            {
+                self.due.swap_remove(at);
+            }
+        }
+        for timer in set {
+            self.due
+                .push((space.interner().delay(place, *timer), short(place), *timer));
         }
     }
 
-    /// Delivers messages and makes calls until none is left, and drops the timers that were cancelled. False
-    /// after a failure, or if deliveries never end.
+    /// Delivers messages and makes calls until none is left. False after a failure, or if deliveries never end.
     fn settle(&mut self, space: &mut Space<'_>) -> bool {
+        let mut delivered = 0;
         for _ in 0..DELIVERIES_MAX {
             if self.failed {
                 return false;
             }
-            if let Some(envelope) = self.in_flight.pop_front() {
-                self.step(space, space.receiver(envelope), Input::Message(envelope));
+            if let Some(&envelope) = self.in_flight.get(delivered) {
+                delivered += 1;
+                let to = space.receiver(envelope);
+                if let Some(step) = space.busy_delivery(self.nodes[to], envelope) {
+                    self.apply(space, to, step);
+                }
             } else if !self.plan.has_calls || self.call(space).is_none() {
-                (self.due).retain(|(_, place, timer)| {
-                    position(space, self.nodes[*place], *timer).is_some()
-                });
+                self.in_flight.clear();
                 return true;
             }
         }
@@ -414,35 +501,28 @@ impl<'w> Schedule<'w> {
         Some(())
     }
 
-    /// Fires the timer that is due first.
-    fn fire(&mut self, space: &mut Space<'_>) -> bool {
-        let due = self.due.iter().enumerate();
-        let due = due.filter_map(|(index, (when, place, timer))| {
+    /// Fires the timer that is due first, and returns the nanoseconds until then. Ties go to the first node and timer.
+    fn fire(&mut self, space: &mut Space<'_>) -> Option<u64> {
+        let (waited, place) = self
+            .due
+            .iter()
+            .map(|(left, place, _)| (*left, *place))
+            .min()?;
+        let mut timers = (0..).zip(space.timers(self.nodes[place as usize]));
+        let (at, index) = timers.find_map(|(at, timer)| {
             Some((
-                *when,
-                *place,
-                position(space, self.nodes[*place], *timer)?,
-                index,
+                at,
+                self.due
+                    .iter()
+                    .position(|due| *due == (waited, place, timer.number))?,
             ))
-        });
-        let Some((when, place, at, index)) = due.min() else {
-            return false;
-        };
-        self.due.remove(index);
-        self.now = when;
-        self.attempts.on_timer(self.callers(space));
-        self.step(space, place, Input::Timer(at));
-        true
-    }
-}
-
-/// The index of a timer among those that a node has set, which are in the order of their content.
-fn position(space: &Space<'_>, node: u32, timer: u32) -> Option<u32> {
-    match &space.nodes.get(node).status {
-        NodeStatus::Up(timers) => (0..)
-            .zip(timers)
-            .find(|(_, set)| set.number == timer)
-            .map(|(at, _)| at),
-        NodeStatus::Down(_) | NodeStatus::Byzantine => None,
+        })?;
+        self.due.swap_remove(index);
+        self.due.iter_mut().for_each(|(left, ..)| *left -= waited);
+        if self.plan.has_calls {
+            self.attempts.on_timer(self.callers(space));
+        }
+        self.step(space, place as usize, Input::Timer(at));
+        Some(waited)
     }
 }

@@ -12,33 +12,31 @@
 //! thread and process.
 
 use std::cmp::Ordering;
-use std::hash::BuildHasherDefault;
+
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use hashbrown::HashMap;
 use quorate_machine::{NodeId, NodeSet};
 use serde::{Deserialize, Serialize};
-use smallvec::SmallVec;
 
-use super::StateVectors;
 use super::interned::Interned;
 use super::interner::{
-    Effects, EnvironmentFacts, Interner, NodeStatus, Rules, StateNumbers, StateRef, Steps,
+    Effects, EnvironmentFacts, Interner, NodeStatus, Rules, SetTimer, StateNumbers, StateRef, Steps,
 };
-pub(super) use super::numbers::{ActionId, ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE};
-use super::views::Views;
-use super::word_hasher::WordHasher;
+use super::memo::{Memo, Relation, WordMap};
+use super::numbers::{
+    ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, StateVector, hash_all, short,
+    widen,
+};
+
 use crate::permutation::Permutation;
 use crate::property::Probe;
 use crate::state::{Adversary, Client, Parts};
 use crate::value::fingerprint;
 use crate::world::AnyWorld;
 
-/// A state: the numbers of the nodes in order, of the environment, and of the messages in increasing order.
-pub(super) type StateVector = [u32];
-
 /// A state vector and its fingerprint.
-pub(super) type Printed = (Vec<u32>, u64);
+pub(super) type Printed = (Vec<u32>, Fingerprint);
 
 /// The parts of a state vector, each with its kind.
 pub(super) fn each_part(
@@ -56,17 +54,10 @@ pub(super) fn each_part(
 }
 
 /// Marks a step that changes nothing: neither the node, nor messages, nor events.
-const STUTTERS: u32 = 1 << 31;
+pub(super) const STUTTERS: u32 = 1 << 31;
 
-pub(super) type Memo<V> = HashMap<u64, V, BuildHasherDefault<WordHasher>>;
-
-pub(super) fn pair(a: u32, b: u32) -> u64 {
-    u64::from(a) << 32 | u64::from(b)
-}
-
-fn short(place: usize) -> u32 {
-    u32::try_from(place).expect("a world has at most 64 nodes")
-}
+/// Marks such a step if it sets no timer either.
+const IDLE: u32 = 1 << 30;
 
 /// A node, with memos that are empty until they are needed.
 pub(super) struct NodeEntry {
@@ -77,8 +68,6 @@ pub(super) struct NodeEntry {
     pub(super) own_steps: Option<Range<u32>>,
     /// The nodes to which it may yet send something new.
     may_send: Option<NodeSet>,
-    /// Memo of its steps on messages.
-    pub(super) views: Views,
 }
 
 /// The ends of a message.
@@ -86,6 +75,8 @@ pub(super) struct NodeEntry {
 pub(super) struct EnvelopeEntry {
     pub(super) from: usize,
     pub(super) to: usize,
+    /// The count of expansions when it was last in the network of the expanded state.
+    pub(super) seen: u64,
 }
 
 /// The origin of a part, from which another engine can compute it.
@@ -114,7 +105,7 @@ pub(super) enum Origin {
 pub(super) struct Stepped {
     /// The node after the step.
     pub(super) after: u32,
-    /// The number of the set of messages that it sends, or [`NONE`].
+    /// The start of the set of messages that it sends, or [`NONE`].
     pub(super) sends: u32,
     /// The number of its observation, or [`NONE`].
     pub(super) observation: u32,
@@ -124,10 +115,8 @@ pub(super) struct Stepped {
 pub(super) struct Detail {
     pub(super) before: u32,
     pub(super) input: Input,
-    /// Messages in the order of sending.
-    sent: Box<[u32]>,
-    /// Timers that it sets.
-    timers: Box<[u32]>,
+    /// The bounds in `Space::effects` of its messages in the order of sending, of the timers that it sets, and of those that it ends.
+    bounds: [u32; 4],
 }
 
 /// An environment.
@@ -185,8 +174,8 @@ impl<T> Entries<T> {
 
     /// The fingerprint of a part.
     #[inline]
-    pub(super) fn fingerprint(&self, number: u32) -> u64 {
-        self.fingerprints[number as usize]
+    pub(super) fn fingerprint(&self, number: u32) -> Fingerprint {
+        widen(self.fingerprints[number as usize])
     }
 }
 
@@ -200,32 +189,44 @@ pub(super) struct Space<'w> {
     pub(super) envelopes: Entries<EnvelopeEntry>,
     pub(super) environments: Entries<EnvironmentEntry>,
     clients: Interned<Box<[Client]>>,
-    /// Sets of messages that a step sends, in increasing order.
-    pub(super) sends: Interned<Box<[u32]>>,
+    /// Sets of messages that a step sends, each after its length, and the start of each.
+    pub(super) sends: Vec<u32>,
+    send_starts: BTreeMap<Vec<u32>, u32>,
     /// The step that first made each observation.
     observations: Vec<u32>,
     /// The number of the first call of each script.
     script_starts: Vec<u32>,
     /// The step of a node on an input, perhaps marked with [`STUTTERS`], or [`NONE`] if it is impossible.
-    steps: Memo<u32>,
-    pub(super) stepped: Vec<Stepped>,
+    steps: Memo,
+    /// Whether a node calls a message obsolete.
+    obsolete: Relation,
+    /// The result of each step, and the number of its transitions that changed the state.
+    pub(super) stepped: Vec<(Stepped, u64)>,
+    effects: Vec<u32>,
     pub(super) details: Vec<Detail>,
-    /// The number of transitions of each step that changed the state.
-    pub(super) fired: Vec<u64>,
+
     /// Steps of nodes that need no message and no call, node by node.
     pub(super) own_steps: Vec<u32>,
-    after_call: Memo<u32>,
-    after_observation: Memo<u32>,
-    client_observations: Memo<u32>,
-    after_crash: Memo<u32>,
-    /// The numbers of the parts of another space, by kind, or [`NONE`].
-    imported: [Vec<u32>; KINDS],
+    after_call: Memo,
+    after_observation: Memo,
+    client_observations: Memo,
+    after_crash: Memo,
+    /// The range in `own_steps` of the steps of a node on a set of forged messages.
+    pub(super) deceptions: WordMap<Range<u32>>,
     /// Messages that Byzantine nodes can forge.
     pub(super) forgeries: Interned<Forgeries>,
     /// The number of crashes, cuts, healings and accepted forged messages.
     pub(super) faults: [u64; 4],
     pub(super) fusion: Fusion,
-    pub(super) child: Vec<u32>,
+    pub(super) scratch: Scratch,
+}
+
+/// The notes of the expansion that is under way.
+#[derive(Default)]
+pub(super) struct Scratch {
+    pub(super) expansions: u64,
+    /// For the first 64 messages and each node, then for the next 64: a bit for those that only this node keeps from being obsolete.
+    pub(super) kept: Vec<u64>,
 }
 
 pub(super) struct Forgeries {
@@ -237,7 +238,7 @@ pub(super) struct Forgeries {
 /// Numbers of distinct parts of the states of a world, and of distinct steps.
 ///
 /// With several workers, the largest number of any worker: each one computes the parts that it needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sizes {
     /// Nodes, with their timers and disks.
     pub nodes: usize,
@@ -260,19 +261,6 @@ impl Sizes {
     }
 }
 
-/// A consumer of successors.
-pub(super) trait Sink {
-    /// True if it needs the action that leads to each successor.
-    const ACTIONS: bool = false;
-
-    /// Sets the action that leads to the next successors.
-    fn action(&mut self, _: ActionId) {}
-    /// True if it accepts a successor with this fingerprint.
-    fn accepts(&mut self, fingerprint: u64) -> bool;
-    /// The buffer for a successor with this fingerprint.
-    fn buffer(&mut self, fingerprint: u64) -> &mut StateVectors;
-}
-
 impl<'w> Space<'w> {
     pub(super) fn new(world: &'w AnyWorld) -> Self {
         let interner = Interner::new(world);
@@ -291,23 +279,25 @@ impl<'w> Space<'w> {
             envelopes: Entries::default(),
             environments: Entries::default(),
             clients: Interned::default(),
-            sends: Interned::default(),
+            sends: Vec::new(),
+            send_starts: BTreeMap::new(),
             observations: Vec::new(),
             script_starts,
             steps: Memo::default(),
             stepped: Vec::new(),
             details: Vec::new(),
-            fired: Vec::new(),
+            effects: Vec::new(),
+            obsolete: Relation::default(),
             own_steps: Vec::new(),
             after_call: Memo::default(),
             after_observation: Memo::default(),
             client_observations: Memo::default(),
             after_crash: Memo::default(),
-            imported: Default::default(),
+            deceptions: WordMap::default(),
             forgeries: Interned::default(),
             faults: [0; 4],
             fusion: Fusion::default(),
-            child: Vec::new(),
+            scratch: Scratch::default(),
         }
     }
 
@@ -324,24 +314,26 @@ impl<'w> Space<'w> {
 
     /// Registers the parts that are new, with their origin.
     fn register(&mut self, origin: Origin) {
-        for node in numbers(self.nodes.len(), self.interner.count(NODE)) {
+        for node in short(self.nodes.len())..short(self.interner.count(NODE)) {
             let facts = self.interner.node_facts(node);
             let entry = NodeEntry {
                 status: facts.status,
                 crashed: NONE,
                 own_steps: None,
                 may_send: None,
-                views: Views::default(),
             };
             self.nodes.push(facts.fingerprint, entry, origin);
         }
-        for envelope in numbers(self.envelopes.len(), self.interner.count(ENVELOPE)) {
+        for envelope in short(self.envelopes.len())..short(self.interner.count(ENVELOPE)) {
             let facts = self.interner.envelope_facts(envelope);
             let (from, to) = (facts.from, facts.to);
-            self.envelopes
-                .push(facts.fingerprint, EnvelopeEntry { from, to }, origin);
+            self.envelopes.push(
+                facts.fingerprint,
+                EnvelopeEntry { from, to, seen: 0 },
+                origin,
+            );
         }
-        for environment in numbers(self.environments.len(), self.interner.count(ENVIRONMENT)) {
+        for environment in short(self.environments.len())..short(self.interner.count(ENVIRONMENT)) {
             let facts = self.interner.environment_facts(environment);
             let fingerprint = facts.fingerprint;
             let environment = self.environment_entry(facts);
@@ -384,13 +376,13 @@ impl<'w> Space<'w> {
     }
 
     /// The initial state and its fingerprint.
-    pub(super) fn initial(&mut self) -> (Vec<u32>, u64) {
+    pub(super) fn initial(&mut self) -> (Vec<u32>, Fingerprint) {
         let parts = self.interner.initial();
         self.register(Origin::Initial);
         self.vector(parts)
     }
 
-    fn vector(&self, parts: StateNumbers) -> (Vec<u32>, u64) {
+    fn vector(&self, parts: StateNumbers) -> (Vec<u32>, Fingerprint) {
         let StateNumbers {
             nodes: mut vector,
             environment,
@@ -398,7 +390,7 @@ impl<'w> Space<'w> {
         } = parts;
         vector.push(environment);
         vector.extend(envelopes);
-        vector[self.node_count + 1..].sort_unstable();
+
         let fingerprint = self.fingerprint(&vector);
         (vector, fingerprint)
     }
@@ -413,7 +405,8 @@ impl<'w> Space<'w> {
     }
 
     /// The fingerprint of a state.
-    pub(super) fn fingerprint(&self, vector: &StateVector) -> u64 {
+    #[inline]
+    pub(super) fn fingerprint(&self, vector: &StateVector) -> Fingerprint {
         let (nodes, environment, envelopes) = self.parts(vector);
         let nodes = nodes.iter().map(|node| self.nodes.fingerprint(*node));
         let envelopes = envelopes
@@ -421,7 +414,7 @@ impl<'w> Space<'w> {
             .map(|envelope| self.envelopes.fingerprint(*envelope));
         (nodes.chain(envelopes)).fold(
             self.environments.fingerprint(environment),
-            u64::wrapping_add,
+            Fingerprint::wrapping_add,
         )
     }
 
@@ -440,11 +433,22 @@ impl<'w> Space<'w> {
         }
     }
 
-    /// Messages in the order of their content: by receiver, by sender, by message.
-    pub(super) fn by_content(&self, envelopes: &[u32]) -> SmallVec<[u32; 32]> {
-        let mut sorted = SmallVec::from_slice(envelopes);
-        self.interner.sort(&mut sorted);
-        sorted
+    /// The messages to one node: they are neighbours in the order of content.
+    pub(super) fn inbox<'r>(&self, envelopes: &'r [u32], place: usize) -> &'r [u32] {
+        let (mut start, mut end) = (0, 0);
+        for to in envelopes.iter().map(|envelope| self.receiver(*envelope)) {
+            start += usize::from(to < place);
+            end += usize::from(to <= place);
+        }
+        &envelopes[start..end]
+    }
+
+    /// The timers that a node has set, in the order of their content.
+    pub(super) fn timers(&self, node: u32) -> &[SetTimer] {
+        match &self.nodes.get(node).status {
+            NodeStatus::Up(timers) => timers,
+            NodeStatus::Down(_) | NodeStatus::Byzantine => &[],
+        }
     }
 
     pub(super) fn origin(&self, kind: usize, part: u32) -> Origin {
@@ -496,7 +500,7 @@ impl<'w> Space<'w> {
 
     /// True if the world assumes that this environment is unreachable.
     pub(super) fn is_excluded(&self, environment: u32) -> bool {
-        self.environments.get(environment).is_excluded
+        self.interner.world.assumption.is_some() && self.environments.get(environment).is_excluded
     }
 
     /// True after a failure. Nothing happens then.
@@ -516,14 +520,16 @@ impl<'w> Space<'w> {
     // Steps.
 
     /// The step of a node on an input, unless it is impossible.
+    #[inline]
     pub(super) fn step(&mut self, node: u32, input: Input) -> Option<u32> {
         match self.marked_step(node, input) {
             NONE => None,
-            step => Some(step & !STUTTERS),
+            step => Some(step & !(STUTTERS | IDLE)),
         }
     }
 
     /// The step of a node on an input, if it changes anything.
+    #[inline]
     pub(super) fn effective_step(&mut self, node: u32, input: Input) -> Option<u32> {
         let step = self.marked_step(node, input);
         (step & STUTTERS == 0).then_some(step)
@@ -532,72 +538,93 @@ impl<'w> Space<'w> {
     /// The step of a node on a message, if it changes anything.
     #[inline]
     pub(super) fn effective_delivery(&mut self, node: u32, envelope: u32) -> Option<u32> {
-        let view = self.nodes.get_mut(node).views.view(envelope);
-        let step = if view.is_known {
-            view.step
-        } else {
-            let step = self.marked_step(node, Input::Message(envelope));
-            let view = self.nodes.get_mut(node).views.view(envelope);
-            (view.is_known, view.step) = (true, step);
-            step
-        };
-        (step & STUTTERS == 0).then_some(step)
+        self.effective_step(node, Input::Message(envelope))
     }
 
-    fn marked_step(&mut self, node: u32, input: Input) -> u32 {
-        let key = pair(node, input.key());
-        if let Some(known) = self.steps.get(&key) {
-            return *known;
-        }
-        let number = match self.interner.step(node, input) {
-            None => NONE,
-            Some(effects) => {
-                let step = self.add_step(node, input, effects);
-                let Stepped {
-                    after,
-                    sends,
-                    observation,
-                } = self.stepped(step);
-                let stutters = after == node && sends == NONE && observation == NONE;
-                if stutters { step | STUTTERS } else { step }
-            }
-        };
-        self.steps.insert(key, number);
-        number
+    /// The step of a node on a message, if it changes anything or sets a timer again.
+    #[inline]
+    pub(super) fn busy_delivery(&mut self, node: u32, envelope: u32) -> Option<u32> {
+        let step = self.marked_step(node, Input::Message(envelope));
+        (step & IDLE == 0).then_some(step & !STUTTERS)
+    }
+
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "the innermost loop")]
+    pub(super) fn marked_step(&mut self, node: u32, input: Input) -> u32 {
+        self.steps
+            .get(node, input.key())
+            .unwrap_or_else(|| self.first_step(node, input))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn first_step(&mut self, node: u32, input: Input) -> u32 {
+        let step = self.interner.step(node, input).map_or(NONE, |effects| {
+            let stutters =
+                effects.after == node && effects.sent.is_empty() && effects.observation == NONE;
+            let marks = if effects.timers.is_empty() {
+                STUTTERS | IDLE
+            } else {
+                STUTTERS
+            };
+            self.add_step(node, input, effects) | if stutters { marks } else { 0 }
+        });
+        self.steps.insert(node, input.key(), step)
     }
 
     fn add_step(&mut self, before: u32, input: Input, effects: Effects) -> u32 {
-        let step = u32::try_from(self.stepped.len()).expect("fewer than 2^31 steps");
+        let step = short(self.stepped.len());
+        assert!(step < IDLE, "fewer than 2^30 steps");
         self.register(Origin::Step(step));
         let Effects {
             after,
             sent,
-            timers,
+            mut timers,
             observation,
         } = effects;
+        timers.sort_unstable();
+        timers.dedup();
         let mut unique = sent.clone();
         unique.sort_unstable();
         unique.dedup();
         let sends = if unique.is_empty() {
             NONE
         } else {
-            (self.sends).put(fingerprint(&unique), unique.into_boxed_slice())
+            *self.send_starts.entry(unique).or_insert_with_key(|unique| {
+                let start = short(self.sends.len());
+                self.sends.push(short(unique.len()));
+                self.sends.extend(unique);
+                start
+            })
         };
         if observation as usize == self.observations.len() {
             self.observations.push(step);
         }
-        self.stepped.push(Stepped {
-            after,
-            sends,
-            observation,
+        self.stepped.push((
+            Stepped {
+                after,
+                sends,
+                observation,
+            },
+            0,
+        ));
+        let were_set = self.timers(before).iter().map(|timer| timer.number);
+        let ended = were_set
+            .filter(|number| {
+                self.timers(after)
+                    .iter()
+                    .all(|timer| timer.number != *number)
+            })
+            .collect();
+        let bounds = [Vec::new(), sent, timers, ended].map(|numbers| {
+            self.effects.extend(numbers);
+            short(self.effects.len())
         });
         self.details.push(Detail {
             before,
             input,
-            sent: sent.into_boxed_slice(),
-            timers,
+            bounds,
         });
-        self.fired.push(0);
         step
     }
 
@@ -608,26 +635,19 @@ impl<'w> Space<'w> {
     }
 
     pub(super) fn stepped(&self, step: u32) -> Stepped {
-        self.stepped[step as usize]
+        self.stepped[step as usize].0
     }
 
-    /// True if a step sends a message, emits an event or sets a timer.
-    pub(super) fn has_effects(&self, step: u32) -> bool {
-        let Stepped {
-            sends, observation, ..
-        } = self.stepped(step);
-        let sets_timers = !self.details[step as usize].timers.is_empty();
-        sends != NONE || observation != NONE || sets_timers
+    /// The messages of a step in the order of sending, the timers that it sets, and those that it ends.
+    #[inline]
+    pub(super) fn effects(&self, step: u32) -> [&[u32]; 3] {
+        let bounds = self.details[step as usize].bounds;
+        let part = |at: usize| &self.effects[bounds[at] as usize..bounds[at + 1] as usize];
+        [part(0), part(1), part(2)]
     }
 
-    /// The messages of a step in the order of sending.
-    pub(super) fn sent(&self, step: u32) -> impl Iterator<Item = u32> {
-        self.details[step as usize].sent.iter().copied()
-    }
-
-    /// The timers that a step sets.
-    pub(super) fn timers_set(&self, step: u32) -> &[u32] {
-        &self.details[step as usize].timers
+    pub(super) fn sent(&self, step: u32) -> &[u32] {
+        self.effects(step)[0]
     }
 
     // Clients, for recoveries.
@@ -660,6 +680,13 @@ impl<'w> Space<'w> {
 
     /// The clients after a node crashed.
     pub(super) fn clients_after_crash(&mut self, clients: u32, place: usize) -> u32 {
+        if self
+            .clients(clients)
+            .iter()
+            .all(|client| client.waiting.is_none())
+        {
+            return clients;
+        }
         let mut next = self.clients.get(clients).clone();
         next.iter_mut()
             .for_each(|client| client.on_crash(NodeId(place as u64)));
@@ -668,60 +695,65 @@ impl<'w> Space<'w> {
 
     /// The clients after an observation.
     pub(super) fn clients_after_observation(&mut self, clients: u32, observation: u32) -> u32 {
-        if let Some(known) = self.client_observations.get(&pair(clients, observation)) {
-            return *known;
+        if let Some(known) = self.client_observations.get(clients, observation) {
+            return known;
         }
         let mut next = self.clients.get(clients).clone();
         self.interner.finish(&mut next, observation);
         let after = self.clients.put(fingerprint(&next), next);
-        self.client_observations
-            .insert(pair(clients, observation), after);
+        self.client_observations.insert(clients, observation, after);
         after
     }
 
     // Environments.
 
     /// The environment after an observation.
+    #[inline]
     pub(super) fn after_observation(&mut self, environment: u32, observation: u32) -> u32 {
         if observation == NONE {
             return environment;
         }
-        if let Some(known) = self.after_observation.get(&pair(environment, observation)) {
-            return *known;
-        }
+        self.after_observation
+            .get(environment, observation)
+            .unwrap_or_else(|| self.observe(environment, observation))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn observe(&mut self, environment: u32, observation: u32) -> u32 {
         let after = self.interner.after_observation(environment, observation);
         self.register(Origin::AfterObservation(
             environment,
             self.observations[observation as usize],
         ));
         self.after_observation
-            .insert(pair(environment, observation), after);
-        after
+            .insert(environment, observation, after)
     }
 
     /// The environment after a client called a node.
     pub(super) fn after_call(&mut self, environment: u32, client: u32, place: usize) -> u32 {
-        let key = pair(environment, client << 8 | short(place));
-        if let Some(known) = self.after_call.get(&key) {
-            return *known;
+        let key = client << 8 | short(place);
+        if let Some(known) = self.after_call.get(environment, key) {
+            return known;
         }
         let after = self
             .interner
             .after_call(environment, client as usize, place);
         self.register(Origin::AfterCall(environment, client, short(place)));
-        self.after_call.insert(key, after);
+        self.after_call.insert(environment, key, after);
         after
     }
 
     /// The environment after a crash, if the budget allows one.
     pub(super) fn after_crash(&mut self, environment: u32, place: usize) -> Option<u32> {
-        let key = pair(environment, short(place));
-        if let Some(known) = self.after_crash.get(&key) {
-            return (*known != NONE).then_some(*known);
+        let key = short(place);
+        if let Some(known) = self.after_crash.get(environment, key) {
+            return (known != NONE).then_some(known);
         }
         let after = self.interner.after_crash(environment, place);
         self.register(Origin::AfterCrash(environment, short(place)));
-        self.after_crash.insert(key, after.unwrap_or(NONE));
+        self.after_crash
+            .insert(environment, key, after.unwrap_or(NONE));
         after
     }
 
@@ -732,15 +764,20 @@ impl<'w> Space<'w> {
         after
     }
 
-    /// The number of a part of the searched space, in the space of its recoveries.
-    pub(super) fn import(&mut self, searched: &Space<'_>, kind: usize, part: u32) -> u32 {
-        self.imported[kind].resize(searched.count(kind), NONE);
-        if self.imported[kind][part as usize] == NONE {
-            self.imported[kind][part as usize] =
-                self.interner.import(&searched.interner, kind, part);
-            self.register(Origin::Initial);
-        }
-        self.imported[kind][part as usize]
+    /// The number of the image of a part of the searched space, in the space of its recoveries.
+    pub(super) fn import(
+        &mut self,
+        searched: &Space<'_>,
+        kind: usize,
+        part: u32,
+        permutation: Option<&Permutation>,
+        hash: u64,
+    ) -> u32 {
+        let number = self
+            .interner
+            .import(&searched.interner, kind, part, permutation, hash);
+        self.register(Origin::Initial);
+        number
     }
 
     /// The environments after each possible cut, or after the cut heals.
@@ -778,13 +815,13 @@ impl<'w> Space<'w> {
     }
 
     /// The number of the messages that a Byzantine node can forge after it received these.
-    pub(super) fn forgeries(&mut self, byzantine: usize, received: Vec<u32>) -> u32 {
-        let fingerprint = fingerprint(&(byzantine as u64, &received));
+    pub(super) fn forgeries(&mut self, byzantine: usize, received: &[u32]) -> u32 {
+        let fingerprint = hash_all(byzantine as u64, received);
         let is = |other: &Forgeries| other.byzantine == byzantine && *other.received == *received;
         if let Some(found) = self.forgeries.find(fingerprint, is) {
             return found;
         }
-        let forged = self.interner.forgeries(byzantine, &received);
+        let forged = self.interner.forgeries(byzantine, received);
         let number =
             u32::try_from(self.forgeries.len()).expect("fewer than 2^32 sets of forged messages");
         self.register(Origin::Forged(number));
@@ -792,7 +829,7 @@ impl<'w> Space<'w> {
         let forged = forged
             .map(|envelope| (self.receiver(envelope), envelope))
             .collect();
-        let received = received.into_boxed_slice();
+        let received = received.into();
         let forgeries = Forgeries {
             byzantine,
             received,
@@ -801,22 +838,23 @@ impl<'w> Space<'w> {
         self.forgeries.add(fingerprint, forgeries)
     }
 
-    /// True if a node makes a message obsolete in this role.
+    /// True if a node calls a message obsolete, as its sender, its receiver, or both.
     #[inline]
-    pub(super) fn is_obsolete_for(&mut self, node: u32, envelope: u32, role: u8) -> bool {
-        if let Some(roles) = self.nodes.get_mut(node).views.view(envelope).obsolete_roles {
-            return roles & role != 0;
-        }
-        let roles = self.interner.obsolete_roles(node, envelope);
-        self.nodes.get_mut(node).views.view(envelope).obsolete_roles = Some(roles);
-        roles & role != 0
+    pub(super) fn is_obsolete_for(&mut self, node: u32, envelope: u32) -> bool {
+        self.obsolete
+            .get(node, envelope)
+            .unwrap_or_else(|| self.learn_obsolete(node, envelope))
     }
-}
 
-/// The numbers in `from..to`.
-fn numbers(from: usize, to: usize) -> impl Iterator<Item = u32> {
-    let number = |at| u32::try_from(at).expect("fewer than 2^32 parts");
-    (from..to).map(number)
+    #[cold]
+    #[inline(never)]
+    fn learn_obsolete(&mut self, node: u32, envelope: u32) -> bool {
+        self.obsolete.insert(
+            node,
+            envelope,
+            self.interner.is_obsolete_for(node, envelope),
+        )
+    }
 }
 
 /// Memo of invisible steps.
@@ -825,10 +863,10 @@ pub(super) struct Fusion {
     /// The messages that a node can receive.
     pub(super) inboxes: Interned<Box<[u32]>>,
     /// The index of the reach of a node and an inbox.
-    pub(super) known: Memo<u32>,
+    pub(super) known: WordMap<u32>,
     pub(super) reaches: Vec<Reach>,
     /// The range in `list` of the outcomes of a reach and a cause.
-    pub(super) outcomes: Memo<Range<u32>>,
+    pub(super) outcomes: WordMap<Range<u32>>,
     pub(super) list: Vec<u32>,
     /// The inbox of each node, reused between states.
     pub(super) scratch: Vec<Vec<u32>>,

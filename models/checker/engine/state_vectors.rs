@@ -1,75 +1,60 @@
 //! State vectors in one allocation.
 
-use super::StateVector;
+use super::numbers::{Fingerprint, StateVector};
 
 /// State vectors of any length, with their fingerprints.
 #[derive(Default)]
-pub struct StateVectors {
+pub(super) struct StateVectors {
     pub(super) numbers: Vec<u32>,
-    /// The end of each vector in `numbers`.
-    pub(super) ends: Vec<usize>,
-    pub(super) fingerprints: Vec<u64>,
+    /// The start of each vector in `numbers`. The last one may still be changed.
+    starts: Vec<usize>,
+    pub(super) fingerprints: Vec<Fingerprint>,
 }
 
 impl StateVectors {
-    /// Number of vectors.
-    pub fn len(&self) -> usize {
-        self.fingerprints.len()
-    }
-
-    /// True if there is none.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
+    pub(super) fn len(&self) -> usize {
+        self.starts.len()
     }
 
     /// Allocated bytes.
-    pub fn bytes(&self) -> usize {
-        self.numbers.capacity() * 4 + (self.ends.capacity() + self.fingerprints.capacity()) * 8
+    pub(super) fn bytes(&self) -> usize {
+        self.numbers.capacity() * 4 + self.starts.capacity() * 24
     }
 
     /// Removes all vectors, and keeps the allocation.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.numbers.clear();
-        self.ends.clear();
+        self.starts.clear();
         self.fingerprints.clear();
     }
 
-    /// Appends a vector.
-    pub fn push(&mut self, vector: &StateVector, fingerprint: u64) {
-        self.numbers.extend_from_slice(vector);
-        self.ends.push(self.numbers.len());
-        self.fingerprints.push(fingerprint);
-    }
-
-    /// Appends a vector of which one number is replaced.
-    pub(super) fn push_changed(
-        &mut self,
-        vector: &StateVector,
-        place: usize,
-        number: u32,
-        fingerprint: u64,
-    ) {
+    /// Appends a vector, and returns its start.
+    #[inline]
+    pub(super) fn push(&mut self, vector: &StateVector, fingerprint: Fingerprint) -> usize {
         let start = self.numbers.len();
-        self.push(vector, fingerprint);
-        self.numbers[start + place] = number;
-    }
-
-    /// Keeps the first `len` vectors.
-    pub(super) fn truncate(&mut self, len: usize) {
-        self.numbers.truncate(match len {
-            0 => 0,
-            len => self.ends[len - 1],
-        });
-        self.ends.truncate(len);
-        self.fingerprints.truncate(len);
+        self.numbers.extend_from_slice(vector);
+        self.starts.push(start);
+        self.fingerprints.push(fingerprint);
+        start
     }
 
     /// A vector and its fingerprint.
-    pub fn get(&self, at: usize) -> (&StateVector, u64) {
-        let start = match at {
-            0 => 0,
-            at => self.ends[at - 1],
-        };
-        (&self.numbers[start..self.ends[at]], self.fingerprints[at])
+    #[inline]
+    pub(super) fn get(&self, at: usize) -> (&StateVector, Fingerprint) {
+        let end = self
+            .starts
+            .get(at + 1)
+            .map_or(self.numbers.len(), |next| *next);
+        (&self.numbers[self.starts[at]..end], self.fingerprints[at])
+    }
+
+    /// Removes the vectors that are not to be kept.
+    pub(super) fn retain(&mut self, mut keeps: impl FnMut(&StateVector, Fingerprint) -> bool) {
+        let all = std::mem::take(self);
+        for (vector, fingerprint) in (0..all.len()).map(|at| all.get(at)) {
+            if keeps(vector, fingerprint) {
+                self.push(vector, fingerprint);
+            }
+        }
     }
 }

@@ -13,11 +13,21 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use quorate_machine::{NodeId, NodeSet};
 
-use super::space::{KINDS, Space, StateVector, each_part};
+use super::memo::WordMap;
+use super::numbers::{
+    self, ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, StateVector, low, widen,
+};
+use super::space::{Space, each_part};
 use crate::permutation::Permutation;
 use crate::signature::Signature;
 
+/// Signatures that are added at once.
+const LANES: usize = 4;
+/// The index of the permutation that changes nothing.
+const IDENTITY: u32 = 0;
+
 /// Memo of permutations and of the images of parts.
+#[derive(Default)]
 pub(super) struct Symmetry {
     /// Classes of symmetric nodes.
     symmetric: Vec<NodeSet>,
@@ -27,13 +37,17 @@ pub(super) struct Symmetry {
     ends: Vec<usize>,
     /// The number of nodes.
     count: usize,
-    /// The signature of each part for each member, part by part.
-    signatures: [Vec<u64>; KINDS],
+    /// The signatures of each part, for the first members, for the next ones, and so on.
+    signatures: Vec<[Vec<[u64; LANES]>; KINDS]>,
+    /// Indices in `permutations`, by the results of comparing the signatures of each pair of members.
+    sortings: WordMap<u32>,
+    /// The pairs of members of one class.
+    pairs: Vec<(usize, usize)>,
     /// Indices in `permutations`, by the image of each member.
-    numbers: HashMap<Box<[u8]>, usize, FixedState>,
+    numbers: HashMap<Box<[u8]>, u32, FixedState>,
     permutations: Vec<Images>,
     /// The numbers of images of parts, for whole state vectors.
-    image_numbers: HashMap<(usize, usize, u32), u32, FixedState>,
+    image_numbers: HashMap<(u32, usize, u32), u32, FixedState>,
     // Buffers that are reused between states.
     sums: Vec<u64>,
     order: Vec<usize>,
@@ -43,82 +57,139 @@ pub(super) struct Symmetry {
 /// A permutation, and the fingerprints of the images of parts. Zero stands for one that is not known yet.
 struct Images {
     permutation: Permutation,
-    is_identity: bool,
+
     fingerprints: [Vec<u64>; KINDS],
 }
 
+impl Images {
+    #[cold]
+    #[inline(never)]
+    fn learn(&mut self, space: &Space<'_>, index: u32, kind: usize, part: u32) -> u64 {
+        let image = match (index, kind) {
+            (IDENTITY, NODE) => low(space.nodes.fingerprint(part)),
+            _ => space
+                .interner()
+                .image_fingerprint(kind, part, &self.permutation),
+        };
+        self.fingerprints[kind].resize(space.count(kind), 0);
+        self.fingerprints[kind][part as usize] = image;
+        image
+    }
+}
+
 impl Symmetry {
-    /// Nothing if no nodes of the world are symmetric.
-    pub(super) fn new(count: usize, symmetric: &[NodeSet]) -> Option<Self> {
-        if symmetric.iter().all(|kind| kind.len() < 2) {
-            return None;
-        }
-        let place = |id: NodeId| usize::try_from(id.0).expect("a node of this world");
-        let (mut members, mut ends) = (Vec::new(), Vec::new());
-        for kind in symmetric {
-            members.extend(kind.iter().map(place));
-            ends.push(members.len());
-        }
-        Some(Self {
+    pub(super) fn new(count: usize, symmetric: &[NodeSet]) -> Self {
+        let mut new = Self {
             symmetric: symmetric.to_vec(),
-            sums: vec![0; members.len()],
-            order: Vec::new(),
-            places: Vec::new(),
-            members,
-            ends,
             count,
-            signatures: Default::default(),
-            numbers: HashMap::default(),
-            permutations: Vec::new(),
-            image_numbers: HashMap::default(),
-        })
+            ..Self::default()
+        };
+        for kind in symmetric {
+            let start = new.members.len();
+            new.members
+                .extend(kind.iter().filter_map(|id| usize::try_from(id.0).ok()));
+            new.ends.push(new.members.len());
+            new.pairs.extend(
+                (start..new.members.len())
+                    .flat_map(|one| (start..one).map(move |other| (other, one))),
+            );
+        }
+        new.signatures
+            .resize_with(new.members.len().div_ceil(LANES), Default::default);
+        new.sums = vec![0; new.signatures.len() * LANES];
+        new.places = new.members.iter().map(|place| short(*place)).collect();
+        new.number();
+        new
     }
 
-    /// The canonical fingerprint of a state whose own is `fingerprint`.
+    /// True if no two nodes are symmetric.
+    pub(super) fn is_trivial(&self) -> bool {
+        self.pairs.is_empty()
+    }
+
+    /// The permutation at an index, unless it changes nothing.
+    pub(super) fn permutation(&self, at: u32) -> Option<&Permutation> {
+        (at != IDENTITY).then(|| &self.permutations[at as usize].permutation)
+    }
+
+    /// A hash that a node of a visited state shares with its images.
+    pub(super) fn class(&self, node: u32) -> u64 {
+        if self.is_trivial() {
+            return node.into();
+        }
+        self.signatures
+            .iter()
+            .flat_map(|of| of[NODE][node as usize])
+            .fold(0, u64::wrapping_add)
+    }
+
+    /// The canonical fingerprint of a state whose own is `fingerprint`, and a permutation that leads to it.
+    #[inline]
     pub(super) fn canonical(
         &mut self,
         space: &Space<'_>,
         vector: &StateVector,
-        fingerprint: u64,
-    ) -> u64 {
+        fingerprint: Fingerprint,
+    ) -> (Fingerprint, u32) {
+        if let Some(permutation) = self.sorting(space, vector) {
+            return (
+                self.image(space, permutation, vector, fingerprint),
+                permutation,
+            );
+        }
         let mut least = None;
-        self.each_candidate(space, vector, fingerprint, |symmetry, permutation| {
+        self.each_candidate(space, vector, fingerprint, &mut |symmetry, permutation| {
             let image = symmetry.image(space, permutation, vector, fingerprint);
-            least = Some(least.map_or(image, |least: u64| least.min(image)));
+            if least.is_none_or(|(least, _)| low(image) < low(least)) {
+                least = Some((image, permutation));
+            }
         });
-        least.unwrap_or(fingerprint)
+        least.expect("there is an order")
     }
 
-    /// The canonical image of a state, and its fingerprint.
+    /// The permutation that sorts the members by their signatures, unless some tie or there are too many.
+    #[inline]
+    pub(super) fn sorting(&mut self, space: &Space<'_>, vector: &StateVector) -> Option<u32> {
+        if self.is_trivial() {
+            return Some(IDENTITY);
+        }
+        self.add_signatures(space, vector);
+        let (mut order, mut ties) = (0, self.pairs.len() > 64);
+        for (one, other) in &self.pairs {
+            order = order << 1 | u64::from(self.sums[*one] < self.sums[*other]);
+            ties |= self.sums[*one] == self.sums[*other];
+        }
+        if ties {
+            return None;
+        }
+        self.sortings.get(&order).copied().or_else(|| {
+            self.each_candidate(space, vector, 0, &mut |symmetry, only| {
+                symmetry.sortings.insert(order, only);
+            });
+            self.sortings.get(&order).copied()
+        })
+    }
+
+    /// The canonical image of a state.
     pub(super) fn canonical_vector(
         &mut self,
         space: &mut Space<'_>,
         vector: &StateVector,
-        fingerprint: u64,
-    ) -> (u64, Vec<u32>) {
-        let mut candidates = Vec::new();
-        self.each_candidate(space, vector, fingerprint, |symmetry, permutation| {
-            candidates.push((
-                symmetry.image(space, permutation, vector, fingerprint),
-                permutation,
-            ));
-        });
-        let least = candidates.iter().map(|(image, _)| *image).min();
-        let least = least.unwrap_or(fingerprint);
-        let images = candidates.into_iter().filter(|(image, _)| *image == least);
-        let vectors = images.map(|(_, permutation)| self.image_vector(space, permutation, vector));
-        (least, vectors.min().unwrap_or_else(|| vector.to_vec()))
+    ) -> Vec<u32> {
+        match self.canonical(space, vector, space.fingerprint(vector)) {
+            (_, IDENTITY) => vector.to_vec(),
+            (_, permutation) => self.image_vector(space, permutation, vector),
+        }
     }
 
-    /// Calls `visit` with permutations, one of which leads to the canonical image.
+    /// Calls `visit` with permutations, one of which leads to the canonical image. The signatures were added.
     fn each_candidate(
         &mut self,
         space: &Space<'_>,
         vector: &StateVector,
-        fingerprint: u64,
-        mut visit: impl FnMut(&mut Self, usize),
+        fingerprint: Fingerprint,
+        visit: &mut dyn FnMut(&mut Self, u32),
     ) {
-        self.add_signatures(space, vector);
         // Sorts each class by signature.
         self.order.clear();
         self.order.extend(0..self.members.len());
@@ -128,35 +199,52 @@ impl Symmetry {
             start = *end;
         }
         let open = self.ties(space, vector, fingerprint);
-        self.permute(&open, 0, &mut visit);
+        self.permute(&open, 0, visit);
     }
 
     /// Sums the signatures of all parts for each member.
     fn add_signatures(&mut self, space: &Space<'_>, vector: &StateVector) {
-        self.sign_new_parts(space);
-        self.sums.fill(0);
-        let width = self.members.len();
-        for (kind, part) in each_part(space.node_count, vector) {
-            let start = part as usize * width;
-            let signatures = &self.signatures[kind][start..start + width];
-            for (sum, signature) in self.sums.iter_mut().zip(signatures) {
-                *sum = sum.wrapping_add(*signature);
-            }
+        if (0..KINDS).any(|kind| self.signatures[0][kind].len() < space.count(kind)) {
+            self.sign_new_parts(space);
+        }
+        let (nodes, environment, envelopes) = space.parts(vector);
+        for (signatures, sums) in self
+            .signatures
+            .iter()
+            .zip(self.sums.as_chunks_mut::<LANES>().0)
+        {
+            let mut sum = signatures[ENVIRONMENT][environment as usize];
+            let mut add = |more: &[u64; LANES]| {
+                (0..LANES).for_each(|lane| sum[lane] = sum[lane].wrapping_add(more[lane]));
+            };
+            nodes
+                .iter()
+                .for_each(|node| add(&signatures[NODE][*node as usize]));
+            envelopes
+                .iter()
+                .for_each(|envelope| add(&signatures[ENVELOPE][*envelope as usize]));
+            *sums = sum;
         }
     }
 
-    /// Computes the signatures of new parts.
+    #[cold]
     fn sign_new_parts(&mut self, space: &Space<'_>) {
-        let width = self.members.len();
-        for kind in 0..KINDS {
-            for part in self.signatures[kind].len() / width..space.count(kind) {
-                let part = u32::try_from(part).expect("fewer than 2^32 parts");
-                for member in &self.members {
-                    let signature = Signature {
-                        kinds: &self.symmetric,
-                        me: NodeId(*member as u64),
+        for (signatures, members) in self.signatures.iter_mut().zip(self.members.chunks(LANES)) {
+            for (kind, known) in signatures.iter_mut().enumerate() {
+                for part in numbers::short(known.len())..numbers::short(space.count(kind)) {
+                    let sign = |member: &usize| {
+                        space.interner().signature(
+                            kind,
+                            part,
+                            &Signature {
+                                kinds: &self.symmetric,
+                                me: NodeId(*member as u64),
+                            },
+                        )
                     };
-                    self.signatures[kind].push(space.interner().signature(kind, part, &signature));
+                    known.push(std::array::from_fn(|lane| {
+                        members.get(lane).map_or(0, sign)
+                    }));
                 }
             }
         }
@@ -167,7 +255,7 @@ impl Symmetry {
         &mut self,
         space: &Space<'_>,
         vector: &StateVector,
-        fingerprint: u64,
+        fingerprint: Fingerprint,
     ) -> Vec<(usize, usize)> {
         let mut open = Vec::new();
         let mut start = 0;
@@ -200,7 +288,7 @@ impl Symmetry {
         &mut self,
         open: &[(usize, usize)],
         at: usize,
-        visit: &mut impl FnMut(&mut Self, usize),
+        visit: &mut dyn FnMut(&mut Self, u32),
     ) {
         let Some((start, end)) = open.first().copied() else {
             // The member at an index of the order is mapped to the node at that index of the class.
@@ -223,7 +311,7 @@ impl Symmetry {
     }
 
     /// The index of the permutation in `places`.
-    fn number(&mut self) -> usize {
+    fn number(&mut self) -> u32 {
         if let Some(known) = self.numbers.get(&*self.places) {
             return *known;
         }
@@ -231,14 +319,12 @@ impl Symmetry {
         for (member, place) in self.members.iter().zip(&self.places) {
             nodes[*member] = NodeId(u64::from(*place));
         }
-        let same = self.members.iter().zip(&self.places);
-        let is_identity = same.clone().all(|(member, place)| short(*member) == *place);
         self.permutations.push(Images {
             permutation: Permutation::new(nodes),
-            is_identity,
+
             fingerprints: Default::default(),
         });
-        let number = self.permutations.len() - 1;
+        let number = numbers::short(self.permutations.len() - 1);
         self.numbers.insert(self.places.clone().into(), number);
         number
     }
@@ -247,37 +333,47 @@ impl Symmetry {
     fn image(
         &mut self,
         space: &Space<'_>,
-        permutation: usize,
+        permutation: u32,
         vector: &StateVector,
-        fingerprint: u64,
-    ) -> u64 {
-        let images = &mut self.permutations[permutation];
-        if images.is_identity {
+        fingerprint: Fingerprint,
+    ) -> Fingerprint {
+        if permutation == IDENTITY {
             return fingerprint;
         }
-        let mut sum = 0_u64;
-        for (kind, part) in each_part(space.node_count, vector) {
-            let fingerprints = &mut images.fingerprints[kind];
-            let place = part as usize;
-            if fingerprints.len() <= place {
-                fingerprints.resize(space.count(kind), 0);
-            }
-            if fingerprints[place] == 0 {
-                fingerprints[place] =
-                    (space.interner()).image_fingerprint(kind, part, &images.permutation);
-            }
-            sum = sum.wrapping_add(fingerprints[place]);
-        }
-        sum
+        let (nodes, environment, envelopes) = space.parts(vector);
+        (self.image_of(space, permutation, NODE, nodes))
+            .wrapping_add(self.image_of(space, permutation, ENVIRONMENT, &[environment]))
+            .wrapping_add(self.image_of(space, permutation, ENVELOPE, envelopes))
+    }
+
+    /// The sum of the fingerprints of the images of some parts.
+    #[inline]
+    pub(super) fn image_of(
+        &mut self,
+        space: &Space<'_>,
+        permutation: u32,
+        kind: usize,
+        parts: &[u32],
+    ) -> Fingerprint {
+        let images = &mut self.permutations[permutation as usize];
+        parts.iter().fold(0, |sum: Fingerprint, part| {
+            let known = images.fingerprints[kind]
+                .get(*part as usize)
+                .filter(|known| **known != 0)
+                .copied();
+            sum.wrapping_add(widen(
+                known.unwrap_or_else(|| images.learn(space, permutation, kind, *part)),
+            ))
+        })
     }
 
     fn image_vector(
         &mut self,
         space: &mut Space<'_>,
-        permutation: usize,
+        permutation: u32,
         vector: &StateVector,
     ) -> Vec<u32> {
-        let images = &self.permutations[permutation];
+        let images = &self.permutations[permutation as usize];
         let node_count = space.node_count;
         let mut image = vec![0; vector.len()];
         for (at, (kind, part)) in each_part(node_count, vector).enumerate() {
@@ -292,7 +388,7 @@ impl Symmetry {
             };
             image[to] = *number;
         }
-        image[node_count + 1..].sort_unstable();
+        space.interner().sort(&mut image[node_count + 1..]);
         image
     }
 }

@@ -1,702 +1,458 @@
-//! Parallel and distributed search.
+//! The search level by level, by one worker or by many, in one process or in several.
 //!
-//! Each worker is an engine of its own. The workers of a process share the set of visited fingerprints. The
-//! worker that adds a fingerprint keeps the state and expands it in the next level, so that states stay near
-//! their siblings, whose parts are in the cache of the same worker.
+//! Each worker is an engine of its own, and the workers of a process share the set of visited keys. The worker that
+//! finds a state expands it, so that it stays near its siblings. One that runs out of states asks the others for
+//! some of theirs (see `exchange.rs`). Each key is owned by one process; the others ask it whether a state is new.
 //!
-//! Each fingerprint is owned by one process. The others ask the owner whether a state is new, with eight
-//! bytes. State vectors are sent only to balance a level (see `exchange.rs`), or with [`Options::exact`]:
-//! then the owner is a single worker, which keeps them.
-//!
-//! A dataflow of the `timely` crate carries the queries and detects when all of a level were answered. Then
-//! the workers exchange reports, and all decide alike whether there is a next level. So the search is
-//! breadth-first as with one worker, with the same counts, verdict and trace.
+//! After each level the workers exchange their tallies, and all decide alike whether there is a next one. So counts,
+//! verdict and trace are the same for any number of them.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::io::BufReader;
+use std::net::{Shutdown, TcpStream};
 use std::ops::ControlFlow;
-use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
-use timely::dataflow::channels::pact::Exchange;
-use timely::dataflow::operators::generic::Operator as _;
-use timely::dataflow::operators::{Input as _, Probe as _};
-use timely::dataflow::{InputHandle, ProbeHandle};
-use timely::worker::Worker;
 
-use super::exchange::{Decoder, Definition, Encoder, Mismatch};
-
-use super::space::{Sink, StateVector};
-use super::table::Shared;
-use super::{
-    Options, Outcome, PartialOutcome, Progress, Search, StateVectors, Stop, Visited, Workers,
-};
+use super::checkpoint::Checkpoint;
+use super::exchange::{Decoder, Encoder, Parcel};
+use super::memo::scale;
+use super::numbers::{Fingerprint, low};
+use super::outcome::{Options, Progress, Stop, Tally, Watch};
+use super::processes::Processes;
+use super::search::Search;
+use super::state_vectors::StateVectors;
+use super::{coverage, frame};
 use crate::world::AnyWorld;
 
-/// States that are looked up together.
-const BATCH: usize = 2_048;
-/// A level is balanced if a worker has more than its share by this fraction and by this number of states.
-const UNEVEN: usize = 16;
-const UNEVEN_MIN: usize = 64;
-/// Longest wait of an idle worker.
-const IDLE_WAIT: Duration = Duration::from_millis(1);
-/// Period of progress reports.
-const PROGRESS_PERIOD: Duration = Duration::from_millis(100);
+/// Chunks that change hands at a time, and queries to one process that are open, at most.
+const CHUNKS_MAX: usize = 128;
 
-/// A message between workers.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Message {
-    to: u64,
-    from: usize,
-    body: Body,
+/// The workers of a search.
+#[derive(Clone, Debug, Default)]
+pub struct Workers {
+    /// Threads of this process; at least one is used. An [exact](Options::exact) search has only one.
+    pub threads: usize,
+    /// The processes, if there are several.
+    pub processes: Option<Processes>,
+    /// A folder in which each complete level is kept, and from which the search resumes, with any number of threads.
+    /// One of another build or world is refused; settings inside machines cannot be seen, so put them in the name of the world.
+    pub checkpoint: Option<PathBuf>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-enum Body {
-    /// Asks which fingerprints are new. Has the state vectors if the owner keeps them.
-    Query(Vec<u64>, Option<EncodedStates>),
-    /// Answers the oldest open query: a bit for each fingerprint, set if it is new.
-    Reply(Vec<u64>),
-    /// States to expand.
-    States(EncodedStates),
-    /// The end of a level.
-    Level(LevelReport),
-    /// The result of a worker.
-    Done(PartialOutcome),
+#[derive(Clone, Serialize, Deserialize)]
+enum Message {
+    /// Asks which keys are new.
+    Query(Vec<Fingerprint>),
+    /// Answers the oldest open query, with indices.
+    New(Vec<usize>),
+    /// Asks for states to expand.
+    Idle,
+    /// Answers that.
+    States(Vec<Parcel>),
+    /// The end of a level, or of the search.
+    Tally(Tally),
+    /// The search cannot go on.
+    Failed(String),
+    /// The connection to the sender's process has ended.
+    Closed,
 }
 
-/// States, and the definitions of the numbers that are new to the receiver.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct EncodedStates {
-    definitions: Vec<Definition>,
-    numbers: Vec<u32>,
-    ends: Vec<u32>,
-    fingerprints: Vec<u64>,
-}
-
-/// The report of a worker at the end of a level.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct LevelReport {
-    /// States that it found.
-    fresh: usize,
-    /// True if a property is violated.
-    violated: bool,
-    /// True if it stopped early.
-    stopped: bool,
-}
-
-impl EncodedStates {
-    fn push(&mut self, vector: &StateVector, fingerprint: u64) {
-        self.numbers.extend_from_slice(vector);
-        let end = u32::try_from(self.numbers.len()).expect("fewer than 2^32 numbers");
-        self.ends.push(end);
-        self.fingerprints.push(fingerprint);
-    }
-}
-
-fn disagree() -> String {
-    "two workers disagree on the behaviour of the world: run the same build everywhere".to_owned()
-}
-
-/// Transfers of states that balance a level: from, to, and number. Empty if it is balanced well enough.
-fn transfers(counts: &[usize]) -> Vec<(usize, usize, usize)> {
-    let total: usize = counts.iter().sum();
-    let share = total.div_ceil(counts.len());
-    let most = counts.iter().copied().max().unwrap_or(0);
-    if most <= share + (share / UNEVEN).max(UNEVEN_MIN) {
-        return Vec::new();
-    }
-    let mut transfers = Vec::new();
-    let mut takers = counts
-        .iter()
-        .map(|count| share.saturating_sub(*count))
-        .enumerate();
-    let (mut to, mut room) = takers.next().unwrap_or((0, 0));
-    for (from, count) in counts.iter().enumerate() {
-        let mut surplus = count.saturating_sub(share);
-        while 0 < surplus {
-            while room == 0 {
-                let Some(next) = takers.next() else {
-                    return transfers;
-                };
-                (to, room) = next;
-            }
-            let moved = surplus.min(room);
-            transfers.push((from, to, moved));
-            surplus -= moved;
-            room -= moved;
-        }
-    }
-    transfers
-}
-
-/// State that the threads of a process share.
+/// The workers of this process, which are numbered from `first`, and the ways to all workers.
 #[derive(Default)]
-struct SharedStatus {
-    unique: AtomicUsize,
-    generated: AtomicUsize,
-    depth: AtomicUsize,
-    queue: AtomicUsize,
-    /// Asks the workers to stop.
-    halt: AtomicBool,
-    /// A worker of this process has stopped early.
-    lost: AtomicBool,
+struct Team {
+    options: Options,
+    first: usize,
+    inboxes: Vec<Sender<(usize, Message)>>,
+    /// The connection to each process but this one.
+    sockets: Vec<Option<Mutex<TcpStream>>>,
+    checkpoint: Option<Checkpoint>,
+    /// States that this process has found.
+    found: AtomicUsize,
+    halts: AtomicBool,
 }
 
-/// Reports the panic of a worker, for which the others would wait for ever.
-struct PanicGuard<'b>(&'b SharedStatus);
+impl Team {
+    fn len(&self) -> usize {
+        self.inboxes.len() * self.sockets.len()
+    }
 
-impl Drop for PanicGuard<'_> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            self.0.lost.store(true, Ordering::Relaxed);
+    /// Sends a message. A receiver that is gone is noticed by [`Message::Failed`] or [`Message::Closed`].
+    fn send(&self, from: usize, to: usize, message: Message) {
+        match &self.sockets[to / self.inboxes.len()] {
+            None => drop(self.inboxes[to - self.first].send((from, message))),
+            Some(socket) => drop(frame::write(
+                &mut *socket.lock().unwrap_or_else(PoisonError::into_inner),
+                &(from, to, message),
+            )),
+        }
+    }
+
+    fn broadcast(&self, from: usize, message: &Message) {
+        (0..self.len()).for_each(|to| self.send(from, to, message.clone()));
+    }
+
+    /// Hands the messages of another process to their receivers.
+    fn listen(&self, process: usize, socket: &TcpStream) {
+        let (mut socket, threads) = (BufReader::new(socket), self.inboxes.len());
+        while let Ok((from, to, message)) = frame::read::<(usize, usize, Message)>(&mut socket) {
+            self.send(from % self.len(), self.first + to % threads, message);
+        }
+        for from in process * threads..(process + 1) * threads {
+            (0..threads).for_each(|to| self.send(from, self.first + to, Message::Closed));
+        }
+    }
+
+    /// Runs a worker. If it fails or panics, the others do not wait for it.
+    fn work(
+        &self,
+        me: usize,
+        search: &mut Search<'_>,
+        inbox: Receiver<(usize, Message)>,
+        watch: &mut Watch<'_>,
+    ) -> Result<Tally, String> {
+        let peers = (0..self.len()).map(|_| Peer::default()).collect();
+        let mut worker = Worker {
+            team: self,
+            me,
+            search,
+            inbox,
+            peers,
+            is_asking: false,
+        };
+        let result = catch_unwind(AssertUnwindSafe(|| worker.run(watch))).unwrap_or_else(|panic| {
+            self.broadcast(me, &Message::Failed("a worker panicked".into()));
+            self.close();
+            resume_unwind(panic)
+        });
+        result.inspect_err(|reason| self.broadcast(me, &Message::Failed(reason.clone())))
+    }
+
+    fn close(&self) {
+        for socket in self.sockets.iter().flatten() {
+            let _ = socket.lock().map(|socket| socket.shutdown(Shutdown::Write));
         }
     }
 }
 
-pub(super) fn search_together(
-    world: &Arc<AnyWorld>,
+/// Searches a world. Returns the tally of all workers, and the search of the first one here.
+pub(super) fn run<'w>(
+    world: &'w AnyWorld,
     options: Options,
     workers: &Workers,
-    watch: &mut dyn FnMut(&Progress) -> ControlFlow<()>,
-) -> Result<Outcome, String> {
-    // Evaluates the joint result and finds the trace.
-    let mut tracer = Search::new(world, options);
-    let (builders, others) = match &workers.processes {
-        None => timely::CommunicationConfig::Process(workers.threads.max(1)).try_build()?,
-        Some(processes) => processes.connect(world.name(), workers.threads.max(1))?,
-    };
-    // With whole state vectors, each worker keeps its own set.
-    let sharers = if options.exact {
+    watch: &mut Watch<'_>,
+) -> Result<(Tally, Search<'w>), String> {
+    let special = [
+        options.exact,
+        workers.processes.is_some(),
+        workers.checkpoint.is_some(),
+    ];
+    if special.into_iter().filter(|is_set| *is_set).count() > 1 {
+        return Err("choose one of an exact search, several processes and checkpoints".into());
+    }
+    let threads = if options.exact {
         1
     } else {
         workers.threads.max(1)
     };
-    let fingerprints = Arc::new(Shared::default());
-    let status = Arc::new(SharedStatus::default());
-    let (result, results) = mpsc::channel();
-    let (job, worker_status) = (Arc::clone(world), Arc::clone(&status));
-    let guards = timely::execute::execute_from(
-        builders,
-        others,
-        timely::WorkerConfig::default(),
-        move |worker| {
-            let _guard = PanicGuard(&worker_status);
-            let mut searcher = SearchWorker::new(&job, options, sharers, &worker_status, worker);
-            if !options.exact {
-                searcher.search.visited = Visited::Shared(Arc::clone(&fingerprints), sharers);
-            }
-            let found = searcher.run(worker);
-            let is_lost = found.is_err();
-            // The receiver may be gone after an error of its own.
-            let _ = result.send(found);
-            if is_lost {
-                // No other thread waits for this one.
-                worker_status.lost.store(true, Ordering::Relaxed);
-            }
-        },
-    )?;
-    let found = loop {
-        match results.recv_timeout(PROGRESS_PERIOD) {
-            Ok(found) => break found,
-            Err(mpsc::RecvTimeoutError::Disconnected) => {
-                return Err("every worker stopped before it had a result".to_owned());
-            }
-            Err(mpsc::RecvTimeoutError::Timeout) => {
-                let of = |number: &AtomicUsize| number.load(Ordering::Relaxed);
-                let progress = Progress {
-                    unique: of(&status.unique),
-                    generated: of(&status.generated),
-                    depth: of(&status.depth),
-                    queue: of(&status.queue),
-                    elapsed: tracer.started.elapsed(),
-                };
-                if watch(&progress).is_break() {
-                    status.halt.store(true, Ordering::Relaxed);
-                }
-            }
-        }
+    let sockets = workers
+        .processes
+        .as_ref()
+        .map_or(Ok(vec![None]), |all| all.connect(world.name(), threads))?;
+    let writer = |socket: &TcpStream| {
+        socket
+            .try_clone()
+            .map(Mutex::new)
+            .map_err(|error| format!("cannot talk to the others: {error}"))
     };
-    for worker in guards.join() {
-        worker?;
+    let (inboxes, mut receivers): (Vec<_>, Vec<_>) = (0..threads).map(|_| channel()).unzip();
+    let team = &Team {
+        options,
+        first: threads * sockets.iter().take_while(|socket| socket.is_some()).count(),
+        inboxes,
+        sockets: sockets
+            .iter()
+            .map(|socket| socket.as_ref().map(writer).transpose())
+            .collect::<Result<_, _>>()?,
+        checkpoint: workers
+            .checkpoint
+            .as_ref()
+            .map(|folder| Checkpoint::open(folder, world))
+            .transpose()?,
+        ..Team::default()
+    };
+    let mut search = Search::new(world, options, threads);
+    let wants_trace = options.stop == Stop::AtViolation && !options.without_trace;
+    if wants_trace
+        && team.len() == 1
+        && team.checkpoint.is_none()
+        && search.space.takes_single_steps()
+    {
+        search.expanded = Some(Vec::new());
     }
-    let mut parts = found?.into_iter();
-    let first = parts.next().ok_or("there are no workers")?;
-    let whole = parts.fold(first, PartialOutcome::join);
-    Ok(whole.complete(world, &mut tracer))
-}
-
-/// Successors by owner.
-struct Buffers {
-    by_owner: Vec<Buffer>,
-    recent: Vec<u64>,
-    /// The one buffer in use if owners depend on canonical fingerprints, which are computed later.
-    only: Option<usize>,
-}
-
-/// Successors that wait to be looked up.
-#[derive(Default)]
-struct Buffer {
-    vectors: StateVectors,
-    /// Their canonical fingerprints, if these differ from their own.
-    keys: Vec<u64>,
-}
-
-/// The owner of a fingerprint.
-#[inline]
-fn owner(key: u64, owners: usize) -> usize {
-    // The upper bits choose the slot in the table.
-    (((key & 0xffff_ffff) * owners as u64) >> 32) as usize
-}
-
-impl Sink for Buffers {
-    #[inline]
-    fn accepts(&mut self, fingerprint: u64) -> bool {
-        super::not_recent(&mut self.recent, fingerprint)
-    }
-
-    #[inline]
-    fn buffer(&mut self, fingerprint: u64) -> &mut StateVectors {
-        let at = match self.only {
-            Some(at) => at,
-            None => owner(fingerprint, self.by_owner.len()),
-        };
-        &mut self.by_owner[at].vectors
-    }
-}
-
-/// One worker.
-struct SearchWorker<'w> {
-    search: Search<'w>,
-    me: usize,
-    /// The number of consecutive workers that own fingerprints together.
-    sharers: usize,
-    buffers: Buffers,
-    /// Open queries to each owner, oldest first.
-    queried: Vec<VecDeque<StateVectors>>,
-    encoders: Vec<Encoder>,
-    decoders: Vec<Decoder>,
-    inbox: Rc<RefCell<VecDeque<Message>>>,
-    /// Reports of each worker, oldest first. A fast worker may have sent that of the next level.
-    reports: Vec<VecDeque<LevelReport>>,
-    done: Vec<PartialOutcome>,
-    status: &'w SharedStatus,
-    /// The numbers of states and transitions that were added to `status`.
-    published: (usize, usize),
-}
-
-type Outgoing = InputHandle<u64, timely::container::CapacityContainerBuilder<Vec<Message>>>;
-
-impl<'w> SearchWorker<'w> {
-    fn new(
-        world: &'w AnyWorld,
-        options: Options,
-        sharers: usize,
-        status: &'w SharedStatus,
-        worker: &Worker,
-    ) -> Self {
-        let peers = worker.peers();
-        let owners = peers / sharers;
-        // Budgets are divided among the workers.
-        let options = Options {
-            states_max: options.states_max.map(|most| most.div_ceil(peers)),
-            memory: options.memory.map(|most| most / sharers),
-            ..options
-        };
-        let mut search = Search::new(world, options);
-        let (initial, _) = search.space.initial();
-        let me = worker.index();
-        let mut buffers = Vec::new();
-        buffers.resize_with(owners, Buffer::default);
-        Self {
-            me,
-            sharers,
-            buffers: Buffers {
-                by_owner: buffers,
-                recent: std::mem::take(&mut search.batch.recent),
-                only: search.symmetry.is_some().then_some(me / sharers),
-            },
-            queried: (0..owners).map(|_| VecDeque::new()).collect(),
-            encoders: (0..peers)
-                .map(|_| Encoder::new(&search.space, &initial))
-                .collect(),
-            decoders: (0..peers).map(|_| Decoder::default()).collect(),
-            inbox: Rc::default(),
-            reports: vec![VecDeque::new(); peers],
-            done: Vec::new(),
-            search,
-            status,
-            published: (0, 0),
+    let tally = std::thread::scope(|scope| {
+        for (process, socket) in sockets.iter().enumerate() {
+            if let Some(socket) = socket {
+                scope.spawn(move || team.listen(process, socket));
+            }
         }
-    }
-
-    /// The results of all workers.
-    fn run(mut self, worker: &mut Worker) -> Result<Vec<PartialOutcome>, String> {
-        let mut input: Outgoing = InputHandle::new();
-        let probe = ProbeHandle::new();
-        let inbox = Rc::clone(&self.inbox);
-        worker.dataflow(|scope| {
-            let messages = scope.input_from(&mut input);
-            let sink = messages
-                .unary::<timely::container::CapacityContainerBuilder<Vec<()>>, _, _, _>(
-                    Exchange::new(|message: &Message| message.to),
-                    "deliver",
-                    |_, _| {
-                        move |input, _output| {
-                            input.for_each(|_, data| inbox.borrow_mut().extend(data.drain(..)));
-                        }
-                    },
+        let inbox = receivers.remove(0);
+        for (me, inbox) in (team.first + 1..).zip(receivers) {
+            let table = Arc::clone(&search.table);
+            let started = std::thread::Builder::new().spawn_scoped(scope, move || {
+                let mut search = Search::new(world, options, threads);
+                search.table = table;
+                team.work(me, &mut search, inbox, &mut |_| ControlFlow::Continue(()))
+            });
+            if let Err(error) = started {
+                team.broadcast(
+                    me,
+                    &Message::Failed(format!("cannot start a thread: {error}; use fewer workers")),
                 );
-            sink.probe_with(&probe);
-        });
-        let found = self.levels(worker, &mut input, &probe);
-        if found.is_err() {
-            // The others may be gone too: this worker must not wait for them.
-            for dataflow in worker.installed_dataflows() {
-                worker.drop_dataflow(dataflow);
             }
         }
-        found
-    }
+        let tally = team.work(team.first, &mut search, inbox, watch);
+        team.close();
+        tally
+    });
+    Ok((tally?, search))
+}
 
-    fn levels(
-        &mut self,
-        worker: &mut Worker,
-        input: &mut Outgoing,
-        probe: &ProbeHandle<u64>,
-    ) -> Result<Vec<PartialOutcome>, String> {
-        let peers = self.encoders.len();
-        let (vector, fingerprint) = self.search.space.initial();
-        let search = &mut self.search;
-        let key = super::canonical_key(&search.space, &mut search.symmetry, &vector, fingerprint);
-        if owner(key, self.queried.len()) * self.sharers == self.me {
-            search.generated = 1;
-            search.accept(&vector, fingerprint, key);
-        }
-        search.next_level();
-        let mut stopped = false;
-        while self.begin_level(worker, input, probe, stopped)? {
-            self.search.depth += 1;
-            stopped = self.expand(worker, input)?;
-            if self.queried.len() > 1 {
-                // First all queries arrive, then all replies.
-                self.synchronize(worker, input, probe)?;
-                self.synchronize(worker, input, probe)?;
-            }
-            self.search.next_level();
-        }
-        self.search.waiting += self.search.waiting_in_level();
-        let part = self.search.partial_outcome();
-        self.broadcast(input, &Body::Done(part));
-        self.synchronize(worker, input, probe)?;
-        if self.done.len() < peers {
-            return Err("another worker gave up".to_owned());
-        }
-        Ok(std::mem::take(&mut self.done))
-    }
+/// The dealings with one other worker.
+#[derive(Default)]
+struct Peer {
+    /// The states of open queries, oldest first.
+    queried: VecDeque<StateVectors>,
+    encoder: Option<Encoder>,
+    decoder: Decoder,
+    /// Its tallies, oldest first: it may be a level ahead.
+    tallies: VecDeque<Tally>,
+    is_gone: bool,
+}
 
-    /// Exchanges reports on the last level and balances the next one. False if there is none.
-    fn begin_level(
-        &mut self,
-        worker: &mut Worker,
-        input: &mut Outgoing,
-        probe: &ProbeHandle<u64>,
-        stopped: bool,
-    ) -> Result<bool, String> {
-        let report = LevelReport {
-            fresh: self.search.waiting_in_level(),
-            violated: self.search.evaluator.violated,
-            stopped,
-        };
-        self.broadcast(input, &Body::Level(report));
-        self.synchronize(worker, input, probe)?;
-        let all = self.reports.iter_mut().map(VecDeque::pop_front);
-        let all: Option<Vec<LevelReport>> = all.collect();
-        let all = all.ok_or("another worker gave up")?;
-        let stops = self.search.options.stop != Stop::Never;
-        let is_over = all.iter().all(|report| report.fresh == 0)
-            || all.iter().any(|report| report.stopped)
-            || stops && all.iter().any(|report| report.violated);
-        if is_over {
-            return Ok(false);
-        }
-        let transfers = transfers(&all.iter().map(|report| report.fresh).collect::<Vec<_>>());
-        if !transfers.is_empty() {
-            for (from, to, count) in transfers {
-                if from == self.me {
-                    self.transfer(input, to, count);
-                }
-            }
-            self.synchronize(worker, input, probe)?;
-        }
-        Ok(true)
-    }
+struct Worker<'a, 'w> {
+    team: &'a Team,
+    me: usize,
+    search: &'a mut Search<'w>,
+    inbox: Receiver<(usize, Message)>,
+    peers: Vec<Peer>,
+    is_asking: bool,
+}
 
-    /// Sends the last `count` states of the level to another worker, except those on disk.
-    fn transfer(&mut self, input: &mut Outgoing, to: usize, count: usize) {
-        let start = self.search.level.len().saturating_sub(count);
-        let mut states = EncodedStates::default();
-        for at in start..self.search.level.len() {
-            let (vector, fingerprint) = self.search.level.get(at);
-            states.push(vector, fingerprint);
-            self.encoders[to].define(&self.search.space, vector);
-            if states.fingerprints.len() == BATCH {
-                states.definitions = std::mem::take(&mut self.encoders[to].definitions);
-                let full = std::mem::take(&mut states);
-                self.send(input, to, Body::States(full));
-            }
+impl Worker<'_, '_> {
+    fn run(&mut self, watch: &mut Watch<'_>) -> Result<Tally, String> {
+        let Team {
+            options,
+            checkpoint,
+            ..
+        } = self.team;
+        if self.me == 0
+            && !checkpoint
+                .as_ref()
+                .map_or(Ok(false), |it| it.resume(self.search))?
+        {
+            self.search.begin();
+            self.visit()?;
         }
-        self.search.level.truncate(start);
-        states.definitions = std::mem::take(&mut self.encoders[to].definitions);
-        self.send(input, to, Body::States(states));
-    }
-
-    /// Expands the level. True if the search stopped before its end.
-    fn expand(&mut self, worker: &mut Worker, input: &mut Outgoing) -> Result<bool, String> {
-        while !self.search.level.is_empty() || self.search.fetch() {
-            for at in 0..self.search.level.len() {
-                if self.search.is_over_budget() || self.status.halt.load(Ordering::Relaxed) {
-                    self.look_up(input, 0)?;
-                    self.search.waiting += self.search.waiting_in_level() - at;
-                    return Ok(true);
-                }
-                let (vector, fingerprint) = self.search.level.get(at);
-                self.search.generated +=
-                    self.search
-                        .space
-                        .expand(vector, fingerprint, &mut self.buffers);
-                if self.look_up(input, BATCH)? {
-                    self.publish_progress(self.search.waiting_in_level() - at);
-                    worker.step();
-                    self.receive(input)?;
-                    self.search.spill();
-                }
-            }
-            self.look_up(input, 0)?;
-            self.search.level.clear();
+        let mut all = self.end_level()?;
+        let (started, resumed) = (Instant::now(), all.unique.saturating_sub(1));
+        self.search.tally.depth = all.depth;
+        if all.depth == 0 {
+            self.save()?;
         }
-        self.search.check_disk()?;
-        Ok(false)
-    }
-
-    /// Looks up own successors, and queries the owners of others, in buffers of more than `most` states. True
-    /// if there were any.
-    fn look_up(&mut self, input: &mut Outgoing, most: usize) -> Result<bool, String> {
-        let here = self.me / self.sharers;
-        let is_due = |buffer: &Buffer| most < buffer.vectors.len();
-        let mut any = is_due(&self.buffers.by_owner[here]);
-        if any {
-            self.look_up_own(here)?;
-        }
-        for owner in 0..self.queried.len() {
-            if owner != here && is_due(&self.buffers.by_owner[owner]) {
-                self.query(input, owner);
-                any = true;
-            }
-        }
-        Ok(any)
-    }
-
-    fn look_up_own(&mut self, here: usize) -> Result<(), String> {
-        let own = &mut self.buffers.by_owner[here].vectors;
-        std::mem::swap(&mut self.search.batch.vectors, own);
-        let mut vectors = self.search.take_batch();
-        let mut keys = std::mem::take(&mut self.search.keys);
-        if self.buffers.only.is_some() && self.queried.len() > 1 {
-            let all = std::mem::take(&mut vectors);
-            for (at, key) in std::mem::take(&mut keys).into_iter().enumerate() {
-                let (vector, fingerprint) = all.get(at);
-                let owner = owner(key, self.queried.len());
-                let (vectors, keys) = if owner == here {
-                    (&mut vectors, &mut keys)
-                } else {
-                    let buffer = &mut self.buffers.by_owner[owner];
-                    (&mut buffer.vectors, &mut buffer.keys)
+        let properties = self.search.space.interner().world.properties();
+        while all.waiting > 0
+            && !all.is_halted
+            && (options.stop == Stop::Never || all.violation(properties).is_none())
+        {
+            self.search.tally.depth += 1;
+            let (team, before) = (self.team, self.team.found.load(Relaxed));
+            self.expand(&mut || {
+                let unique = all.unique + (team.found.load(Relaxed) - before) * team.sockets.len();
+                let progress = Progress {
+                    unique,
+                    resumed,
+                    depth: all.depth + 1,
+                    elapsed: started.elapsed(),
                 };
-                vectors.push(vector, fingerprint);
-                keys.push(key);
+                watch(&progress).is_break() || options.states_max.is_some_and(|most| most <= unique)
+            })?;
+            all = self.end_level()?;
+            if !all.is_halted {
+                self.save()?;
             }
         }
-        if self.search.space.rules.has_boundary {
-            self.search.keep_within(&mut vectors, &mut keys);
-        }
-        let are_new = self.add(&keys, &vectors);
-        self.keep(&vectors, &are_new)?;
-        vectors.clear();
-        self.search.batch.vectors = vectors;
-        self.search.keys = keys;
-        Ok(())
+        self.gather(true)
     }
 
-    fn query(&mut self, input: &mut Outgoing, owner: usize) {
-        let mut buffer = std::mem::take(&mut self.buffers.by_owner[owner]);
-        if self.buffers.only.is_none() {
-            buffer.keys.clone_from(&buffer.vectors.fingerprints);
-        }
-        if self.search.space.rules.has_boundary {
-            self.search
-                .keep_within(&mut buffer.vectors, &mut buffer.keys);
-        }
-        let states = self.search.options.exact.then(|| {
-            let mut states = EncodedStates::default();
-            for at in 0..buffer.vectors.len() {
-                let (vector, fingerprint) = buffer.vectors.get(at);
-                self.encoders[owner].define(&self.search.space, vector);
-                states.push(vector, fingerprint);
-            }
-            states.definitions = std::mem::take(&mut self.encoders[owner].definitions);
-            states
-        });
-        self.queried[owner].push_back(buffer.vectors);
-        // Of the workers that share the set, the one with our index.
-        let to = owner * self.sharers + self.me % self.sharers;
-        self.send(input, to, Body::Query(buffer.keys, states));
-    }
-
-    fn send(&self, input: &mut Outgoing, to: usize, body: Body) {
-        input.send(Message {
-            to: to as u64,
-            from: self.me,
-            body,
-        });
-        input.flush();
-    }
-
-    fn broadcast(&self, input: &mut Outgoing, body: &Body) {
-        for to in 0..self.encoders.len() {
-            self.send(input, to, body.clone());
-        }
-    }
-
-    /// Waits until all workers are here and have processed everything that was sent before.
-    fn synchronize(
-        &mut self,
-        worker: &mut Worker,
-        input: &mut Outgoing,
-        probe: &ProbeHandle<u64>,
-    ) -> Result<(), String> {
-        let next = *input.time() + 1;
-        input.advance_to(next);
-        input.flush();
-        while probe.less_than(&next) {
-            if self.status.lost.load(Ordering::Relaxed) {
-                return Err("another worker was lost".to_owned());
-            }
-            worker.step_or_park(Some(IDLE_WAIT));
-            self.receive(input)?;
-        }
-        self.receive(input)
-    }
-
-    /// Processes the messages that arrived.
-    fn receive(&mut self, input: &mut Outgoing) -> Result<(), String> {
-        loop {
-            let Some(message) = self.inbox.borrow_mut().pop_front() else {
-                return Ok(());
-            };
-            match message.body {
-                Body::Query(keys, states) => {
-                    let reply = self.reply(message.from, &keys, states)?;
-                    self.send(input, message.from, Body::Reply(reply));
-                }
-                Body::Reply(are_new) => {
-                    let queried = self.queried[message.from / self.sharers].pop_front();
-                    self.keep(&queried.ok_or_else(disagree)?, &are_new)?;
-                }
-                Body::States(states) => {
-                    let vectors = self.unpack(message.from, &states)?;
-                    for at in 0..vectors.len() {
-                        let (vector, fingerprint) = vectors.get(at);
-                        self.search.level.push(vector, fingerprint);
-                    }
-                }
-                Body::Level(report) => self.reports[message.from].push_back(report),
-                Body::Done(part) => self.done.push(part),
-            }
-        }
-    }
-
-    fn reply(
-        &mut self,
-        from: usize,
-        keys: &[u64],
-        states: Option<EncodedStates>,
-    ) -> Result<Vec<u64>, String> {
-        let vectors = match states {
-            Some(states) => self.unpack(from, &states)?,
-            None => StateVectors::default(),
+    fn save(&mut self) -> Result<(), String> {
+        let Some(checkpoint) = &self.team.checkpoint else {
+            return Ok(());
         };
-        Ok(self.add(keys, &vectors))
-    }
-
-    /// Adds states to the visited ones. Returns a bit for each, set if it is new.
-    fn add(&mut self, keys: &[u64], vectors: &StateVectors) -> Vec<u64> {
-        if let Visited::Shared(fingerprints, _) = &self.search.visited {
-            return fingerprints.insert_all(keys);
-        }
-        let mut are_new = vec![0; keys.len().div_ceil(64)];
-        for (at, key) in keys.iter().enumerate() {
-            let (vector, fingerprint) = vectors.get(at);
-            are_new[at / 64] |=
-                u64::from(self.search.insert(vector, fingerprint, *key)) << (at % 64);
-        }
-        are_new
-    }
-
-    /// Visits the states whose bit is set.
-    fn keep(&mut self, vectors: &StateVectors, are_new: &[u64]) -> Result<(), String> {
-        if are_new.len() != vectors.len().div_ceil(64) {
-            return Err(disagree());
-        }
-        for at in 0..vectors.len() {
-            if are_new[at / 64] >> (at % 64) & 1 == 1 {
-                let (vector, fingerprint) = vectors.get(at);
-                self.search.push_new(vector, fingerprint);
-            }
+        checkpoint.save(self.me, self.search)?;
+        let saved = self.gather(true)?;
+        if self.me == 0 {
+            checkpoint.commit(self.peers.len(), &saved)?;
         }
         Ok(())
     }
 
-    /// Translates the states of another worker into our numbers.
-    fn unpack(&mut self, from: usize, states: &EncodedStates) -> Result<StateVectors, String> {
-        let space = &mut self.search.space;
-        let decoder = &mut self.decoders[from];
-        for definition in &states.definitions {
-            decoder
-                .define(space, definition)
-                .map_err(|Mismatch| disagree())?;
-        }
-        let mut vectors = StateVectors::default();
-        let mut start = 0;
-        for (end, fingerprint) in states.ends.iter().zip(&states.fingerprints) {
-            let end = *end as usize;
-            let theirs = states.numbers.get(start..end).unwrap_or_default();
-            let begin = vectors.numbers.len();
-            let vector = decoder.translate(space.node_count, theirs, &mut vectors.numbers);
-            vector.map_err(|Mismatch| disagree())?;
-            if space.fingerprint(&vectors.numbers[begin..]) != *fingerprint {
-                return Err(disagree());
+    /// Expands the states of this level, and then those that the others can spare.
+    fn expand(&mut self, halts: &mut dyn FnMut() -> bool) -> Result<(), String> {
+        let (me, count) = (self.me, self.peers.len());
+        let mut others = (1..count).map(|after| (me + after) % count).peekable();
+        loop {
+            if self.search.level.states() == 0 {
+                let Some(&other) = others.peek() else {
+                    return Ok(());
+                };
+                self.is_asking = true;
+                self.team.send(me, other, Message::Idle);
+                self.wait_for(other, |this| !this.is_asking)?;
+                others.next_if(|_| self.search.level.states() == 0);
+            } else if self.team.halts.load(Relaxed) || halts() {
+                self.team.halts.store(true, Relaxed);
+                self.search.tally.is_halted = true;
+                return Ok(());
+            } else if let Some(chunk) = self.search.level.take(0)? {
+                let before = self.search.tally.unique;
+                self.search.expand(&chunk);
+                self.visit()?;
+                while let Ok((from, message)) = self.inbox.try_recv() {
+                    self.receive(from, message)?;
+                }
+                self.team
+                    .found
+                    .fetch_add(self.search.tally.unique - before, Relaxed);
             }
-            vectors.ends.push(vectors.numbers.len());
-            vectors.fingerprints.push(*fingerprint);
-            start = end;
         }
-        Ok(vectors)
     }
 
-    fn publish_progress(&mut self, waiting: usize) {
-        let (unique, generated) = (self.search.unique, self.search.generated);
-        let add = |to: &AtomicUsize, more| to.fetch_add(more, Ordering::Relaxed);
-        add(&self.status.unique, unique - self.published.0);
-        add(&self.status.generated, generated - self.published.1);
-        self.published = (unique, generated);
-        self.status
-            .depth
-            .store(self.search.depth, Ordering::Relaxed);
-        let queue = self.search.progress(waiting).queue * self.encoders.len();
-        self.status.queue.store(queue, Ordering::Relaxed);
+    /// Visits the states of the batch that this process owns, and asks for the others.
+    fn visit(&mut self) -> Result<(), String> {
+        let (threads, processes) = (self.team.inboxes.len(), self.team.sockets.len());
+        for owner in (0..processes).filter(|owner| *owner != self.team.first / threads) {
+            let (to, mut theirs) = (owner * threads + self.me % threads, StateVectors::default());
+            self.search.batch.retain(|vector, key| {
+                let is_theirs = scale(low(key >> 64), processes) == owner;
+                if is_theirs {
+                    theirs.push(vector, key);
+                }
+                !is_theirs
+            });
+            self.team
+                .send(self.me, to, Message::Query(theirs.fingerprints.clone()));
+            self.peers[to].queried.push_back(theirs);
+            self.wait_for(to, |this| this.peers[to].queried.len() < CHUNKS_MAX)?;
+        }
+        self.search.visit();
+        Ok(())
+    }
+
+    /// Waits until all workers have ended the level, and returns their joint tally.
+    fn end_level(&mut self) -> Result<Tally, String> {
+        for other in 0..self.peers.len() {
+            self.wait_for(other, |this| this.peers[other].queried.is_empty())?;
+        }
+        // The next level must not be given to a worker that is still in this one.
+        self.search.tally.waiting = self.search.level.states() + self.search.next.states();
+        let all = self.gather(false)?;
+        self.search.next_level();
+        // Nor must a worker ask for it too early.
+        self.gather(false).map(|_| all)
+    }
+
+    fn gather(&mut self, with_coverage: bool) -> Result<Tally, String> {
+        let mut own = self.search.tally.clone();
+        own.sizes = self.search.space.sizes();
+        if with_coverage {
+            own.coverage = coverage::join(own.coverage, self.search.space.coverage());
+        }
+        let mut all = Tally::new(own.decided.len());
+        // To the other processes first: this one closes its connections when it has the last tallies.
+        let (count, end) = (self.peers.len(), self.team.first + self.team.inboxes.len());
+        (end..end + count).for_each(|to| {
+            self.team
+                .send(self.me, to % count, Message::Tally(own.clone()));
+        });
+        for other in 0..count {
+            self.wait_for(other, |this| !this.peers[other].tallies.is_empty())?;
+            all = self.peers[other]
+                .tallies
+                .pop_front()
+                .into_iter()
+                .fold(all, Tally::join);
+        }
+        Ok(all)
+    }
+
+    /// Serves all workers until one has done its part.
+    fn wait_for(&mut self, other: usize, is_done: impl Fn(&Self) -> bool) -> Result<(), String> {
+        while !is_done(self) {
+            if self.peers[other].is_gone {
+                return Err(
+                    "another process is lost, and its states with it: start all of them again"
+                        .into(),
+                );
+            }
+            let (from, message) = self.inbox.recv().expect("the team has a sender");
+            self.receive(from, message)?;
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, from: usize, message: Message) -> Result<(), String> {
+        let (search, peer) = (&mut *self.search, &mut self.peers[from]);
+        match message {
+            Message::Query(keys) => {
+                self.team
+                    .send(self.me, from, Message::New(search.table.insert(&keys)));
+            }
+            Message::New(new) => {
+                let queried = peer
+                    .queried
+                    .pop_front()
+                    .filter(|queried| new.iter().all(|at| *at < queried.len()));
+                search.keep(
+                    &queried.ok_or("another process answers what was not asked")?,
+                    &new,
+                );
+            }
+            Message::Idle => {
+                let chunks = search.level.chunks().len();
+                let spare = if search.tally.is_halted {
+                    0
+                } else {
+                    (chunks / 2).min(CHUNKS_MAX)
+                };
+                let mut parcels = Vec::new();
+                while let Some(chunk) = search.level.take(chunks - spare)? {
+                    let encoder = peer
+                        .encoder
+                        .get_or_insert_with(|| Encoder::new(&mut search.space));
+                    parcels.push(encoder.pack(&search.space, chunk));
+                }
+                self.team.send(self.me, from, Message::States(parcels));
+            }
+            Message::States(parcels) => {
+                for parcel in &parcels {
+                    peer.decoder
+                        .unpack(&mut search.space, parcel, &mut search.level)?;
+                }
+                search.level.seal();
+                self.is_asking = false;
+            }
+            Message::Tally(tally) => peer.tallies.push_back(tally),
+            Message::Failed(reason) => return Err(reason),
+            Message::Closed => peer.is_gone = true,
+        }
+        Ok(())
     }
 }

@@ -133,7 +133,7 @@ impl History {
         for event in self.calls.events() {
             if event.id() != id {
                 let kept = rest.record(event.clone());
-                debug_assert!(kept.is_ok(), "a part of a history is one");
+                assert!(kept.is_ok(), "a part of a history is one");
             } else if let histories::Event::Called(_, RegisterCall::Put(Some(value))) = event {
                 self.refused.push(value.clone());
                 self.refused.sort_unstable();

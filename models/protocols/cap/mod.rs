@@ -1,6 +1,6 @@
 //! Worlds, properties and mutants of [`quorate_protocols::storage::cap`].
 
-use quorate_protocols::storage::cap::{Call, Cap, Event, Level, Message, Setting, Tag};
+use quorate_protocols::storage::cap::{Call, Cap, Event, Level, Message, Setting, Tag, Version};
 
 use quorate_checker::state::Client;
 use quorate_checker::world::AnyWorld;
@@ -75,6 +75,10 @@ fn machines(nodes: usize, setting: Setting, make: Make<'_, Cap>) -> Vec<Variant<
     members.iter().map(|me| make(machine(me))).collect()
 }
 
+fn tagged(version: &Version) -> (Tag, Option<String>) {
+    (version.tag, version.value.clone())
+}
+
 /// A world without faults and with one property: [`ONE_VALUE`].
 fn world(
     nodes: usize,
@@ -90,7 +94,20 @@ fn world(
         let calls: Vec<Call> = calls.map(|(letter, id)| call(letter, id, KEY)).collect();
         world = world.client(calls);
     }
-    world.always(ONE_VALUE, properties::a_tag_names_one_value)
+    world.always_one_value(
+        ONE_VALUE,
+        |disk| disk.versions.values().map(tagged).collect(),
+        |message| match message {
+            Message::Answer { version, .. } | Message::Store { version, .. } => {
+                vec![tagged(version)]
+            }
+            Message::Spread { versions } => versions
+                .iter()
+                .map(|(_, version)| tagged(version))
+                .collect(),
+            Message::Query { .. } | Message::Stored { .. } | Message::Behind { .. } => Vec::new(),
+        },
+    )
 }
 
 /// Adds [`CALLS_RETURN`].

@@ -1,6 +1,5 @@
 //! Properties of the CAP store.
 
-use quorate_protocols::storage::cap::Message;
 use quorate_protocols::values::clock::Stamp;
 
 use super::{KEY, Model, ROUNDS, State, recovering};
@@ -95,27 +94,6 @@ pub(crate) fn all_are_equal(state: &State<'_>) -> bool {
     let mut versions = state.running().map(|(_, node)| &node.durable.versions);
     let first = versions.next();
     versions.all(|other| Some(other) == first)
-}
-
-pub(super) fn a_tag_names_one_value(state: &State<'_>) -> bool {
-    let on_disks = state.disks().flat_map(|(_, disk)| disk.versions.values());
-    let sent = state.messages().flat_map(|sent| {
-        let (one, many) = match sent.message {
-            Message::Answer { version, .. } | Message::Store { version, .. } => {
-                (Some(version), &[][..])
-            }
-            Message::Spread { versions } => (None, &versions[..]),
-            Message::Query { .. } | Message::Stored { .. } | Message::Behind { .. } => {
-                (None, &[][..])
-            }
-        };
-        one.into_iter()
-            .chain(many.iter().map(|(_, version)| version))
-    });
-    let mut known = BTreeMap::new();
-    on_disks
-        .chain(sent)
-        .all(|version| *known.entry(version.tag).or_insert(&version.value) == &version.value)
 }
 
 fn a_majority_has_the_latest(state: &State<'_>) -> bool {

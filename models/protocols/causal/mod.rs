@@ -199,10 +199,10 @@ fn broadcast_worlds() -> Vec<Check> {
                 .describe("three nodes; two clients put, each to a key of its own")
                 .symmetric(THREE.all())
         }),
-        Check::holds(6_434, 40_744, || {
+        Check::holds(38_482, 243_715, || {
+            // Not symmetric: at two nodes the puts may be concurrent, and node ids order them.
             with_series(correct("series", THREE, &["xA xB"]))
                 .describe("three nodes; one client puts twice")
-                .symmetric(THREE.all())
         }),
         Check::holds(2_049_329, 18_025_348, || {
             with_answers(correct("answers", THREE, &["xA", "yB", "zC"]))
@@ -215,8 +215,7 @@ fn broadcast_worlds() -> Vec<Check> {
             with_series(with_answers(world))
                 .describe("three nodes; one client puts twice, another once")
                 .symmetric(THREE.all())
-        })
-        .deep(),
+        }),
         Check::holds(48_565, 301_423, || {
             with_conflicts(correct("conflicts", THREE, &["xA", "xB"]))
                 .describe("three nodes; two clients put to one key")

@@ -113,7 +113,7 @@ impl Mutation<Causal> for Mutant {
                 }
                 (Self::ReceiptTicks, Output::Event(Event::Delivered(_))) => {
                     let ticked = state.durable.clock.tick(correct.me);
-                    debug_assert!(ticked.is_ok(), "a world is too small to exhaust a clock");
+                    assert!(ticked.is_ok(), "a world is too small to exhaust a clock");
                 }
                 (Self::ArrivalWins, Output::Event(Event::Delivered(update))) => {
                     let Update { key, version } = update.clone();

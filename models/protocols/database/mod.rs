@@ -24,7 +24,7 @@ use mutants::{CoordinatorNotRepaired, Mutant};
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
     CALLS_RETURN, MONOTONIC, NEWER_WINS, ONE_VERSION, PLACEMENT, REGULAR, RETURN_ON_FAIR_RUNS,
-    RETURN_ONCE, SERVED, VISIBLE, a_write_is_one_version, is_visible, only_replicas_have_it,
+    RETURN_ONCE, SERVED, VISIBLE, is_visible, only_replicas_have_it, stamps_kept, stamps_sent,
 };
 
 use crate::prelude::*;
@@ -305,7 +305,7 @@ fn world(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database
             },
         )
         .always(VISIBLE, move |snapshot| is_visible(snapshot, cluster))
-        .always(ONE_VERSION, a_write_is_one_version)
+        .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
         .always_of_nodes(PLACEMENT, move |nodes| {
             only_replicas_have_it(nodes, cluster)
         })

@@ -79,31 +79,29 @@ pub(super) fn is_visible(snapshot: &View<'_>, cluster: Cluster) -> bool {
     counted.len() - holders < cluster.read.needed(counted.len())
 }
 
-/// True if each value, which is written once, has one stamp on all disks and in all messages.
+fn stamped<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> Vec<(String, Stamp)> {
+    let versions = cells.into_iter().filter_map(Cell::version);
+    versions
+        .filter_map(|version| Some((version.value.clone()?, version.stamp)))
+        .collect()
+}
+
+/// The values on a disk, each of which is written once, and their stamps.
+pub(super) fn stamps_kept(disk: &Durable) -> Vec<(String, Stamp)> {
+    stamped(disk.table.cells.values())
+}
+
+/// The same in a message.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the others carry no write of a client"
 )]
-pub(super) fn a_write_is_one_version(snapshot: &View<'_>) -> bool {
-    let on_disks = (snapshot.disks()).flat_map(|(_, disk)| disk.table.cells.values());
-    let in_messages = snapshot.messages().flat_map(|sent| match sent.message {
-        Message::Write { writes, .. } => writes.iter().map(|(_, cell)| cell).collect(),
-        Message::Data { cell, .. } => vec![cell],
+pub(super) fn stamps_sent(message: &Message) -> Vec<(String, Stamp)> {
+    match message {
+        Message::Write { writes, .. } => stamped(writes.iter().map(|(_, cell)| cell)),
+        Message::Data { cell, .. } => stamped([cell]),
         _ => Vec::new(),
-    });
-    let mut known: Vec<(&str, Stamp)> = Vec::new();
-    let mut versions = on_disks.chain(in_messages).filter_map(Cell::version);
-    versions.all(|version| {
-        let Some(value) = &version.value else {
-            return true;
-        };
-        let other = known.iter().find(|(other, _)| other == value);
-        let is_same = other.is_none_or(|(_, stamp)| *stamp == version.stamp);
-        if other.is_none() {
-            known.push((value, version.stamp));
-        }
-        is_same
-    })
+    }
 }
 
 pub(super) fn only_replicas_have_it(nodes: &[&Node<Variant<Database>>], cluster: Cluster) -> bool {

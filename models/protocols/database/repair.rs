@@ -9,8 +9,8 @@ use super::mutants::Mutant;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
     CONCURRENT_STAY, CONVERGE, DELETED_STAYS, HINTED, MONOTONIC, ONE_VERSION, PLACEMENT,
-    RETURN_ONCE, SWEPT_STAYS, WHOLE, a_write_is_one_version, has_collected, has_half_a_batch,
-    have_converged, have_newest, nothing_comes_back,
+    RETURN_ONCE, SWEPT_STAYS, WHOLE, has_collected, has_half_a_batch, have_converged, have_newest,
+    nothing_comes_back, stamps_kept, stamps_sent,
 };
 use super::{
     Cluster, History, KEY, LEVEL_ONE, Model, NO_READ_REPAIR, ROUNDS, SLOPPY, clients, world,
@@ -55,7 +55,7 @@ const COLLECTED_ALONE: Cluster = Cluster {
 /// A world in which replicas must converge.
 fn repairing(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database>) -> Model {
     clients(name, cluster, letters, History::default(), make)
-        .always(ONE_VERSION, a_write_is_one_version)
+        .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
         .recovers(CONVERGE, ROUNDS, move |snapshot| {
             nobody_waits(snapshot.clients) && have_converged(snapshot, cluster)
         })

@@ -246,7 +246,7 @@ impl History {
         let mut kept = histories::History::default();
         for event in self.calls.events().iter().filter(|event| is_kept(event)) {
             let recorded = kept.record(event.clone());
-            debug_assert!(recorded.is_ok(), "a part of a history is a history");
+            assert!(recorded.is_ok(), "a part of a history is a history");
         }
         histories::linearizable(&Register, &kept).is_ok()
     }

@@ -281,8 +281,7 @@ fn worlds() -> Vec<Check> {
         Check::holds(831_576, 3_808_237, || {
             correct("two-crashes", bounds(&["AW", "AW"], 1, 2))
                 .describe("two clients acquire and write; two crashes of any nodes")
-        })
-        .deep(),
+        }),
         Check::holds(475_434, 1_842_323, || {
             succession("succession", bounds(&["A"], 2, 1), &Variant::correct)
                 .never("fire Retry")

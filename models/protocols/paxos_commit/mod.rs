@@ -123,8 +123,7 @@ fn worlds() -> Vec<Check> {
                 &["A"],
             )
             .describe("the same, and one crash of any node")
-        })
-        .deep(),
+        }),
         Check::holds(449_475, 1_795_791, || {
             correct("two-transactions", DUO.open(), &["A", "B"])
                 .describe("two participants and one acceptor; two conflicting transactions")
@@ -149,13 +148,11 @@ fn large_worlds() -> Vec<Check> {
         Check::holds(329_319, 2_624_641, || {
             correct("coordinator-apart", THREE, &["A"])
                 .describe("two participants and a coordinator, all acceptors; one transaction")
-        })
-        .deep(),
+        }),
         Check::holds(1_617_784, 13_178_977, || {
             correct("three-participants", ALL, &["A"])
                 .describe("three participants, all acceptors; one transaction")
-        })
-        .deep(),
+        }),
         Check::holds(40_580, 197_309, || {
             stopped("crash-stop", PAIR.with_crashes(1), 1)
                 .describe("two participants and a third node, all acceptors; one crash for good")

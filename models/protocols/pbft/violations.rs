@@ -341,8 +341,8 @@ fn progress() -> Vec<Check> {
             AnyWorld::from(world).without_symmetry()
         }),
         unreduced("checkpoint-vote-forgotten", Config::four(3, 1).checkpoints(1).one_request().with(Mutant::CheckpointVoteForgotten))
- .describe("replicas that restart do not count their own checkpoints, and stop at the high watermark").violates(SERVES, 13),
-Check::violates(EXECUTED, 5, move || {
+            .describe("replicas that restart do not count their own checkpoints, and stop at the high watermark").violates(SERVES, 13),
+        Check::violates(EXECUTED, 5, move || {
             let config = correct().with(Mutant::NoRetransmission);
             clients("no-retransmission", &config, &["+"])
                 .describe("replicas do not request retransmission")

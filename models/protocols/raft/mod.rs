@@ -530,7 +530,23 @@ fn deep_worlds() -> Vec<Check> {
                 .describe("three members, two terms begun with no-ops, elections with pre-votes")
         }),
     ];
-    worlds.into_iter().map(Check::deep).collect()
+    let billion = Check::unpinned(|| {
+        correct(
+            "three-terms-four-commands-crash",
+            Cluster {
+                terms: 3,
+                crashes: 1,
+                ..THREE
+            },
+            &["ABCD"],
+        )
+        .describe("three members, three terms, one crash of any; four commands")
+    });
+    worlds
+        .into_iter()
+        .map(Check::deep)
+        .chain([billion.huge()])
+        .collect()
 }
 
 /// Worlds with one option more each.

@@ -2,7 +2,7 @@
 
 use quorate_checker::{obsolete as reduction, symmetry};
 use quorate_machine::Quorums;
-use quorate_protocols::storage::register::{Call, Event, Message, Reads, Register, Version};
+use quorate_protocols::storage::register::{Call, Event, Message, Reads, Register, Tag, Version};
 
 mod history;
 mod mutants;
@@ -115,7 +115,16 @@ fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Register
     scripts(world.contacts(cluster.contacts()), clients)
         .always_observed(LINEARIZABLE, |seen| seen.ghost.linearizable)
         .always_observed(REGULAR, |seen| seen.ghost.regular)
-        .always(ONE_VALUE, a_tag_names_one_value)
+        .always_one_value(
+            ONE_VALUE,
+            |disk| disk.versions.values().map(tagged).collect(),
+            |message| match message {
+                Message::Answer { version, .. } | Message::Store { version, .. } => {
+                    vec![tagged(version)]
+                }
+                Message::Query { .. } | Message::Stored { .. } => Vec::new(),
+            },
+        )
         .always_observed(RETURN_ONCE, |seen| seen.ghost.once)
         // Each pending call needs one timer.
         .recovers_with(
@@ -148,25 +157,8 @@ fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Register
         })
 }
 
-fn a_tag_names_one_value(snapshot: &Snapshot<'_, Variant<Register>, History>) -> bool {
-    let on_disks = snapshot
-        .disks()
-        .flat_map(|(_, disk)| disk.versions.values());
-    let in_messages = snapshot
-        .messages()
-        .filter_map(|envelope| match envelope.message {
-            Message::Answer { version, .. } | Message::Store { version, .. } => Some(version),
-            Message::Query { .. } | Message::Stored { .. } => None,
-        });
-    let mut known: Vec<&Version> = Vec::new();
-    on_disks.chain(in_messages).all(|version| {
-        let other = known.iter().find(|other| other.tag == version.tag);
-        let agrees = other.is_none_or(|other| other.value == version.value);
-        if other.is_none() {
-            known.push(version);
-        }
-        agrees
-    })
+fn tagged(version: &Version) -> (Tag, Option<String>) {
+    (version.tag, version.value.clone())
 }
 
 /// A world of the correct machine.

@@ -211,7 +211,7 @@ pub fn protocol() -> Protocol {
     let worlds = (live_worlds().into_iter())
         .chain(safe_worlds())
         .chain(request_ids::worlds())
-        .chain(deep_worlds());
+        .chain(large_worlds());
     let mutants = (mutants_of_leaders().into_iter())
         .chain(mutants_of_members())
         .chain(request_ids::mutants());
@@ -380,7 +380,7 @@ fn safe_worlds() -> Vec<Check> {
     ]
 }
 
-fn deep_worlds() -> Vec<Check> {
+fn large_worlds() -> Vec<Check> {
     vec![
         Check::holds(1_656_096, 9_997_985, || {
             correct(CRASH_AND_CUT, &["A", "r"])
@@ -389,8 +389,7 @@ fn deep_worlds() -> Vec<Check> {
                     "three members, two terms, one crash, one cut; one client puts, another gets",
                 )
                 .except(ABORTED)
-        })
-        .deep(),
+        }),
         Check::holds(791_705, 4_780_958, || {
             let cluster = Cluster {
                 crashes: 1,
@@ -400,8 +399,7 @@ fn deep_worlds() -> Vec<Check> {
                 .named("three-terms-and-a-crash")
                 .describe("three members, three terms, one crash; one client puts, another gets")
                 .except(ABORTED)
-        })
-        .deep(),
+        }),
     ]
 }
 

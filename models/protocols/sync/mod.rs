@@ -201,8 +201,7 @@ fn worlds() -> Vec<Check> {
             correct("more-shapes", TWO, &["a=x b=x", "c=y"]).describe(
                 "two replicas with trees of different shapes; two clients write three keys",
             )
-        })
-        .deep(),
+        }),
         Check::holds(179_063, 382_727, || {
             let wide = Line {
                 bucket_max: 2,
@@ -241,8 +240,7 @@ fn worlds() -> Vec<Check> {
         Check::holds(1_002_858, 3_541_950, || {
             correct("three-keys", THREE, &["a=x b=y"])
                 .describe("three replicas in a line; one client writes two keys")
-        })
-        .deep(),
+        }),
     ]
 }
 

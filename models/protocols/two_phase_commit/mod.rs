@@ -288,8 +288,7 @@ fn worlds() -> Vec<Check> {
         Check::holds(886_243, 3_943_381, || {
             correct("two-of-three-crash", THREE_OF_THREE, &["A", "B"], 1)
                 .describe("the same, and one crash of any node")
-        })
-        .deep(),
+        }),
         Check::holds(53_976, 234_032, || {
             correct("two-in-a-row", TWO, &["AB"], 1).describe(
                 "two participants and a coordinator; two transactions in a row; one crash",

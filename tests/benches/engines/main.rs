@@ -13,7 +13,7 @@ mod two_phase;
 
 use std::fmt::Debug;
 use std::hash::Hash;
-use std::sync::Arc;
+
 use std::time::{Duration, Instant};
 
 use cpu_time::ProcessTime;
@@ -48,6 +48,10 @@ struct Space {
 
 /// stateright on a model written for it.
 const BY_HAND: [&str; 2] = ["stateright BFS", "stateright DFS"];
+
+/// As in `cargo model`.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -191,7 +195,7 @@ fn explore(world: AnyWorld, exact: bool, threads: usize) -> usize {
         threads,
         ..Workers::default()
     };
-    let outcome = search_with(&Arc::new(world), options, &workers, &mut ignore_progress);
+    let outcome = search_with(&world, options, &workers, &mut ignore_progress);
     let outcome = outcome.expect("threads can be started");
     assert_eq!(outcome.verdict, Verdict::Exhausted);
     outcome.unique

@@ -5,10 +5,9 @@ use std::thread::JoinHandle;
 
 use stateright::{Checker, Path};
 
-use super::cycles;
-use super::{Options, Outcome, Search, actions, ignore_progress, search};
 use crate::action::Action;
-use crate::property::Kind;
+use crate::engine::{Options, Outcome, example, ignore_progress, search};
+
 use crate::reference::Reference;
 use crate::state::WorldState;
 use crate::world::AnyWorld;
@@ -28,7 +27,13 @@ impl Checked {
     pub fn new(world: impl Into<AnyWorld>, options: Options) -> Self {
         let world = world.into();
         let outcome = search(&world, options, &mut ignore_progress);
-        let discoveries = discoveries(&world, &outcome);
+        let decided = outcome
+            .findings
+            .iter()
+            .filter(|finding| finding.steps.is_some());
+        let discoveries = decided
+            .filter_map(|finding| Some((finding.property, example(&world, finding.property)?)))
+            .collect();
         Self {
             model: Reference::new(world),
             outcome,
@@ -40,21 +45,6 @@ impl Checked {
     pub fn outcome(&self) -> &Outcome {
         &self.outcome
     }
-}
-
-fn discoveries(world: &AnyWorld, outcome: &Outcome) -> HashMap<&'static str, Vec<Action>> {
-    let mut again = Search::new(world, Options::default());
-    let decided = outcome.findings.iter().enumerate();
-    let decided = decided.filter_map(|(place, finding)| Some((place, finding, finding.steps?)));
-    decided
-        .map(|(place, finding, steps)| {
-            let path = match finding.kind {
-                Kind::Eventually => cycles::lasso(&mut again.space, place).expect("found once"),
-                Kind::Always | Kind::Sometimes | Kind::Recovers { .. } => again.trace(place, steps),
-            };
-            (finding.property, actions(world, &path))
-        })
-        .collect()
 }
 
 impl Checker<Reference> for Checked {
