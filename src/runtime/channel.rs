@@ -467,7 +467,7 @@ impl Channels {
         if u64::from_le_bytes(take(&mut rest)?) != self.identity.cluster {
             return Err(Refusal::WrongCluster);
         }
-        if u32::from_le_bytes(take(&mut rest)?) != self.identity.parameters_digest {
+        if u32::from_le_bytes(take(&mut rest)?) != self.identity.wire_digest() {
             return Err(Refusal::WrongParameters);
         }
         let sender = NodeId(u64::from_le_bytes(take(&mut rest)?));
@@ -559,7 +559,7 @@ impl Channels {
     fn prologue(&self, initiator: NodeId, responder: NodeId) -> Vec<u8> {
         let mut prologue = CONTEXT.to_vec();
         prologue.extend(self.identity.cluster.to_le_bytes());
-        prologue.extend(self.identity.parameters_digest.to_le_bytes());
+        prologue.extend(self.identity.wire_digest().to_le_bytes());
         prologue.extend(initiator.0.to_le_bytes());
         prologue.extend(responder.0.to_le_bytes());
         prologue
@@ -569,7 +569,7 @@ impl Channels {
         let mut datagram = MAGIC_OF_HANDSHAKES.to_vec();
         datagram.extend([VERSION, kind]);
         datagram.extend(self.identity.cluster.to_le_bytes());
-        datagram.extend(self.identity.parameters_digest.to_le_bytes());
+        datagram.extend(self.identity.wire_digest().to_le_bytes());
         datagram.extend(self.identity.node.0.to_le_bytes());
         datagram.extend(to.0.to_le_bytes());
         datagram.extend(number.to_le_bytes());

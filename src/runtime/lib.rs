@@ -76,11 +76,18 @@ pub struct Identity {
     pub protocol: String,
     /// CRC-32 of the protocol and of the parameters on which all members must agree.
     pub parameters_digest: u32,
+    /// The revision of the messages alone: see [`served::Served::REVISION`].
+    pub revision: u32,
     /// The node's id.
     pub node: NodeId,
 }
 
 impl Identity {
+    /// The digest that datagrams carry.
+    fn wire_digest(&self) -> u32 {
+        self.parameters_digest ^ self.revision
+    }
+
     /// The identity of `node` in a cluster.
     ///
     /// `parameters` is everything on which all members must agree beside the protocol: the members, the
@@ -93,6 +100,7 @@ impl Identity {
             cluster,
             protocol: protocol.into(),
             parameters_digest: crc32fast::hash(&agreed),
+            revision: 0,
             node,
         }
     }

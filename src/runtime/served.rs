@@ -47,6 +47,8 @@ pub trait Served: Operated {
     const NAME: &'static str;
     /// The label of datagrams and journals. Raise its version whenever their encoding changes.
     const VERSION: &'static str;
+    /// Raise this instead if only messages change. Journals stay readable; members of two revisions ignore each other.
+    const REVISION: u32 = 0;
     /// The settings on which all members must agree, beside the protocol.
     type ClusterParameters: Serialize;
     /// The state that a client carries from command to command, also to other connections and members.
@@ -148,12 +150,11 @@ pub trait Served: Operated {
 
     /// The identity of `node` in the cluster.
     fn identity(cluster: &Cluster, node: NodeId) -> Identity {
-        Identity::new(
-            cluster.id,
-            Self::VERSION,
-            &Self::cluster_parameters(cluster),
-            node,
-        )
+        let parameters = Self::cluster_parameters(cluster);
+        Identity {
+            revision: Self::REVISION,
+            ..Identity::new(cluster.id, Self::VERSION, &parameters, node)
+        }
     }
 }
 

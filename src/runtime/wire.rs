@@ -144,7 +144,7 @@ impl Wire {
     pub fn new(identity: &Identity) -> Self {
         Self {
             cluster: identity.cluster,
-            parameters_digest: identity.parameters_digest,
+            parameters_digest: identity.wire_digest(),
             me: identity.node,
         }
     }

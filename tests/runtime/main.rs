@@ -46,6 +46,7 @@ fn identity(node: u64) -> Identity {
         cluster: 7,
         protocol: "register/1".into(),
         parameters_digest: 0x0403_0201,
+        revision: 0,
         node: NodeId(node),
     }
 }

@@ -12,7 +12,8 @@ use quorate_protocols::storage::gossip::{
 
 impl Served for Gossip {
     const NAME: &'static str = "gossip";
-    const VERSION: &'static str = "gossip/2";
+    const VERSION: &'static str = "gossip/1";
+    const REVISION: u32 = 1;
     type ClusterParameters = NodeSet;
     type Session = ();
 

@@ -15,7 +15,8 @@ use quorate_protocols::membership::{Call, Event, Membership};
 
 impl Served for Membership {
     const NAME: &'static str = "membership";
-    const VERSION: &'static str = "membership/2";
+    const VERSION: &'static str = "membership/1";
+    const REVISION: u32 = 1;
     type ClusterParameters = NodeSet;
     type Session = ();
 

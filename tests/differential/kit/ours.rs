@@ -44,6 +44,7 @@ pub(crate) fn described(to: NodeId, body: Message) -> kit::Message<Message> {
         }
         Message::Vote { term } => (Kind::Vote, term),
         Message::Stale { term } => (Kind::Other, term),
+        Message::Forward { .. } | Message::Answer { .. } => unreachable!("no trace forwards"),
         Message::TimeoutNow { term } => (Kind::TimeoutNow, term),
         Message::Appended { term, .. }
         | Message::Conflict { term, .. }
