@@ -70,7 +70,7 @@ fn trials_of(registry: &Arc<Vec<Protocol>>, at: usize) -> Vec<Trial> {
     let protocol = &registry[at];
     let mut trials = Vec::new();
     for (place, check) in protocol.checks().enumerate() {
-        if check.depth == Depth::Huge || check.depth == Depth::Deep && !is_set("DEEP") {
+        if check.depth == Depth::Deep && !is_set("DEEP") {
             continue;
         }
         let name = format!("{}::{}", protocol.name, check.name());
@@ -304,7 +304,6 @@ fn page(protocol: &Protocol) -> String {
             let deep = match world.depth {
                 Depth::Default => "",
                 Depth::Deep => " (deep)",
-                Depth::Huge => " (by name only)",
             };
             let (name, summary) = (world.name(), world.summary());
             let _ = writeln!(

@@ -49,8 +49,6 @@ pub enum Depth {
     Default,
     /// Runs with `--deep`, or `DEEP=1 cargo test`.
     Deep,
-    /// Runs only if it is named: it needs all of a machine.
-    Huge,
 }
 
 /// A world and its expected result. The world is built when it is needed.
@@ -141,15 +139,6 @@ impl Check {
     pub fn deep(self) -> Self {
         Self {
             depth: Depth::Deep,
-            ..self
-        }
-    }
-
-    /// The same check, too large even for `--deep`.
-    #[must_use]
-    pub fn huge(self) -> Self {
-        Self {
-            depth: Depth::Huge,
             ..self
         }
     }

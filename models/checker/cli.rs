@@ -476,10 +476,7 @@ fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, 
             None => jobs.extend(
                 protocol
                     .checks()
-                    .filter(|check| {
-                        check.depth == Depth::Default
-                            || check.depth == Depth::Deep && arguments.deep
-                    })
+                    .filter(|check| check.depth == Depth::Default || arguments.deep)
                     .map(|check| (protocol, check)),
             ),
         }
@@ -495,7 +492,7 @@ fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, 
     let all: usize = jobs.iter().map(states).sum();
     let is_shared = |job: &Job<'_>| {
         arguments.hosts.is_some()
-            || job.1.depth != Depth::Default
+            || job.1.depth == Depth::Deep
             || all < states(job) * settings.workers.threads
     };
     let mut heading = ("", "");
@@ -805,7 +802,7 @@ fn reductions(
             );
         }
         for check in &protocol.worlds {
-            if check.depth != Depth::Default {
+            if check.depth == Depth::Deep {
                 continue;
             }
             check.world().validate()?;

@@ -59,7 +59,7 @@ impl ListedWorld {
             cuts: world.faults.cut_budget,
             byzantine: world.faults.byzantine.len(),
             properties: world.properties().iter().map(Named::new).collect(),
-            deep: check.depth != Depth::Default,
+            deep: check.depth == Depth::Deep,
             expected: check.expected,
             name: world.name,
             summary: world.summary,

@@ -105,9 +105,9 @@ fn the_register_is_linearizable_while_members_restart() {
     linearizable(&KeyValue::default(), &history).unwrap();
 }
 
-/// A member without its journal must not restart as a new one: the history would not be linearizable.
+/// Members without their journals must not restart as new ones: only one that knew their disks could notice.
 #[test]
-fn the_register_is_not_linearizable_if_a_member_loses_its_journal() {
+fn the_register_is_not_linearizable_if_a_majority_loses_its_journals() {
     let mut members = start();
     let mut client = connect(&members);
     let mut history = ClientHistory::default();
@@ -116,12 +116,12 @@ fn the_register_is_not_linearizable_if_a_member_loses_its_journal() {
     history.called(OperationId(0), put).unwrap();
     client.put("key", "value", TIMEOUT).unwrap();
     history.returned(OperationId(0), CasReply::Done).unwrap();
-    members.kill(1);
-    let journal = members.settings[1].with_extension("");
-    std::fs::remove_dir_all(journal).unwrap();
-    members.serve(1, "--bootstrap");
-    members.serve(2, "");
     members.kill(0);
+    members.kill(1);
+    for member in [1, 2] {
+        std::fs::remove_dir_all(members.settings[member].with_extension("")).unwrap();
+        members.serve(member, "--bootstrap");
+    }
     let get = call("key", CasCall::Get);
     history.called(OperationId(1), get).unwrap();
     let value = CasReply::Value(client.get("key", TIMEOUT).unwrap());

@@ -513,6 +513,15 @@ fn deep_worlds() -> Vec<Check> {
             correct("three-terms-crash", cluster, &["ABC"])
                 .describe("three members, three terms, one crash of any; three commands")
         }),
+        Check::holds(308_884_740, 2_012_037_749, || {
+            let cluster = Cluster {
+                terms: 3,
+                crashes: 2,
+                ..THREE
+            };
+            correct("three-terms-two-crashes", cluster, &["ABC"])
+                .describe("three members, three terms, two crashes of any; three commands")
+        }),
         Check::holds(44_743_341, 309_149_944, || {
             correct(
                 "three-terms-four-commands",
@@ -530,23 +539,7 @@ fn deep_worlds() -> Vec<Check> {
                 .describe("three members, two terms begun with no-ops, elections with pre-votes")
         }),
     ];
-    let billion = Check::unpinned(|| {
-        correct(
-            "three-terms-four-commands-crash",
-            Cluster {
-                terms: 3,
-                crashes: 1,
-                ..THREE
-            },
-            &["ABCD"],
-        )
-        .describe("three members, three terms, one crash of any; four commands")
-    });
-    worlds
-        .into_iter()
-        .map(Check::deep)
-        .chain([billion.huge()])
-        .collect()
+    worlds.into_iter().map(Check::deep).collect()
 }
 
 /// Worlds with one option more each.

@@ -26,7 +26,7 @@
 //! Progress needs a view change to take under a second.
 //!
 //! **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log only grows, and
-//! view change and recovery send it in one message, so they fail once it outgrows the 64 KiB that the runtime sends.
+//! view change and recovery send it in one message, so they fail once it outgrows the 5 MiB that the runtime sends.
 #![allow(missing_docs, reason = "the other names are those of the paper")]
 
 use alloc::collections::{BTreeMap, VecDeque};

@@ -32,7 +32,7 @@
 //!   write after the last fault reaches every running node, with the earlier ones of its origin if they fit a
 //!   batch.
 //! - **Assumes.** The members are known, a [`Group`] of up to 1,000. Different blocks of digests have
-//!   different 64-bit hashes. The siblings of a key fit one message, which in the runtime has 64 KiB. Disks
+//!   different 64-bit hashes. The siblings of a key fit one message, which in the runtime has 5 MiB. Disks
 //!   keep what they acknowledged. Members crash and restart, and are not Byzantine. Clients return only
 //!   contexts that they were given. No assumption on the network or on time; but while a member is away, no
 //!   tombstone is removed.
