@@ -47,6 +47,25 @@ pub struct Workers {
     pub checkpoint: Option<PathBuf>,
 }
 
+impl Workers {
+    /// The number of threads, if the options go together.
+    fn threads_for(&self, options: Options) -> Result<usize, String> {
+        let special = [
+            options.exact,
+            self.processes.is_some(),
+            self.checkpoint.is_some(),
+        ];
+        if special.into_iter().filter(|is_set| *is_set).count() > 1 {
+            return Err("choose one of an exact search, several processes and checkpoints".into());
+        }
+        Ok(if options.exact {
+            1
+        } else {
+            self.threads.max(1)
+        })
+    }
+}
+
 #[derive(Clone, Serialize, Deserialize)]
 enum Message {
     /// Asks which keys are new.
@@ -149,19 +168,7 @@ pub(super) fn run<'w>(
     workers: &Workers,
     watch: &mut Watch<'_>,
 ) -> Result<(Tally, Search<'w>), String> {
-    let special = [
-        options.exact,
-        workers.processes.is_some(),
-        workers.checkpoint.is_some(),
-    ];
-    if special.into_iter().filter(|is_set| *is_set).count() > 1 {
-        return Err("choose one of an exact search, several processes and checkpoints".into());
-    }
-    let threads = if options.exact {
-        1
-    } else {
-        workers.threads.max(1)
-    };
+    let threads = workers.threads_for(options)?;
     let sockets = workers
         .processes
         .as_ref()
