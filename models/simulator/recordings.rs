@@ -74,6 +74,7 @@ pub(crate) fn check_upgrade(
         protocol = Some(cluster.protocol);
         let collect = Collect {
             recording,
+            older: (boot < older).then_some(path),
             boot,
             node: settings.id.unwrap_or(0),
             clock_error_us,
@@ -199,6 +200,8 @@ struct Collect<'a> {
     boot: usize,
     node: u64,
     clock_error_us: u64,
+    /// The file, if another version wrote it.
+    older: Option<&'a Path>,
     events: &'a mut Vec<ClientEvent>,
     executed: &'a mut Executed,
 }
@@ -209,9 +212,16 @@ impl Collect<'_> {
         let mut last = None;
         let mut keys: BTreeMap<CallId, String> = BTreeMap::new();
         let mut versions: BTreeMap<CallId, Stamp> = BTreeMap::new();
+        // If timers or messages have changed since, only the clients' history can be read.
+        let mut with_outputs = true;
+        if let Some(path) = self.older {
+            let (mut ahead, ..) = open(path)?;
+            with_outputs = std::iter::from_fn(|| ahead.observation::<M>(true).transpose())
+                .all(|entry| entry.is_ok());
+        }
         while let Some(entry) = self
             .recording
-            .observation::<M>()
+            .observation::<M>(with_outputs)
             .map_err(|error| error.to_string())?
         {
             let (at_us, call_id, kind) = match entry {

@@ -284,13 +284,16 @@ impl Recording {
         self.entry_from(0)
     }
 
-    /// Reads the next outputs, request or reply. Disks and inputs are skipped, and may be of another version.
+    /// Reads the next request, reply or, if wanted, outputs. Other entries are skipped, and may be of another version.
     ///
     /// # Errors
     ///
     /// As [`Recording::entry`].
-    pub fn observation<M: Machine>(&mut self) -> Result<Option<Entry<M>>, RecordingError> {
-        self.entry_from(2)
+    pub fn observation<M: Machine>(
+        &mut self,
+        with_outputs: bool,
+    ) -> Result<Option<Entry<M>>, RecordingError> {
+        self.entry_from(if with_outputs { 2 } else { 3 })
     }
 
     /// Reads the next entry of this variant or a later one.
