@@ -31,6 +31,9 @@ use quorate_runtime::remote::display;
 use quorate_runtime::replace::replace;
 use quorate_runtime::resp::Value;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const CLIENT_EXAMPLE: &str = "\
 Example, with the settings of any member (or the same flags):
   quorate client put colour green --config n0.toml

@@ -259,6 +259,8 @@ pub struct Writer<M: Machine> {
     finished: Receiver<Finished<M>>,
     thread: Option<JoinHandle<()>>,
     queue: CommitQueue<M>,
+    /// The last batches, and their number, if they change nothing. They wait here, and do not wake the thread.
+    behind: Option<(usize, Sealed<M>)>,
 }
 
 impl<M: Machine> fmt::Debug for Writer<M> {
@@ -299,6 +301,7 @@ impl<M: Machine> Writer<M> {
             finished,
             thread: Some(thread),
             queue: CommitQueue::default(),
+            behind: None,
         })
     }
 
@@ -314,7 +317,16 @@ impl<M: Machine> Writer<M> {
 }
 
 impl<M: Machine> Flush<M> for Writer<M> {
-    fn submit(&mut self, sealed: Sealed<M>, durable: &M::Durable) -> Result<(), JournalError> {
+    fn submit(&mut self, mut sealed: Sealed<M>, durable: &M::Durable) -> Result<(), JournalError> {
+        let mut count = 1;
+        if let Some((earlier, mut joined)) = self.behind.take() {
+            joined.join(sealed);
+            (count, sealed) = (earlier + 1, joined);
+        }
+        if sealed.is_clean() && 0 < self.queue.in_flight() {
+            self.behind = Some((count, sealed));
+            return Ok(());
+        }
         let needs_snapshot = self.stats.needs_snapshot.load(Ordering::Relaxed);
         let Some(batch) = self.queue.push(sealed, durable, needs_snapshot)? else {
             return Ok(());
@@ -335,11 +347,15 @@ impl<M: Machine> Flush<M> for Writer<M> {
             let (count, outputs) = finished?;
             self.queue.complete(count, outputs);
         }
+        if let Some((_, clean)) = self.behind.take_if(|_| self.queue.in_flight() == 0) {
+            let outputs = clean.persist(|_| Ok::<(), JournalError>(()))?;
+            self.queue.complete(0, outputs);
+        }
         Ok(self.queue.take())
     }
 
     fn in_flight(&self) -> usize {
-        self.queue.in_flight()
+        self.queue.in_flight() + self.behind.as_ref().map_or(0, |(count, _)| *count)
     }
 
     fn status(&self) -> Vec<(&'static str, u64)> {

@@ -29,10 +29,6 @@
 //!
 //! Lines that are not valid messages, or that cannot be answered, are dropped and logged.
 //!
-//! A client of Maelstrom always contacts the same node. A node of `store` therefore forwards requests that only the
-//! leader can execute, once, as `{"type": "quorate-request", "client": "...", "request": {...}}`, and the
-//! leader answers the client.
-//!
 //! With a data directory, a node keeps a [`Journal`] there, under its id, and may be killed and restarted
 //! (Maelstrom 0.2 does not do that). Use a new directory for each test: no message distinguishes a restart from a new test.
 //! Without a directory the node uses [`NoDisk`] and loses its state in a restart. This is correct only while
@@ -61,7 +57,7 @@ use super::keys::KeyRing;
 use super::served::Served;
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::{pbft::Pbft, raft::server::Server};
-use quorate_protocols::storage::{rebalance::Rebalance, store::Store};
+use quorate_protocols::storage::{rebalance::Rebalance, store};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -93,8 +89,6 @@ const LINES_MAX: usize = 256;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The type of messages that carry datagrams.
 const DATAGRAM: &str = "quorate";
-/// The type of messages that forward a client's request to the leader.
-const REQUEST: &str = "quorate-request";
 
 /// Maelstrom's workloads, which define the requests of its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,7 +197,9 @@ impl Options {
                         keys: KeyRing::predictable(cluster.id, node, cluster.quorums.members()),
                         ..Pbft::machine(cluster, node)
                     })?,
-                    (Protocol::Store, Workload::LinKv) => self.store(names, Store::machine)?,
+                    (Protocol::Store, Workload::LinKv) => {
+                        self.store(names, store::server::Server::machine)?
+                    }
                     (Protocol::Database, Workload::LinKv) => {
                         self.store(names, Rebalance::machine)?
                     }
@@ -266,8 +262,6 @@ enum Output {
     Datagram(NodeId, Vec<u8>),
     /// An answer to a client.
     Reply(Requester, Result<Reply, Failure>),
-    /// A client's request, forwarded to another node.
-    Forward(NodeId, Message),
     /// A log line.
     Log(String),
 }
@@ -357,24 +351,10 @@ impl<W: Write> Process<W> {
         }
     }
 
-    fn receive(&mut self, mut message: Message) -> Result<(), MaelstromError> {
+    fn receive(&mut self, message: Message) -> Result<(), MaelstromError> {
         if message.kind() == DATAGRAM {
             self.on_datagram(&message);
             return Ok(());
-        }
-        if message.kind() == REQUEST {
-            let names = self.initialized.as_ref().map(|(names, _)| names);
-            if names.is_none_or(|names| names.node(&message.src).is_none()) {
-                self.log("dropped a forwarded request from an unknown node");
-                return Ok(());
-            }
-            message = match message.request() {
-                Ok(request) => request,
-                Err(why) => {
-                    self.log(&format!("dropped an invalid forwarded request: {why}"));
-                    return Ok(());
-                }
-            };
         }
         let requester = match message.requester() {
             Ok(requester) => requester,
@@ -448,7 +428,6 @@ impl<W: Write> Process<W> {
                     let digits = hex::encode(datagram);
                     self.send(to, &json!({ "type": DATAGRAM, "datagram": digits }))?;
                 }
-                Output::Forward(to, request) => self.send(to, &request.forwarded(REQUEST))?,
                 Output::Reply(requester, reply) => self.answer(&requester, reply)?,
                 Output::Log(what) => self.log(&what),
             }

@@ -30,6 +30,7 @@
 //! | `CHAOS CLOCK ms` | adds an error to this node's clock |
 //! | `PING ECHO HELLO CLIENT COMMAND CONFIG SELECT QUIT` | as far as libraries need them |
 //!
+//! Any member of `raft`, `pbft` and `store` takes any command on keys.
 //! Commands that a protocol does not support are refused. An error says what is known of the outcome. After
 //! `-UNKNOWN` the command may or may not have taken effect. After `-NOTLEADER`, `-BUSY`, `-REFUSED` and
 //! `-UNANSWERED` it did not. After `-UNKNOWN forgotten` this attempt did not, but an earlier one with the

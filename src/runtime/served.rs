@@ -20,7 +20,7 @@ use quorate_protocols::storage::database::Stamp;
 use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::storage::register::Register;
-use quorate_protocols::storage::store::Store;
+use quorate_protocols::storage::store::server::Server as StoreServer;
 use quorate_protocols::values::clock::Vector;
 use quorate_protocols::values::transaction::{self, Verdict};
 
@@ -326,7 +326,7 @@ pub fn visit<V: ServedVisitor>(protocol: Protocol, visitor: V) -> V::Output {
         Protocol::Register => visitor.visit::<Register>(),
         Protocol::Raft => visitor.visit::<Server>(),
         Protocol::Pbft => visitor.visit::<Pbft<KeyRing>>(),
-        Protocol::Store => visitor.visit::<Store>(),
+        Protocol::Store => visitor.visit::<StoreServer>(),
         Protocol::CapCp | Protocol::CapAp => visitor.visit::<Cap>(),
         Protocol::Gossip => visitor.visit::<Gossip>(),
         Protocol::Causal => visitor.visit::<Causal>(),

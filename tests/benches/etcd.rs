@@ -8,6 +8,9 @@
 //! Each client has a thread and a connection, and waits for each reply or pipeline: by gRPC with etcd, otherwise
 //! by the Redis protocol. Writers ask the leader. Readers spread over all members that answer them.
 //!
+//! Two more rivals show what the machine allows: a single member of ours, which replicates nothing, and
+//! `redis-server` without a disk, if that is on the path.
+//!
 //! Our members encrypt their messages, and etcd's do not. The clients run on the same machine and take time
 //! from the members. Report the load with the results, and keep temporary files on a disk: memory has nothing
 //! to flush.
@@ -232,15 +235,15 @@ impl Grpc {
     }
 }
 
-/// Three members of any version of quorate.
+/// Members of any version of quorate.
 struct Quorate {
     _processes: Vec<Process>,
     members: Members,
 }
 
 impl Quorate {
-    fn start(program: &str) -> Self {
-        let members = Members::prepare("raft", 3, "");
+    fn start(program: &str, count: usize) -> Self {
+        let members = Members::prepare("raft", count, "");
         let start = |(file, address)| {
             let settings = std::fs::read_to_string(file).expect("settings");
             std::fs::write(file, settings.replace("\noperator_password", "\n#")).expect("settings");
@@ -267,7 +270,7 @@ impl Quorate {
     fn replying(&self, command: &str, text: &str) -> Vec<usize> {
         let mut found = Vec::new();
         eventually(text, || {
-            found.extend((0..3).filter(|id| {
+            found.extend((0..self.members.settings.len()).filter(|id| {
                 ask(&mut self.members.connect_anonymously(*id), command).contains(text)
             }));
             !found.is_empty()
@@ -275,41 +278,61 @@ impl Quorate {
         found
     }
 
-    fn measure(&self, command: &str, clients: usize, pipeline: usize) -> Latencies {
-        let (members, value, reply) = match command {
-            "SET" => (
-                self.replying("INFO", "role:leader"),
-                &[VALUE][..],
-                "+OK\r\n".into(),
-            ),
-            _ => (
-                self.replying("GET key000", VALUE),
-                &[][..],
-                format!("$16\r\n{VALUE}\r\n"),
-            ),
+    fn measure(&self, load: Load) -> Latencies {
+        let members = match load {
+            ("SET", ..) => self.replying("INFO", "role:leader"),
+            _ => self.replying("GET key000", VALUE),
         };
-        Latencies::measure(clients, MEASURED, |client| {
-            let mut stream = connect(self.members.addresses()[members[client % members.len()]])
-                .expect("a connection");
-            let (mut request, expected) = (Vec::new(), reply.repeat(pipeline));
-            for key in client..client + pipeline {
-                // The pipelines have written 16 keys in both clusters.
-                let key = if command == "GET" { key % 16 } else { key };
-                write_request(
-                    &[&[command, &format!("key{key:03}")], value].concat(),
-                    &mut request,
-                );
-            }
-            let mut replies = vec![0; expected.len()];
-            move || {
-                stream
-                    .write_all(&request)
-                    .and_then(|()| stream.read_exact(&mut replies))
-                    .expect("replies");
-                assert_eq!(String::from_utf8_lossy(&replies), expected);
-            }
-        })
+        let addresses = self.members.addresses();
+        let servers: Vec<_> = members.into_iter().map(|id| addresses[id]).collect();
+        measure(&servers, load)
     }
+}
+
+/// A command, the number of clients, and the number of commands in a pipeline.
+type Load = (&'static str, usize, u8);
+
+/// The load that writes the keys which readers read.
+const PIPELINE: Load = ("SET", 1, 16);
+
+/// Measures servers that speak the Redis protocol.
+fn measure(servers: &[SocketAddr], (command, clients, pipeline): Load) -> Latencies {
+    let (value, reply) = match command {
+        "SET" => (&[VALUE][..], "+OK\r\n".into()),
+        _ => (&[][..], format!("$16\r\n{VALUE}\r\n")),
+    };
+    Latencies::measure(clients, MEASURED, |client| {
+        let mut stream = connect(servers[client % servers.len()]).expect("a connection");
+        let (mut request, expected) = (Vec::new(), reply.repeat(pipeline.into()));
+        for key in client..client + usize::from(pipeline) {
+            let key = if command == "GET" { key % 16 } else { key };
+            write_request(
+                &[&[command, &format!("key{key:03}")], value].concat(),
+                &mut request,
+            );
+        }
+        let mut replies = vec![0; expected.len()];
+        move || {
+            stream
+                .write_all(&request)
+                .and_then(|()| stream.read_exact(&mut replies))
+                .expect("replies");
+            assert_eq!(replies, expected.as_bytes());
+        }
+    })
+}
+
+/// Starts `redis-server` with the keys to read, if it is on the path.
+fn redis() -> Option<(Process, SocketAddr)> {
+    let address = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+    let address = address.expect("a port");
+    let mut command = Command::new("redis-server");
+    command.args(["--bind", "127.0.0.1", "--save", "", "--port"]);
+    command.arg(address.port().to_string());
+    let process = Process(command.stdout(Stdio::null()).spawn().ok()?);
+    eventually("a start", || connect(address).is_ok());
+    measure(&[address], PIPELINE);
+    Some((process, address))
 }
 
 /// Prints the medians of several rounds: throughput, p50 and p99.
@@ -329,40 +352,46 @@ fn medians(label: &str, rounds: &[Latencies], pipeline: u8) -> [f64; 3] {
 
 fn main() {
     let mut programs = std::env::args().skip(1).filter(|it| it != "--bench");
-    let (old, etcd) = (programs.next().map(|it| Quorate::start(&it)), Etcd::start());
-    let ours = Quorate::start(
-        programs
-            .next()
-            .as_deref()
-            .unwrap_or(env!("CARGO_BIN_EXE_quorate")),
-    );
-    for (command, clients, pipeline, rival) in [
-        ("SET", 1, 1, "etcd"),
-        ("SET", 64, 1, "etcd"),
-        ("SET", 1, 16_u8, "old"),
-        ("GET", 64, 1, "old"),
+    let old = programs.next().map(|it| Quorate::start(&it, 3));
+    let program = programs.next();
+    let program = program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate"));
+    let (ours, single) = (Quorate::start(program, 3), Quorate::start(program, 1));
+    let (etcd, redis) = (Etcd::start(), redis());
+    let run = |server, load: Load| match server {
+        "ours" => Some(ours.measure(load)),
+        "one member" => Some(single.measure(load)),
+        "old" => old.as_ref().map(|it| it.measure(load)),
+        "etcd" => etcd.as_ref().map(|it| it.measure(load.1)),
+        _ => redis.as_ref().map(|it| measure(&[it.1], load)),
+    };
+    // The first server is the measure of the others.
+    for (load @ (command, clients, pipeline), servers) in [
+        (("SET", 1, 1), &["etcd", "ours"][..]),
+        (("SET", 64, 1), &["etcd", "ours"]),
+        (PIPELINE, &["old", "ours", "one member"]),
+        (("GET", 64, 1), &["old", "ours", "redis-server"]),
     ] {
-        println!(
-            "\n{:32} {COLUMNS}",
-            format!("{command}, clients {clients}, pipeline {pipeline}")
-        );
-        let measure = |cluster: &Quorate| cluster.measure(command, clients, pipeline.into());
-        let (mut own, mut other) = (Vec::new(), Vec::new());
+        let title = format!("{command}, clients {clients}, pipeline {pipeline}");
+        println!("\n{title:32} {COLUMNS}");
+        let mut rounds: Vec<Vec<Latencies>> = servers.iter().map(|_| Vec::new()).collect();
         for _ in 0..ROUNDS {
-            own.push(measure(&ours));
-            other.extend(if rival == "old" {
-                old.as_ref().map(measure)
-            } else {
-                etcd.as_ref().map(|it| it.measure(clients))
-            });
+            for (server, rounds) in servers.iter().zip(&mut rounds) {
+                rounds.extend(run(*server, load));
+            }
         }
-        let own = medians("ours", &own, pipeline);
-        if other.is_empty() {
-            println!("{rival}: no such program; see the top of {}", file!());
-        } else {
-            let other = medians(rival, &other, pipeline);
-            let [rate, half, tail] = [0, 1, 2].map(|of| own[of] / other[of]);
-            println!("{:32} {rate:>9.2} {half:>9.2} {tail:>9.2}", "ratio");
+        let mut first: Option<(&str, [f64; 3])> = None;
+        for (server, rounds) in servers.iter().zip(&rounds) {
+            if rounds.is_empty() {
+                println!("{server}: no such program; see the top of {}", file!());
+                continue;
+            }
+            let own = medians(server, rounds, pipeline);
+            if let Some((name, other)) = first {
+                let [rate, half, tail] = [0, 1, 2].map(|of| own[of] / other[of]);
+                let label = format!("  ratio to {name}");
+                println!("{label:32} {rate:>9.2} {half:>9.2} {tail:>9.2}");
+            }
+            first.get_or_insert((server, own));
         }
     }
 }

@@ -16,7 +16,7 @@ use quorate_protocols::consensus::{
 };
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::{
-    cap::Cap, gossip::Gossip, rebalance::Rebalance, register::Register, store::Store,
+    cap::Cap, gossip::Gossip, rebalance::Rebalance, register::Register, store,
 };
 use quorate_protocols::values::clock::HybridTime;
 use quorate_runtime::configuration::{Member, Settings};
@@ -118,7 +118,9 @@ fn ends<M: Served>(protocol: &str, counter: fn(&mut M::Durable) -> &mut u64) -> 
 #[test]
 fn no_leader_follows_the_last_term() {
     assert!(!ends::<Server>("raft", |disk| &mut disk.term.0));
-    assert!(!ends::<Store>("store", |disk| &mut disk.term.0));
+    assert!(!ends::<store::server::Server>("store", |disk| &mut disk
+        .term
+        .0));
     assert!(!ends::<Cap>("cap-cp", |disk| &mut disk.epoch.number));
 }
 
@@ -137,7 +139,7 @@ fn positions_and_versions_saturate() {
         let first = || (cache::Version(0), String::new());
         &mut disk.values.entry_or_insert_with("k".into(), first).0.0
     }));
-    let mut store = Cluster::<Store>::boot("store", 1, |_| {});
+    let mut store = Cluster::<store::server::Server>::boot("store", 1, |_| {});
     assert!(store.writes());
     for state in &mut store.states {
         state.durable.records.get_mut(&"k".into()).unwrap().version = LAST;

@@ -483,11 +483,6 @@ fn init(names: Value) -> Vec<u8> {
 #[test]
 fn invalid_messages_are_dropped_and_invalid_requests_refused() {
     let request = |body| message("c1", body);
-    // A client's request, as a node forwards it to another.
-    let forwarded = |src, request: Value| {
-        let body = json!({ "type": "quorate-request", "client": "c1", "request": request });
-        message(src, body)
-    };
     let long = "x".repeat(LINE_BYTES_MAX);
     let lines = [
         b"".to_vec(),
@@ -505,7 +500,6 @@ fn invalid_messages_are_dropped_and_invalid_requests_refused() {
         request(json!({ "type": "echo", "msg_id": 1.5, "echo": 1 })),
         request(json!({ "type": "echo", "msg_id": 1, "echo": 1, "in_reply_to": 3 })),
         request(json!({ "type": "quorate", "datagram": "00" })),
-        forwarded("n1", json!({ "type": "echo", "msg_id": 8, "echo": 1 })),
         // Before and after the node is initialised.
         request(json!({ "type": "echo", "msg_id": 10, "echo": 1 })),
         init(json!(["n1"])),
@@ -515,11 +509,6 @@ fn invalid_messages_are_dropped_and_invalid_requests_refused() {
         request(json!({ "type": "echo", "msg_id": 12 })),
         request(json!({ "type": "generate", "msg_id": 13 })),
         request(json!({ "type": "echo", "msg_id": 14, "echo": 1 })),
-        // Only nodes forward requests.
-        forwarded("c1", json!({ "type": "echo", "msg_id": 15, "echo": 1 })),
-        forwarded("n1", json!("echo")),
-        forwarded("n1", json!({ "msg_id": 16, "echo": 1 })),
-        forwarded("n1", json!({ "type": "echo", "msg_id": 17, "echo": 1 })),
     ];
     let replies = replies("echo", &lines);
     let replies = replies.iter().map(|message| {
@@ -535,8 +524,6 @@ fn invalid_messages_are_dropped_and_invalid_requests_refused() {
         (12, "error", Some(12)),
         (13, "error", Some(10)),
         (14, "echo_ok", None),
-        (16, "error", Some(10)),
-        (17, "echo_ok", None),
     ];
     assert_eq!(replies.collect::<Vec<_>>(), expected);
 }

@@ -28,6 +28,10 @@ use history::{
 };
 use mutants::Bug;
 
+/// The entry at a member's commit index is on the disks of a majority, although leaders send entries before they
+/// write them.
+const DURABLE: &str = "committed entries are durable";
+
 type Model<M> = World<Variant<M>, History>;
 
 /// The node of a client, the error of that node's clock, and the calls. `T` transfers 1 from x to y, `W` watches x,
@@ -126,6 +130,7 @@ impl Bound<Server> for Bounds {
             }
             Timer::Raft(raft::Timer::Quorum) => self.members == 2 || self.me != 0,
             Timer::GiveUp(_) => !self.gives_up,
+            Timer::Write => false,
             Timer::Raft(_) | Timer::Resend(_) => true,
         }
     }
@@ -208,16 +213,38 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         call,
         (members - all.majority(), 2),
     );
-    let elections = "deliver PreVote,deliver RequestVote,deliver Stale,deliver Vote,fire Raft Election,fire Raft Quorum";
+    // Old votes still do something: like any message, they make the leader write.
+    let elections = "deliver RequestVote,fire Raft Election,fire Raft Quorum";
     let idle = elections
         .split(',')
         .filter(|_| members == 2)
         .chain((!gives_up).then_some("fire GiveUp"));
     idle.fold(world, World::never)
+        .always(DURABLE, move |it| {
+            it.running().all(|(_, node)| {
+                let committed = node.durable.log.position(node.volatile.raft.commit);
+                let has =
+                    |disk: &raft::Durable<_>| committed.is_some_and(|it| disk.log.contains(it));
+                all.majority() <= it.disks().filter(|(_, disk)| has(disk)).count()
+            })
+        })
         .never("fire Raft Heartbeat")
         .never("fire Resend")
         .recovery_machines(all.iter().map(server).collect())
         .begins_after(&PREFIX[..7])
+}
+
+/// The leader may crash between sending an entry and writing it.
+fn leader_crash() -> Model<Server> {
+    let world = raft(3, &[(1, 0, "T r")], false).crashes(0..1, 1);
+    world.sometimes("a follower has an entry that its leader lost", |it| {
+        let last: Vec<_> = it.disks().map(|(_, disk)| disk.log.last()).collect();
+        let is_follower =
+            |node: &State<Variant<Server>>| !matches!(node.volatile.raft.role, Role::Leader(_));
+        last[0] < last[1]
+            && last[0].term == last[1].term
+            && it.running().all(|(_, node)| is_follower(node))
+    })
 }
 
 /// Seeds a bug of a timer that fires only in recoveries.
@@ -278,19 +305,21 @@ pub fn protocol() -> Protocol {
         name: "keyspace",
         summary: "the store behind Redis's commands: transactions, watches and expiry, at any member",
         worlds: vec![
-            Check::holds(8_542, 20_602, move || watching().named("transactions")
+            Check::holds(9_798, 32_398, move || watching().named("transactions")
                 .describe("two members of Raft; a client at the follower watches and transfers, one at the leader transfers and reads")),
             Check::holds(2_463, 6_324, || pbft().named("pbft-transactions")
                 .describe("the same clients at two replicas of PBFT")),
-            Check::holds(1_870, 7_816, move || failover().named("forwarding").never("deliver Conflict")
+            Check::holds(2_098, 9_876, move || failover().named("forwarding").never("deliver Conflict")
                 .describe("three members, of which the third only listens; it forwards a transfer while the leader changes")),
-            Check::holds(68_348, 448_761, || raft(3, &[(1, 0, "T r")], false).named("forwarder-elected")
+            Check::holds(68_708, 452_101, || raft(3, &[(1, 0, "T r")], false).named("forwarder-elected")
                 .describe("the same members; the second forwards a transfer and a read, and becomes the leader under way")),
-            Check::holds(1_266, 3_630, move || impatient().crashes(1..2, 1).named("giving-up")
+            Check::holds(270_544, 1_912_845, || leader_crash().named("leader-crash")
+                .describe("the same, and the first leader may crash, also between sending an entry and writing it")),
+            Check::holds(1_622, 6_486, move || impatient().crashes(1..2, 1).named("giving-up")
                 .describe("two members; the follower gives up a transfer or a read at any time, and may crash")),
-            Check::holds(2_094, 6_284, || expiry(AHEAD).named("expiry-clock-ahead")
+            Check::holds(2_250, 7_884, || expiry(AHEAD).named("expiry-clock-ahead")
                 .describe("two members; four reads around a deadline, with the follower's clock as far ahead as allowed")),
-            Check::holds(2_552, 8_121, || expiry(-AHEAD).named("expiry-clock-behind")
+            Check::holds(3_012, 13_091, || expiry(-AHEAD).named("expiry-clock-behind")
                 .describe("the same with that clock as far behind")),
         ],
         mutants: vec![
@@ -314,6 +343,8 @@ pub fn protocol() -> Protocol {
                 .describe("a forwarded command without an answer is said to have had no effect")),
             Check::violates(RETURNS, 1, move || in_recoveries(impatient(), Bug::NeverResent).named("never-resent")
                 .describe("a call is forwarded to each leader only once")),
+            Check::violates(DURABLE, 4, || leader_crash().with_bug(Bug::CountsUnwrittenEntry).named("counts-unwritten-entry")
+                .describe("a leader commits an entry by a follower's copy and its own, which is not on its disk yet")),
             Check::violates(NOT_EARLY, 5, || expiry(AHEAD + 1).named("clock-past-the-bound")
                 .describe("no bug: a clock is further ahead than assumed, and a lock ends while its holder relies on it")),
             Check::violates(NOT_LATE, 10, || expiry(-AHEAD).with_bug(Bug::ReadsIgnoreDeadlines).named("reads-ignore-deadlines")

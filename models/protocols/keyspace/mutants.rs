@@ -18,6 +18,7 @@ pub(super) enum Bug {
     NewIdForNewLeader,
     ReadsAtFollower,
     NeverResent,
+    CountsUnwrittenEntry,
     UnknownReportedAsRefused,
     ReadsIgnoreDeadlines,
     ExpiresWithoutLog,
@@ -88,6 +89,13 @@ impl Mutation<Server> for Bug {
             &before.volatile.raft.store.values,
             &mut state.volatile.raft.store.values,
         );
+        if *self == Self::CountsUnwrittenEntry
+            && before.volatile.raft.commit < state.volatile.raft.commit
+            && before.volatile.unwritten.is_some()
+        {
+            let log = std::mem::replace(&mut state.durable.log, before.durable.log.clone());
+            state.volatile.unwritten = Some(log);
+        }
         for output in &mut outputs {
             if *self == Self::UnknownReportedAsRefused
                 && let Output::Event(Event::Abandoned { call_id }) = *output

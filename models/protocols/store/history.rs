@@ -73,23 +73,11 @@ fn place(node: NodeId) -> usize {
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     fn call_id(call: &Call) -> Option<CallId> {
-        let (Call::Get { call_id, .. }
-        | Call::Put { call_id, .. }
-        | Call::CompareAndSwap { call_id, .. }
-        | Call::Command { call_id, .. }) = call;
-        Some(*call_id)
+        Some(call.id())
     }
 
     fn finished(event: &Event) -> Option<CallId> {
-        match event {
-            Event::Done { call_id }
-            | Event::Got { call_id, .. }
-            | Event::Mismatched { call_id }
-            | Event::Replied { call_id, .. }
-            | Event::Refused { call_id, .. }
-            | Event::Unknown { call_id } => Some(*call_id),
-            Event::Promised { .. } | Event::Elected { .. } | Event::Decided { .. } => None,
-        }
+        event.call_id()
     }
 
     fn on_call(&mut self, _: usize, node: NodeId, call: &Call) {

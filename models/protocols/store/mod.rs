@@ -9,6 +9,7 @@ use std::ops::RangeFrom;
 use quorate_protocols::storage::store::{Call, Event, Operation, RequestId, Store, Term};
 
 mod bounds;
+mod forwarding;
 mod history;
 mod mutants;
 mod obsolete;
@@ -211,10 +212,12 @@ pub fn protocol() -> Protocol {
     let worlds = (live_worlds().into_iter())
         .chain(safe_worlds())
         .chain(request_ids::worlds())
+        .chain(forwarding::worlds())
         .chain(large_worlds());
     let mutants = (mutants_of_leaders().into_iter())
         .chain(mutants_of_members())
-        .chain(request_ids::mutants());
+        .chain(request_ids::mutants())
+        .chain(forwarding::mutants());
     Protocol {
         name: "store",
         summary: "the strong store: two phases, a majority, and terms that fence off old leaders",

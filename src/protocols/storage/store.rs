@@ -38,7 +38,7 @@
 //!   majority. *one value per version*: no two values are decided as one version of a key. *only decided
 //!   writes are committed*, on any disk. *serves again*: once a majority is up and no message is lost, every
 //!   call at a live member returns and a new write is acknowledged; with three members, after at most seven
-//!   timer firings.
+//!   timer firings. At a [`server`], which forwards calls to its leader, *every call returns* once faults end.
 //! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not Byzantine. No
 //!   assumption on the network or on time: no clock is read, and no lease is held.
 //! - **Leaves out.** Leases, which save a get its round of messages and depend on clocks; writes of several
@@ -59,6 +59,7 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 mod election;
 mod record;
 mod replica;
+pub mod server;
 mod serving;
 mod work;
 
@@ -197,6 +198,10 @@ pub enum Message {
         /// The write.
         write: Write,
     },
+    /// Follower: hands a call on, with its term, slot and serial number. Only a [`server`] takes it.
+    Forward(Term, u16, u64, Call),
+    /// Leader: answers the last call of a slot.
+    Answer(Term, u16, u64, Event),
 }
 
 /// Timers of a member.
@@ -206,6 +211,10 @@ pub enum Timer {
     Election,
     /// The leader sends heartbeats and resends unanswered requests.
     Heartbeat,
+    /// A [`server`] forwards the call in this slot again.
+    Resend(u16),
+    /// A [`server`] gives up the call in this slot.
+    GiveUp(u16),
 }
 
 /// Replies, elections and decisions.
@@ -269,6 +278,32 @@ pub enum Event {
         /// Identifies the call.
         call_id: CallId,
     },
+}
+
+impl Call {
+    /// The id that the answer repeats.
+    pub fn id(&self) -> CallId {
+        let (Self::Get { call_id, .. }
+        | Self::Put { call_id, .. }
+        | Self::CompareAndSwap { call_id, .. }
+        | Self::Command { call_id, .. }) = self;
+        *call_id
+    }
+}
+
+impl Event {
+    /// The call that the event answers, if any.
+    pub fn call_id(&self) -> Option<CallId> {
+        match self {
+            Self::Done { call_id }
+            | Self::Got { call_id, .. }
+            | Self::Mismatched { call_id }
+            | Self::Replied { call_id, .. }
+            | Self::Refused { call_id, .. }
+            | Self::Unknown { call_id } => Some(*call_id),
+            Self::Promised { .. } | Self::Elected { .. } | Self::Decided { .. } => None,
+        }
+    }
 }
 
 /// Reason to refuse a call.
@@ -446,6 +481,7 @@ impl Machine for Store {
                 let record = Record::prepared(term, write).committed();
                 self.on_commit(state, key, record, out);
             }
+            Message::Forward(..) | Message::Answer(..) => {}
         }
     }
 
@@ -453,6 +489,7 @@ impl Machine for Store {
         match timer {
             Timer::Election => self.on_election_timeout(state, out),
             Timer::Heartbeat => self.on_heartbeat_timer(state, out),
+            Timer::Resend(_) | Timer::GiveUp(_) => {}
         }
     }
 
@@ -460,6 +497,8 @@ impl Machine for Store {
         match timer {
             Timer::Election => Duration::from_millis(150)..Duration::from_millis(300),
             Timer::Heartbeat => Duration::from_millis(40)..Duration::from_millis(50),
+            Timer::Resend(_) => Duration::from_millis(100)..Duration::from_millis(120),
+            Timer::GiveUp(_) => Duration::from_secs(3)..Duration::from_millis(3100),
         }
     }
 

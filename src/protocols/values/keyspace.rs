@@ -6,7 +6,7 @@
 //!
 //! - **Source.** The Redis documentation: *Transactions*, and the commands on strings and keys.
 //! - **Guarantees.** *linearizable*: each transaction takes effect whole and once, at whichever member it
-//!   arrives, and only if no key that it watches was written since. *every call returns* once faults end.
+//!   arrives, and only if no key that it watches was written since. *every call returns* once faults end. *committed entries are durable*.
 //!   With clocks that differ by at most ε, and a time to live T: *no key expires early*, before T − ε after its
 //!   write was sent; and *no key outlives its deadline*, for a command sent more than T + ε after the write was
 //!   answered. *expired keys stay expired*, whatever the clocks.

@@ -72,19 +72,6 @@ pub(super) fn leader_but(cluster: &DemoCluster, not: Option<NodeId>) -> Result<N
     Ok(leader)
 }
 
-/// Shows that a follower refuses a command.
-pub(super) fn redirect(cluster: &DemoCluster) -> Result {
-    let (started, get) = (Instant::now(), "GET colour");
-    eventually("every member", "NOTLEADER", || {
-        for node in cluster.nodes() {
-            if check_reply(started, node, get, &cluster.ask(node, get)?, "NOTLEADER").is_ok() {
-                return Ok(Ok(()));
-            }
-        }
-        Ok(Err("another reply".into()))
-    })
-}
-
 /// Executes a command at the leader, prints the reply, and expects `expected`.
 pub(super) fn expect(
     cluster: &DemoCluster,

@@ -1,6 +1,8 @@
 //! The strong store: the leader is killed and partitioned. No acknowledged write is lost.
 
-use super::raft::{expect, leader, leader_but, redirect};
+use quorate_machine::NodeId;
+
+use super::raft::{expect, leader, leader_but};
 use super::{DemoCluster, Result};
 
 pub(super) fn show(cluster: &mut DemoCluster) -> Result {
@@ -11,14 +13,15 @@ pub(super) fn show(cluster: &mut DemoCluster) -> Result {
     cluster.start_all()?;
 
     say!(
-        "\nThe members elect a leader, which writes in two phases. The others return its address."
+        "\nThe members elect a leader, which writes in two phases. The others forward commands to it."
     );
     let mut first = leader(cluster)?;
     expect(cluster, &mut first, "SET colour green", "OK")?;
     expect(cluster, &mut first, "CAS colour green blue", "1")?;
     expect(cluster, &mut first, "CAS colour green red", "0")?;
     expect(cluster, &mut first, "INCR visits", "1")?;
-    redirect(cluster)?;
+    let mut follower = NodeId((first.0 + 1) % 3);
+    expect(cluster, &mut follower, "GET colour", "blue")?;
 
     say!(
         "\nThe leader is killed (SIGKILL). The other two elect a new one, which reads the state of both."

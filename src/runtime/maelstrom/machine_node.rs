@@ -122,9 +122,7 @@ pub(super) struct MachineNode<W: MachineWorkload> {
 
 struct Waiting<A> {
     requester: Requester,
-    request: Message,
     request_kind: A,
-    command: Command,
     until: Duration,
     reply: Receiver<requests::Reply>,
 }
@@ -184,7 +182,7 @@ impl<W: MachineWorkload> MachineNode<W> {
     fn command(
         &mut self,
         now: Duration,
-        (requester, request): (Requester, Message),
+        requester: Requester,
         (command, request_kind): (Command, W::RequestKind),
     ) -> Result<(), Stop> {
         let connection = self.idle.pop().unwrap_or_else(|| {
@@ -194,9 +192,7 @@ impl<W: MachineWorkload> MachineNode<W> {
         let (answer, reply) = sync_channel(1);
         let waiting = Waiting {
             requester,
-            request,
             request_kind,
-            command: command.clone(),
             until: now.saturating_add(CALL_TIMEOUT),
             reply,
         };
@@ -212,38 +208,12 @@ impl<W: MachineWorkload> MachineNode<W> {
         self.settle(now)
     }
 
-    /// Answers the requests that are finished or have timed out. A request that needs the leader is forwarded
-    /// to it, once, and the leader answers.
+    /// Answers the requests that are finished or have timed out.
     fn settle(&mut self, now: Duration) -> Result<(), Stop> {
         let mut late = Vec::new();
         let mut over = Vec::new();
-        let mut again = Vec::new();
         for (connection, waiting) in &mut self.waiting {
             let outcome = match waiting.reply.try_recv() {
-                // It waits for an election.
-                Ok(requests::Reply::Answer(Answer::NotLeader(None)))
-                    if now + CALL_TIMEOUT / 2 < waiting.until =>
-                {
-                    let (reply_to, reply) = sync_channel(1);
-                    let (connection, kind) = (
-                        *connection,
-                        requests::RequestKind::Command(waiting.command.clone()),
-                    );
-                    again.push(Request {
-                        connection,
-                        kind,
-                        reply_to,
-                    });
-                    waiting.reply = reply;
-                    continue;
-                }
-                Ok(requests::Reply::Answer(Answer::NotLeader(Some(leader))))
-                    if !waiting.requester.is_forwarded =>
-                {
-                    self.idle.push(*connection);
-                    over.push((*connection, Err(leader)));
-                    continue;
-                }
                 Ok(requests::Reply::Answer(answer)) => {
                     self.idle.push(*connection);
                     self.workload
@@ -259,21 +229,15 @@ impl<W: MachineWorkload> MachineNode<W> {
                     Err(Failure::new(Code::Timeout, "no answer in time"))
                 }
             };
-            over.push((*connection, Ok(outcome)));
+            over.push((*connection, outcome));
         }
         for (connection, outcome) in over {
             if let Some(waiting) = self.waiting.remove(&connection) {
-                self.output.push(match outcome {
-                    Ok(outcome) => Output::Reply(waiting.requester, outcome),
-                    Err(leader) => Output::Forward(leader, waiting.request),
-                });
+                self.output.push(Output::Reply(waiting.requester, outcome));
             }
         }
         for connection in late {
             self.disconnect(now, connection)?;
-        }
-        if !again.is_empty() {
-            self.member.run_batch(now, again.into_iter(), || now)?;
         }
         Ok(())
     }
@@ -312,7 +276,7 @@ impl<W: MachineWorkload> Node for MachineNode<W> {
         };
         let outcome = match begun {
             Ok(Started::Command(command, request_kind)) => {
-                return self.command(now, (requester, request), (command, request_kind));
+                return self.command(now, requester, (command, request_kind));
             }
             Ok(Started::Done(reply)) => Ok(reply),
             Err(failure) => Err(failure),

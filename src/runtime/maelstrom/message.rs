@@ -10,8 +10,6 @@ pub(super) struct Message {
     /// The receiver.
     pub(super) dest: String,
     body: Map<String, Value>,
-    /// True if another node forwarded the message.
-    is_forwarded: bool,
 }
 
 /// The client and the message that an answer is for.
@@ -21,8 +19,6 @@ pub(super) struct Requester {
     pub(super) client: String,
     /// The node that received the request.
     pub(super) node: String,
-    /// True if another node forwarded the request.
-    pub(super) is_forwarded: bool,
     message: Value,
 }
 
@@ -120,12 +116,7 @@ impl Message {
         let (src, dest) = (text("src")?, text("dest")?);
         match fields.remove("body") {
             Some(Value::Object(body)) if body.get("type").is_some_and(Value::is_string) => {
-                Ok(Self {
-                    src,
-                    dest,
-                    body,
-                    is_forwarded: false,
-                })
+                Ok(Self { src, dest, body })
             }
             Some(_) | None => Err("`body` is missing or has no `type`".into()),
         }
@@ -152,31 +143,8 @@ impl Message {
         Ok(Requester {
             client: self.src.clone(),
             node: self.dest.clone(),
-            is_forwarded: self.is_forwarded,
             message: message.ok_or("`msg_id` is missing or not an integer")?,
         })
-    }
-
-    /// The body of a message of type `kind` that forwards this request.
-    pub(super) fn forwarded(&self, kind: &str) -> Value {
-        json!({ "type": kind, "client": self.src, "request": self.body })
-    }
-
-    /// The client's request in a forwarding message.
-    ///
-    /// # Errors
-    ///
-    /// If there is none.
-    pub(super) fn request(mut self) -> Result<Self, &'static str> {
-        match (self.body.remove("client"), self.body.remove("request")) {
-            (Some(Value::String(client)), Some(Value::Object(request))) => Ok(Self {
-                src: client,
-                dest: self.dest,
-                body: request,
-                is_forwarded: true,
-            }),
-            _ => Err("it contains no request of a client"),
-        }
     }
 
     /// A field of the body.

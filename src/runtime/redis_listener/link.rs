@@ -44,8 +44,10 @@ pub(super) struct Link {
     /// The bytes read so far.
     pub(super) received: usize,
     pub(super) parser: Parser,
+    /// The bytes from `parsed` to `filled` wait for the parser. The room after them is zeroed only once.
     input: Vec<u8>,
     parsed: usize,
+    filled: usize,
     output: VecDeque<u8>,
     all_output: Rc<Cell<usize>>,
     stalled_since: Option<Instant>,
@@ -62,6 +64,7 @@ impl Link {
             parser: Parser::default(),
             input: Vec::new(),
             parsed: 0,
+            filled: 0,
             output: VecDeque::new(),
             all_output,
             stalled_since: None,
@@ -71,18 +74,21 @@ impl Link {
 
     /// The next request among the bytes read so far.
     pub(super) fn request(&mut self) -> Result<Option<Words>, Malformed> {
-        let mut rest = &self.input[self.parsed..];
+        let mut rest = &self.input[self.parsed..self.filled];
         let request = self.parser.request(&mut rest);
-        self.parsed = self.input.len() - rest.len();
+        self.parsed = self.filled - rest.len();
         request
     }
 
     /// Reads more bytes, or finds the socket drained. False at their end, or at the deadline.
     pub(super) async fn read(&mut self, deadline: Option<Instant>) -> bool {
         if 0 < self.parsed {
-            self.input.drain(..std::mem::take(&mut self.parsed));
+            self.input.copy_within(self.parsed..self.filled, 0);
+            self.filled -= std::mem::take(&mut self.parsed);
+            self.input.truncate(self.filled + TURN_BYTES);
             self.input.shrink_to(2 * TURN_BYTES);
         }
+        self.input.resize(self.filled + TURN_BYTES, 0);
         self.wait(|link| {
             let readiness = &link.readiness;
             if link.is_broken || deadline.is_some_and(|it| it < Instant::now()) {
@@ -90,14 +96,13 @@ impl Link {
             } else if readiness.is_drained.get() || readiness.has_yielded.get() {
                 return None;
             }
-            let mut buffer = [0; TURN_BYTES];
-            match (&*link.place.stream).read(&mut buffer) {
+            match (&*link.place.stream).read(&mut link.input[link.filled..]) {
                 Ok(count) => {
                     readiness
                         .is_drained
                         .set(count < TURN_BYTES && readiness.is_open.get());
                     readiness.has_yielded.set(!readiness.is_drained.get());
-                    link.input.extend(&buffer[..count]);
+                    link.filled += count;
                     link.received = link.received.saturating_add(count);
                     Some(0 < count)
                 }

@@ -10,7 +10,7 @@ use quorate_protocols::membership;
 use quorate_protocols::storage::cap::{Cap, Setting};
 use quorate_protocols::storage::rebalance::{Rebalance, View};
 use quorate_protocols::storage::replace::{Copies, Rebuild as _, Refusal};
-use quorate_protocols::storage::store::{self, Store};
+use quorate_protocols::storage::store;
 use quorate_protocols::storage::{causal::Causal, gossip::Gossip, register::Register};
 use quorate_protocols::values::keyspace::Keyspace;
 use quorate_protocols::values::kv::{Record, Records};
@@ -155,8 +155,8 @@ impl<K: Keys> Operated for Pbft<K> {
     }
 }
 
-impl Operated for Store {
-    const REBUILD: Option<Rebuilder<Self>> = Some(Self::rebuild);
+impl Operated for store::server::Server {
+    const REBUILD: Option<Rebuilder<Self>> = Some(|server, copies| server.0.rebuild(copies));
 
     fn requests(state: &State<Self>) -> Requests {
         let records = state.durable.records.values();
@@ -166,7 +166,7 @@ impl Operated for Store {
     }
 
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
-        has_majority(self.members, reachable)
+        has_majority(self.0.members, reachable)
             && matches!(
                 state.volatile.role,
                 store::Role::Leader(_) | store::Role::Follower { leader: Some(_) }

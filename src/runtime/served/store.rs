@@ -6,7 +6,9 @@ use super::request_ids::{self, KeyedSession};
 use super::{Answer, Command, Served, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
-use quorate_protocols::storage::store::{Call, Event, Refusal, Role, Status, Store};
+use quorate_protocols::storage::store::{
+    Call, Event, Refusal, Role, Status, Store, server::Server,
+};
 use quorate_protocols::values::kv::Operation;
 
 /// The number of clients whose request ids are remembered per key. Each takes about 60 bytes of every message
@@ -29,7 +31,7 @@ enum Asked {
 }
 
 /// The latest decided version of a key that this member knows.
-fn decided(state: &State<Store>, key: &str) -> u64 {
+fn decided(state: &State<Server>, key: &str) -> u64 {
     let record = state.durable.records.get(key);
     record.map_or(0, |record| match record.status {
         Status::Committed => record.version,
@@ -38,9 +40,10 @@ fn decided(state: &State<Store>, key: &str) -> u64 {
     })
 }
 
-impl Served for Store {
+impl Served for Server {
     const NAME: &'static str = "store";
     const VERSION: &'static str = "store/2";
+    const UNIQUE_CALL_IDS: bool = true;
     type ClusterParameters = NodeSet;
     type Session = Client;
 
@@ -49,11 +52,11 @@ impl Served for Store {
     }
 
     fn machine(cluster: &Cluster, node: NodeId) -> Self {
-        Self {
+        Self(Store {
             me: node,
             members: cluster.quorums.members(),
             clients_max: CLIENTS_MAX,
-        }
+        })
     }
 
     fn session(unique: u64) -> Client {
@@ -115,14 +118,14 @@ impl Served for Store {
     }
 
     fn call_id(event: &Event) -> Option<u64> {
-        match event {
-            Event::Done { call_id }
-            | Event::Got { call_id, .. }
-            | Event::Mismatched { call_id }
-            | Event::Replied { call_id, .. }
-            | Event::Refused { call_id, .. }
-            | Event::Unknown { call_id } => Some(*call_id),
-            Event::Promised { .. } | Event::Elected { .. } | Event::Decided { .. } => None,
+        event.call_id()
+    }
+
+    fn referral(state: &State<Self>) -> Option<Answer> {
+        match state.volatile.role {
+            Role::Follower { leader } => Some(Answer::NotLeader(leader)),
+            Role::Candidate { .. } => Some(Answer::NotLeader(None)),
+            Role::Leader(_) => None,
         }
     }
 

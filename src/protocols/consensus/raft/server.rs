@@ -3,15 +3,19 @@
 //! A member keeps each call until it has the reply, and forwards it to every leader that it learns of, itself
 //! included. The request id makes a command take effect once, however many leaders get it. Call ids must differ
 //! between members and between boots: a late answer to an earlier read would pass for that of a later one.
+//!
+//! A leader writes an entry to its disk while its followers write it to theirs (thesis §10.2.1). Outputs wait for the
+//! changes of their step, so that takes two steps: one sends the entry and keeps it in memory, and the next that
+//! is no call puts it into the durable log. So the leader never counts a copy that a crash could still destroy.
 
-use core::mem::take;
+use core::mem::{replace, take};
 use core::ops::Range;
 use core::time::Duration;
 
 use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
-use super::{Command, Index, PENDING_MAX, Refusal, Reply, Role, Snapshots};
+use super::{Command, Index, Log, PENDING_MAX, Refusal, Reply, Role, Snapshots};
 use crate::values::keyspace::Keyspace;
 use crate::values::kv::Seen;
 
@@ -39,6 +43,8 @@ pub enum Timer {
     Resend(CallId),
     /// A call is refused, or abandoned if it may have an effect.
     GiveUp(CallId),
+    /// The leader writes the entries that it has sent. It fires at once.
+    Write,
 }
 
 /// The state that a crash destroys.
@@ -52,6 +58,8 @@ pub struct Volatile {
     pub origins: Map<CallId, NodeId>,
     /// The size of the entries that were applied since the last snapshot, in bytes.
     pub applied_bytes: usize,
+    /// The leader's log, while it has entries that are sent and not yet durable.
+    pub unwritten: Option<Log<Keyspace>>,
 }
 
 impl Machine for Server {
@@ -69,6 +77,7 @@ impl Machine for Server {
             pending: Map::new(),
             origins: Map::new(),
             applied_bytes: 0,
+            unwritten: None,
         };
         self.pass_on(&mut volatile, inner, out);
         volatile
@@ -113,6 +122,7 @@ impl Machine for Server {
             Timer::Raft(timer) => {
                 self.run(state, out, |state, out| self.0.on_timer(state, timer, out));
             }
+            Timer::Write => self.run(state, out, |_, _| {}),
             Timer::Resend(call_id) => self.forward(state, call_id, out),
             Timer::GiveUp(call_id) => {
                 let refusal = Refusal::NotLeader;
@@ -129,6 +139,7 @@ impl Machine for Server {
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         match timer {
             Timer::Raft(timer) => self.0.delay(timer),
+            Timer::Write => Duration::ZERO..Duration::from_nanos(1),
             Timer::Resend(_) => Duration::from_millis(100)..Duration::from_millis(120),
             Timer::GiveUp(_) => Duration::from_secs(3)..Duration::from_millis(3100),
         }
@@ -196,8 +207,17 @@ impl Server {
             && !leader.waiting.contains_key(&index)
         {
             leader.waiting.insert(index, call_id);
-        } else {
-            self.run(state, out, |state, out| self.0.on_call(state, call, out));
+            return;
+        }
+        let (written, commit) = (state.durable.log.clone(), state.volatile.raft.commit);
+        self.run(state, out, |state, out| self.0.on_call(state, call, out));
+        let log = &mut state.durable.log;
+        // A leader that is its own majority has counted the entry already.
+        if written.last() != log.last()
+            && (written.base(), commit) == (log.base(), state.volatile.raft.commit)
+        {
+            state.volatile.unwritten = Some(replace(log, written));
+            out.set_timer(Timer::Write);
         }
     }
 
@@ -253,10 +273,14 @@ impl Server {
         out: &mut Outbox<Self>,
         handler: impl FnOnce(&mut State<Raft>, &mut Outbox<Raft>),
     ) {
+        if let Some(log) = state.volatile.unwritten.take() {
+            state.durable.log = log;
+            out.cancel_timer(Timer::Write);
+        }
         let (leader, snapshot) = (self.leader(state), state.durable.snapshot.position);
         let (durable, old) = (take(&mut state.durable), &mut state.volatile.raft);
         let volatile = super::Volatile {
-            role: core::mem::replace(&mut old.role, Role::Follower { leader: None }),
+            role: replace(&mut old.role, Role::Follower { leader: None }),
             store: take(&mut old.store),
             receiving: old.receiving.take(),
             ..*old

@@ -1,0 +1,194 @@
+//! Worlds and mutants of the deployed member, which forwards calls to its leader.
+//!
+//! They begin after the election of n0, and a client calls the last member. Heartbeats and retries by timers
+//! happen only in recoveries.
+
+use quorate_checker::calls::RETURNS;
+use quorate_protocols::storage::store::server::Server;
+use quorate_protocols::storage::store::{Event, Message, Refusal, Store, Timer};
+
+use super::history::History;
+use super::properties::{LINEARIZABLE, SEEN};
+use super::script;
+use crate::prelude::*;
+use quorate_checker::bounded::Bound;
+
+type Model = World<Variant<Server>, History>;
+
+/// The bounds of a member. Of three, n2 only forwards, and n1 may begin a second term.
+#[derive(Clone, Copy, Debug)]
+struct Bounds {
+    me: u64,
+    members: u64,
+    gives_up: bool,
+}
+
+impl Bound<Server> for Bounds {
+    fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
+        match timer {
+            Timer::Election => state.durable.term.0 != self.me || self.members <= self.me + 1,
+            Timer::GiveUp(_) => !self.gives_up,
+            Timer::Heartbeat | Timer::Resend(_) => true,
+        }
+    }
+
+    fn is_lost(&self, _: NodeId, message: &Message) -> bool {
+        self.me == 2 && !matches!(message, Message::Heartbeat { .. } | Message::Answer(..))
+    }
+}
+
+fn world(members: u64, letters: &str, gives_up: bool) -> Model {
+    let all: NodeSet = (0..members).map(NodeId).collect();
+    let server = |me| {
+        Variant::correct(Server(Store {
+            me,
+            members: all,
+            clients_max: u32::MAX,
+        }))
+    };
+    let bounded = all.iter().map(|node| {
+        server(node).within(Bounds {
+            me: node.0,
+            members,
+            gives_up,
+        })
+    });
+    let world = World::new("", bounded.collect(), History::new(all.len()))
+        .client_at(NodeId(members - 1), script(0, letters, &mut (0..)))
+        .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable())
+        .sometimes_observed(SEEN, |seen| seen.ghost.has_read_a_value)
+        // Within two seconds no call is given up.
+        .recovers_with(
+            RETURNS,
+            Duration::from_secs(2),
+            |it| nobody_waits(it.clients),
+            |it| (it.despite(all.len() - all.majority(), all)).without_history(),
+        )
+        .recovery_machines(all.iter().map(server).collect())
+        .begins_after(&[
+            "n0's timer fires: Election",
+            "n1 receives from n0: RequestVote",
+            "n0 receives from n1: Vote",
+        ]);
+    let idle = ["fire Heartbeat", "fire Resend", "fire GiveUp"].into_iter();
+    let elections = ["fire Election", "deliver RequestVote", "deliver Vote"].into_iter();
+    (idle.take(3 - usize::from(gives_up)))
+        .chain(elections.filter(|_| members == 2))
+        .fold(world, World::never)
+}
+
+/// A put at n2, while a client at the next leader gets, puts and gets.
+fn failover() -> Model {
+    world(3, "A", false).client_at(NodeId(1), script(1, "rBr", &mut (10..)))
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(2_853_767, 6_444_038, || {
+            failover().named("forwarding").describe(
+                "three members, two terms; the third only forwards a put, and the second gets, puts and gets",
+            )
+        }),
+        Check::holds(20_835, 50_025, || {
+            world(3, "rAr", false).crashes(0..1, 1).named("forwarded-gets").describe(
+                "the same members; the third forwards a get, a put and a get, and the first may crash",
+            )
+        }),
+        Check::holds(57_895, 159_263, || {
+            (world(2, "ABr", true).crashes(1..2, 1).named("forwarder-restarts")).describe(
+                "two members; the follower forwards two puts and a get, may give up each, and may crash",
+            )
+        }),
+    ]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    SlotsForgotten,
+    ForwardedToNextLeader,
+    GivenUpReportedAsRefused,
+    ForwardedOnce,
+}
+
+impl Mutation<Server> for Bug {
+    fn mutate_input(
+        &self,
+        _: &Server,
+        state: &mut State<Server>,
+        input: Input<Server>,
+        _: &mut Outbox<Server>,
+    ) -> Option<Input<Server>> {
+        let volatile = &mut state.volatile;
+        match (self, &input) {
+            (Self::ForwardedOnce, Input::Timer(Timer::Resend(_))) => return None,
+            (
+                Self::ForwardedToNextLeader,
+                Input::Message {
+                    message: Message::Heartbeat { term },
+                    ..
+                },
+            ) if state.durable.term < *term => {
+                if let Some((_, is_sent)) = volatile.pending.get_mut(&0) {
+                    *is_sent = false;
+                }
+            }
+            (
+                Self::SlotsForgotten,
+                Input::Message {
+                    from,
+                    message: Message::Forward(_, slot, serial, _),
+                },
+            ) => {
+                if let Some((last, _, Some(_))) = volatile.slots.get_mut(&(*from, *slot)) {
+                    *last = serial - 1;
+                }
+            }
+            _ => {}
+        }
+        Some(input)
+    }
+
+    fn mutate_output(
+        &self,
+        _: &Server,
+        _: &State<Server>,
+        _: &mut State<Server>,
+        mut outputs: Vec<Output<Server>>,
+    ) -> Vec<Output<Server>> {
+        for output in &mut outputs {
+            if *self == Self::GivenUpReportedAsRefused
+                && let Output::Event(Event::Unknown { call_id }) = *output
+            {
+                let refusal = Refusal::NotLeader { leader: None };
+                *output = Output::Event(Event::Refused { call_id, refusal });
+            }
+        }
+        outputs
+    }
+}
+
+pub(super) fn mutants() -> Vec<Check> {
+    let seeded = |world: Model, bug| world.with_bug(bug).named(&name_of(bug));
+    vec![
+        Check::violates(LINEARIZABLE, 21, move || {
+            seeded(world(2, "ABr", false), Bug::SlotsForgotten)
+                .describe("the leader executes a forwarded put as often as it arrives")
+        }),
+        Check::violates(LINEARIZABLE, 23, move || {
+            seeded(failover(), Bug::ForwardedToNextLeader)
+                .describe("a put without an answer is forwarded to the next leader, too")
+        }),
+        Check::violates(LINEARIZABLE, 14, move || {
+            seeded(world(2, "Ar", true), Bug::GivenUpReportedAsRefused)
+                .describe("a forwarded put without an answer is said to have had no effect")
+        }),
+        Check::violates(RETURNS, 2, move || {
+            let world = world(2, "Ar", false);
+            let mutant =
+                |it: &Variant<Server>| Variant::mutant(it.machine().clone(), Bug::ForwardedOnce);
+            let mutants = world.machines().map(mutant).collect();
+            (world.recovery_machines(mutants).named("forwarded-once"))
+                .describe("a call is forwarded to each leader only once")
+        }),
+    ]
+}

@@ -1,0 +1,270 @@
+//! The strong store as it is deployed: a follower forwards calls to its leader, and passes on the answers.
+//!
+//! The network repeats messages, and a put has no request id. So a forwarded call takes a *slot* of its member,
+//! with the serial number after that of the slot's last call. The leader executes only a call with the next number,
+//! and keeps one answer for each slot: the sessions of NFS 4.1 (RFC 8881, §2.10.6.1). A member that has restarted,
+//! or has given up a call, learns the number from that answer. Slots last for a term, as no member leads one twice.
+//! When the term ends, a forwarded get is forwarded again, and the outcome of a forwarded write is unknown, as it is
+//! to a deposed leader.
+//!
+//! Call ids must differ between members and between boots.
+
+use core::mem::{replace, take};
+use core::ops::Range;
+use core::time::Duration;
+
+use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, Output, State};
+use serde::{Deserialize, Serialize};
+
+use super::{Call, Durable, Event, Message, Refusal, Role, Store, Timer};
+
+/// The number of slots of a member. A call that finds none free is refused.
+pub const SLOTS: u16 = 1024;
+
+/// One member.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Server(pub Store);
+
+/// The state that a crash destroys.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Volatile {
+    /// The role in the store.
+    pub role: Role,
+    /// The unanswered calls by slot, each with whether it went to the leader of this term.
+    pub pending: Map<u16, (Call, bool)>,
+    /// The last serial number of each slot that the leader of this term has answered.
+    pub serials: Map<u16, u64>,
+    /// At a leader, the last call in each slot of each member: its serial number, its id, and its answer.
+    pub slots: Map<(NodeId, u16), (u64, CallId, Option<Event>)>,
+}
+
+impl Machine for Server {
+    type Call = Call;
+    type Message = Message;
+    type Timer = Timer;
+    type Event = Event;
+    type Durable = Durable;
+    type Volatile = Volatile;
+
+    fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
+        let mut inner = Outbox::default();
+        let mut volatile = Volatile {
+            role: self.0.boot(durable, &mut inner).role,
+            pending: Map::new(),
+            serials: Map::new(),
+            slots: Map::new(),
+        };
+        pass_on(&mut volatile, durable.term, inner, out);
+        volatile
+    }
+
+    fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
+        if let Role::Leader(_) = state.volatile.role {
+            return self.run(state, out, |state, out| self.0.on_call(state, call, out));
+        }
+        let pending = &mut state.volatile.pending;
+        let Some(slot) = (0..SLOTS).find(|slot| !pending.contains_key(slot)) else {
+            let (call_id, refusal) = (call.id(), Refusal::Busy);
+            return out.emit(Event::Refused { call_id, refusal });
+        };
+        pending.insert(slot, (call, false));
+        out.set_timer(Timer::GiveUp(slot));
+        self.forward(state, slot, out);
+    }
+
+    fn on_message(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        message: Message,
+        out: &mut Outbox<Self>,
+    ) {
+        let is_valid = |term, slot| {
+            term == state.durable.term && slot < SLOTS && self.0.others().contains(from)
+        };
+        if let Message::Forward(term, slot, serial, call) = message {
+            if is_valid(term, slot) {
+                self.execute(state, (from, slot), serial, call, out);
+            }
+        } else if let Message::Answer(term, slot, serial, event) = message {
+            if is_valid(term, slot) && state.volatile.serials.get(&slot) < Some(&serial) {
+                self.on_answer(state, slot, serial, event, out);
+            }
+        } else {
+            self.run(state, out, |state, out| {
+                self.0.on_message(state, from, message, out);
+            });
+        }
+    }
+
+    fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
+        match timer {
+            Timer::Election | Timer::Heartbeat => {
+                self.run(state, out, |state, out| self.0.on_timer(state, timer, out));
+            }
+            Timer::Resend(slot) => self.forward(state, slot, out),
+            Timer::GiveUp(slot) => give_up(&mut state.volatile, slot, out),
+        }
+    }
+
+    fn delay(&self, timer: &Timer) -> Range<Duration> {
+        self.0.delay(timer)
+    }
+
+    fn holds(&self, state: &State<Self>) -> bool {
+        self.0.holds(&inner(state))
+    }
+
+    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
+        self.0.still_holds(&inner(before), &inner(after))
+    }
+}
+
+impl Server {
+    fn leader(&self, state: &State<Self>) -> Option<NodeId> {
+        match state.volatile.role {
+            Role::Leader(_) => Some(self.0.me),
+            Role::Follower { leader } => leader,
+            Role::Candidate { .. } => None,
+        }
+    }
+
+    /// Hands a pending call to the leader, if one is known.
+    fn forward(&self, state: &mut State<Self>, slot: u16, out: &mut Outbox<Self>) {
+        let leader = self.leader(state);
+        if leader == Some(self.0.me) {
+            if let Some((call, _)) = release(&mut state.volatile, slot, out) {
+                self.on_call(state, call, out);
+            }
+        } else if let Some(leader) = leader
+            && let Some((call, is_sent)) = state.volatile.pending.get_mut(&slot)
+        {
+            *is_sent = true;
+            let last = state.volatile.serials.get(&slot).unwrap_or(&0);
+            let (term, serial) = (state.durable.term, last.saturating_add(1));
+            out.send(leader, Message::Forward(term, slot, serial, call.clone()));
+            out.set_timer(Timer::Resend(slot));
+        }
+    }
+
+    /// Executes the next call of a slot as the leader. Any other gets the slot's last answer.
+    fn execute(
+        &self,
+        state: &mut State<Self>,
+        (from, slot): (NodeId, u16),
+        serial: u64,
+        call: Call,
+        out: &mut Outbox<Self>,
+    ) {
+        let (last, _, answer) =
+            (state.volatile.slots.get(&(from, slot)).cloned()).unwrap_or_default();
+        if last.checked_add(1) == Some(serial) && self.leader(state) == Some(self.0.me) {
+            let taken = (serial, call.id(), None);
+            state.volatile.slots.insert((from, slot), taken);
+            self.on_call(state, call, out);
+        } else if let Some(event) = answer {
+            out.send(from, Message::Answer(state.durable.term, slot, last, event));
+        }
+    }
+
+    /// Passes on an answer. That of another call shows that the pending one was not executed under its number, and
+    /// never will be.
+    fn on_answer(
+        &self,
+        state: &mut State<Self>,
+        slot: u16,
+        serial: u64,
+        event: Event,
+        out: &mut Outbox<Self>,
+    ) {
+        state.volatile.serials.insert(slot, serial);
+        match state.volatile.pending.get(&slot) {
+            Some((call, _)) if event.call_id() == Some(call.id()) => {
+                release(&mut state.volatile, slot, out);
+                out.emit(event);
+            }
+            Some(_) | None => self.forward(state, slot, out),
+        }
+    }
+
+    /// Runs a handler of the store, and forwards the pending calls if that brings a new leader.
+    fn run(
+        &self,
+        state: &mut State<Self>,
+        out: &mut Outbox<Self>,
+        handler: impl FnOnce(&mut State<Store>, &mut Outbox<Store>),
+    ) {
+        let (term, leader) = (state.durable.term, self.leader(state));
+        let role = replace(&mut state.volatile.role, Role::Follower { leader: None });
+        let (durable, volatile) = (take(&mut state.durable), super::Volatile { role });
+        let (mut store, mut inner) = (State { durable, volatile }, Outbox::default());
+        handler(&mut store, &mut inner);
+        (state.durable, state.volatile.role) = (store.durable, store.volatile.role);
+        pass_on(&mut state.volatile, term, inner, out);
+        if term != state.durable.term {
+            (state.volatile.serials, state.volatile.slots) = (Map::new(), Map::new());
+            for (slot, (call, is_sent)) in &state.volatile.pending.clone() {
+                if *is_sent && !matches!(call, Call::Get { .. }) {
+                    give_up(&mut state.volatile, *slot, out);
+                }
+            }
+        }
+        if (term, leader) != (state.durable.term, self.leader(state)) {
+            for slot in state.volatile.pending.clone().keys() {
+                self.forward(state, *slot, out);
+            }
+        }
+    }
+}
+
+fn inner(state: &State<Server>) -> State<Store> {
+    let (durable, role) = (state.durable.clone(), state.volatile.role.clone());
+    let volatile = super::Volatile { role };
+    State { durable, volatile }
+}
+
+/// Frees a slot, and returns its call.
+fn release(volatile: &mut Volatile, slot: u16, out: &mut Outbox<Server>) -> Option<(Call, bool)> {
+    out.cancel_timer(Timer::Resend(slot));
+    out.cancel_timer(Timer::GiveUp(slot));
+    volatile.pending.remove(&slot)
+}
+
+/// Refuses a pending call, or says that its outcome is unknown if it may have an effect.
+fn give_up(volatile: &mut Volatile, slot: u16, out: &mut Outbox<Server>) {
+    if let Some((call, is_sent)) = release(volatile, slot, out) {
+        let (call_id, refusal) = (call.id(), Refusal::NotLeader { leader: None });
+        out.emit(if is_sent && !matches!(call, Call::Get { .. }) {
+            Event::Unknown { call_id }
+        } else {
+            Event::Refused { call_id, refusal }
+        });
+    }
+}
+
+/// Passes on the outputs of the store. Answers to the calls that were forwarded in this term go to their members.
+fn pass_on(
+    volatile: &mut Volatile,
+    term: super::Term,
+    mut inner: Outbox<Store>,
+    out: &mut Outbox<Server>,
+) {
+    for output in inner.drain() {
+        match output {
+            Output::Send { to, message } => out.send(to, message),
+            Output::SetTimer(timer) => out.set_timer(timer),
+            Output::CancelTimer(timer) => out.cancel_timer(timer),
+            Output::Event(event) => {
+                let mut slots = volatile.slots.iter();
+                let taken = slots.find(|(_, (_, id, _))| event.call_id() == Some(*id));
+                let Some((&(to, slot), &(serial, id, _))) = taken else {
+                    out.emit(event);
+                    continue;
+                };
+                let answered = (serial, id, Some(event.clone()));
+                volatile.slots.insert((to, slot), answered);
+                out.send(to, Message::Answer(term, slot, serial, event));
+            }
+        }
+    }
+}
