@@ -259,8 +259,8 @@ pub struct Writer<M: Machine> {
     finished: Receiver<Finished<M>>,
     thread: Option<JoinHandle<()>>,
     queue: CommitQueue<M>,
-    /// The last batches, and their number, if they change nothing. They wait here, and do not wake the thread.
-    behind: Option<(usize, Sealed<M>)>,
+    /// The last batches, if they change nothing. They do not wake the thread until a later one has to.
+    behind: Vec<Sealed<M>>,
 }
 
 impl<M: Machine> fmt::Debug for Writer<M> {
@@ -301,7 +301,7 @@ impl<M: Machine> Writer<M> {
             finished,
             thread: Some(thread),
             queue: CommitQueue::default(),
-            behind: None,
+            behind: Vec::new(),
         })
     }
 
@@ -314,20 +314,14 @@ impl<M: Machine> Writer<M> {
     pub fn stats(&self) -> &Arc<JournalStats> {
         &self.stats
     }
-}
 
-impl<M: Machine> Flush<M> for Writer<M> {
-    fn submit(&mut self, mut sealed: Sealed<M>, durable: &M::Durable) -> Result<(), JournalError> {
-        let mut count = 1;
-        if let Some((earlier, mut joined)) = self.behind.take() {
-            joined.join(sealed);
-            (count, sealed) = (earlier + 1, joined);
-        }
-        if sealed.is_clean() && 0 < self.queue.in_flight() {
-            self.behind = Some((count, sealed));
-            return Ok(());
-        }
-        let needs_snapshot = self.stats.needs_snapshot.load(Ordering::Relaxed);
+    /// Hands a batch to the thread, as [`CommitQueue::push`] decides.
+    fn send(
+        &mut self,
+        sealed: Sealed<M>,
+        durable: &M::Durable,
+        needs_snapshot: bool,
+    ) -> Result<(), JournalError> {
         let Some(batch) = self.queue.push(sealed, durable, needs_snapshot)? else {
             return Ok(());
         };
@@ -341,21 +335,38 @@ impl<M: Machine> Flush<M> for Writer<M> {
             io::Error::other("its thread has ended"),
         ))
     }
+}
+
+impl<M: Machine> Flush<M> for Writer<M> {
+    fn submit(&mut self, sealed: Sealed<M>, durable: &M::Durable) -> Result<(), JournalError> {
+        if sealed.is_clean() && 0 < self.queue.in_flight() {
+            self.behind.push(sealed);
+            return Ok(());
+        }
+        for clean in std::mem::take(&mut self.behind) {
+            // `durable` is not the state after it, so it begins no snapshot.
+            self.send(clean, durable, self.queue.is_compacting)?;
+        }
+        let needs_snapshot = self.stats.needs_snapshot.load(Ordering::Relaxed);
+        self.send(sealed, durable, needs_snapshot)
+    }
 
     fn finished(&mut self) -> Result<Vec<Output<M>>, JournalError> {
         while let Ok(finished) = self.finished.try_recv() {
             let (count, outputs) = finished?;
             self.queue.complete(count, outputs);
         }
-        if let Some((_, clean)) = self.behind.take_if(|_| self.queue.in_flight() == 0) {
-            let outputs = clean.persist(|_| Ok::<(), JournalError>(()))?;
-            self.queue.complete(0, outputs);
+        if self.queue.in_flight() == 0 {
+            for clean in self.behind.drain(..) {
+                let outputs = clean.persist(|_| Ok::<(), JournalError>(()))?;
+                self.queue.complete(0, outputs);
+            }
         }
         Ok(self.queue.take())
     }
 
     fn in_flight(&self) -> usize {
-        self.queue.in_flight() + self.behind.as_ref().map_or(0, |(count, _)| *count)
+        self.queue.in_flight() + self.behind.len()
     }
 
     fn status(&self) -> Vec<(&'static str, u64)> {

@@ -32,7 +32,7 @@ pub struct Member<M: Served, F, S> {
     exports: BTreeMap<u64, State<M>>,
     /// The bytes that each connection has yet to fetch.
     fetches: BTreeMap<u64, std::vec::IntoIter<u8>>,
-    /// A step of a replacement. It waits until the disk has everything, and all other input waits for it.
+    /// A step of a replacement, or the start of an export. It waits until the disk has everything, and all other input waits for it.
     barrier: Option<Request>,
     /// During a rolling upgrade: true if no batch was executed before it, so that older members can still follow.
     pub(crate) spares_older: Option<bool>,
@@ -159,7 +159,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 if let RequestKind::Chaos(asked) = &request.kind {
                     chaos = Some(*asked);
                 }
-                if let RequestKind::Fence(..) | RequestKind::FetchDisk(..) = request.kind {
+                if let RequestKind::Fence(..)
+                | RequestKind::FetchDisk(..)
+                | RequestKind::Export(None) = request.kind
+                {
                     self.barrier = Some(request);
                     break;
                 }

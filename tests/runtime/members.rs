@@ -285,7 +285,8 @@ impl Members {
         eventually("a member that serves", || {
             let running = (0..self.processes.len()).filter(|id| self.processes[*id].is_some());
             let leads = |id: &usize| {
-                self.cluster.protocol.name() != "raft" || self.info(*id, "role") == "leader"
+                !matches!(self.cluster.protocol.name(), "raft" | "store")
+                    || self.info(*id, "role") == "leader"
             };
             let serves = |id: &usize| {
                 let reply = self.connect(*id).ask(&["GET", "nothing"]);

@@ -272,7 +272,7 @@ pub enum Event {
         /// Reason.
         refusal: Refusal,
     },
-    /// The leader was deposed during the write. Its successor may or may not finish the write, so it may take
+    /// The leader was deposed during the write, or did not answer the [`server`] that forwarded it. It may take
     /// effect now, later or never.
     Unknown {
         /// Identifies the call.
@@ -309,12 +309,13 @@ impl Event {
 /// Reason to refuse a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
-    /// This member does not lead, or no longer does.
+    /// This member does not lead, or no longer does. A [`server`] has reached no leader.
     NotLeader {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// The leader has pending requests for [`KEYS_MAX`] keys, or [`REQUESTS_MAX`] for this one.
+    /// The leader has pending requests for [`KEYS_MAX`] keys, or [`REQUESTS_MAX`] for this one; or a [`server`]
+    /// has no free slot.
     Busy,
     /// The key or the value is too long for a datagram.
     TooLong,

@@ -16,7 +16,8 @@ use core::time::Duration;
 use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
-use super::{Call, Durable, Event, Message, Refusal, Role, Store, Timer};
+use super::record::is_forged;
+use super::{Call, Durable, Event, Message, Record, Refusal, Role, Status, Store, Timer};
 
 /// The number of slots of a member. A call that finds none free is refused.
 pub const SLOTS: u16 = 1024;
@@ -90,6 +91,16 @@ impl Machine for Server {
             if is_valid(term, slot) && state.volatile.serials.get(&slot) < Some(&serial) {
                 self.on_answer(state, slot, serial, event, out);
             }
+        } else if let Message::Commit { term, key, write } = &message
+            && *term < state.durable.term
+            && self.leader(state) == Some(from)
+            && from != self.0.me
+        {
+            // See `catch_up`. The store would reject it, but a decision holds in all later terms.
+            let record = Record::prepared(*term, write.clone()).committed();
+            if !is_forged(key, &record, self.0.clients_max) {
+                state.durable.keep(key.clone(), record);
+            }
         } else {
             self.run(state, out, |state, out| {
                 self.0.on_message(state, from, message, out);
@@ -159,6 +170,7 @@ impl Server {
         let (last, _, answer) =
             (state.volatile.slots.get(&(from, slot)).cloned()).unwrap_or_default();
         if last.checked_add(1) == Some(serial) && self.leader(state) == Some(self.0.me) {
+            catch_up(&state.durable, from, &call, out);
             let taken = (serial, call.id(), None);
             state.volatile.slots.insert((from, slot), taken);
             self.on_call(state, call, out);
@@ -223,6 +235,23 @@ fn inner(state: &State<Server>) -> State<Store> {
     State { durable, volatile }
 }
 
+/// Sends the record of a key to a member that chose a request id by so old a version that the command is refused.
+/// Otherwise it would do so until the next write.
+fn catch_up(durable: &Durable, to: NodeId, call: &Call, out: &mut Outbox<Server>) {
+    if let Call::Command {
+        request_id,
+        operation,
+        ..
+    } = call
+        && let Some(record) = durable.records.get(operation.key())
+        && record.status == Status::Committed
+        && request_id.since < record.sessions.forgotten()
+    {
+        let (term, key, write) = (record.term, operation.key().clone(), record.write());
+        out.send(to, Message::Commit { term, key, write });
+    }
+}
+
 /// Frees a slot, and returns its call.
 fn release(volatile: &mut Volatile, slot: u16, out: &mut Outbox<Server>) -> Option<(Call, bool)> {
     out.cancel_timer(Timer::Resend(slot));
@@ -255,8 +284,8 @@ fn pass_on(
             Output::SetTimer(timer) => out.set_timer(timer),
             Output::CancelTimer(timer) => out.cancel_timer(timer),
             Output::Event(event) => {
-                let mut slots = volatile.slots.iter();
-                let taken = slots.find(|(_, (_, id, _))| event.call_id() == Some(*id));
+                let find = |call_id| volatile.slots.iter().find(|(_, (_, id, _))| *id == call_id);
+                let taken = event.call_id().and_then(find);
                 let Some((&(to, slot), &(serial, id, _))) = taken else {
                     out.emit(event);
                     continue;
