@@ -5,7 +5,6 @@ use std::net::{SocketAddr, TcpListener};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
 
 use proptest::prelude::*;
 use quorate_checker::brute_force::{Counts, count};
@@ -98,7 +97,7 @@ proptest! {
         if counts(&plan).is_none() {
             return Ok(());
         }
-        let world = Arc::new(AnyWorld::from(plan.world()));
+        let world = AnyWorld::from(plan.world());
         for (exact, stop) in [(false, Stop::Never), (true, Stop::Never), (false, Stop::AtViolation)] {
             let options = Options { exact, stop, ..Options::default() };
             let workers = Workers { threads, ..Workers::default() };
@@ -153,9 +152,9 @@ fn run_again(test: &str, name: &str, value: &str) -> Child {
         .expect("a test can run again")
 }
 
-fn violated_world() -> Arc<AnyWorld> {
+fn violated_world() -> AnyWorld {
     let world = two_phase(6).always("few messages", |state| state.messages().count() < 9);
-    Arc::new(world.into())
+    world.into()
 }
 
 fn search_as(process: usize, list: &str) -> String {
@@ -213,7 +212,7 @@ fn search_until_lost(given: &str) {
         }
         ControlFlow::Continue(())
     };
-    let world = Arc::new(AnyWorld::from(two_phase(9)));
+    let world = AnyWorld::from(two_phase(9));
     let outcome = search_with(&world, Options::default(), &workers, &mut watch);
     println!("verdict: {:?}", outcome.map(|outcome| outcome.verdict));
 }
@@ -326,7 +325,7 @@ fn states_that_wait_on_disk_are_expanded() {
         memory: Some(0),
         ..Options::default()
     };
-    let world = Arc::new(AnyWorld::from(two_phase(6)));
+    let world = AnyWorld::from(two_phase(6));
     let outcome = search(&world, on_disk, &mut ignore_progress);
     let in_memory = search(&world, Options::default(), &mut ignore_progress);
     assert_eq!(facts(&outcome), facts(&in_memory));
@@ -372,7 +371,7 @@ fn a_search_resumes_with_any_number_of_workers() {
         .check("clients-apart")
         .expect("a world")
         .world();
-    for world in [&*violated_world(), &symmetric] {
+    for world in [&violated_world(), &symmetric] {
         let folder = tempfile::tempdir().expect("a folder");
         let resume =
             |threads, states| resume(world, folder.path(), threads, states).expect("it resumes");

@@ -77,15 +77,11 @@ impl Space<'_> {
         {
             inputs.insert(Input::Timer(timer.number), 0);
         }
-        for (detail, (_, fired)) in self
-            .details
-            .iter()
-            .zip(&self.stepped)
-            .filter(|(_, (_, fired))| *fired > 0)
-        {
-            let mut input = detail.input;
+        let fired = self.stepped.iter().map(|entry| entry.fired);
+        let causes = self.causes.iter().copied().zip(fired);
+        for ((before, mut input), fired) in causes.filter(|(_, fired)| *fired > 0) {
             if let Input::Timer(at) = &mut input {
-                *at = self.timers(detail.before)[*at as usize].number;
+                *at = self.timers(before)[*at as usize].number;
             }
             *inputs.entry(input).or_insert(0) += fired;
         }

@@ -96,7 +96,9 @@ impl<'w> Evaluator<'w> {
         {
             let (hash, mut is_new) = (hash_all(0, core), false);
             let sorting = self.cores.get(hash).unwrap_or_else(|| {
-                let (key, permutation) = symmetry.canonical(space, core, space.fingerprint(core));
+                let sorting = symmetry.sorting(space, core);
+                let (key, permutation) =
+                    symmetry.canonical_by(sorting, space, core, space.fingerprint(core));
                 is_new = symmetry.is_trivial() || self.classes.is_new(low(key));
                 if is_new {
                     asked |= self.of_core;
@@ -114,8 +116,7 @@ impl<'w> Evaluator<'w> {
                         asked |= self.of_nodes;
                     }
                 }
-                self.cores
-                    .insert(hash, symmetry.sorting(space, core).unwrap_or(NONE))
+                self.cores.insert(hash, sorting.unwrap_or(NONE))
             });
             found |= self.recover(space, symmetry, vector, sorting, is_new);
         }

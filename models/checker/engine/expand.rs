@@ -6,7 +6,6 @@ use quorate_machine::{NodeId, NodeSet};
 use smallvec::SmallVec;
 
 use super::interner::{NodeStatus, Steps};
-use super::memo::pair;
 use super::numbers::{ActionId, Fingerprint, Input, NONE, StateVector, bits, short};
 use super::space::{EnvelopeEntry, STUTTERS, Space, Stepped};
 use super::successors::{Successor, Successors};
@@ -68,7 +67,7 @@ impl Space<'_> {
         }
         for (place, node) in nodes.iter().enumerate() {
             for at in self.own_steps(*node) {
-                let step = self.own_steps[at as usize];
+                let step = self.lists[at];
                 if sink.actions.is_some() {
                     sink.action(self.own_action(*node, place, step));
                 }
@@ -131,7 +130,7 @@ impl Space<'_> {
             }
         }
         for at in self.own_steps(nodes[place]) {
-            let step = self.own_steps[at as usize];
+            let step = self.lists[at];
             count += self.apply(source, place, step, environment, sink);
         }
         count
@@ -167,28 +166,26 @@ impl Space<'_> {
             .collect()
     }
 
-    /// The steps that need no message and no call: timers that fire, and restarts.
+    /// The indices in `lists` of the steps that need no message and no call: timers that fire, and restarts.
     #[inline]
-    pub(super) fn own_steps(&mut self, node: u32) -> Range<u32> {
-        self.nodes
-            .get(node)
-            .own_steps
-            .clone()
-            .unwrap_or_else(|| self.find_own_steps(node))
+    pub(super) fn own_steps(&mut self, node: u32) -> Range<usize> {
+        if self.nodes.get(node).own_steps == NONE {
+            self.find_own_steps(node);
+        }
+        self.lists.indices(self.nodes.get(node).own_steps)
     }
 
-    /// Appends the steps on these inputs that change something to `own_steps`, and returns their range.
-    fn list_steps(&mut self, node: u32, inputs: Vec<Input>) -> Range<u32> {
-        let start = short(self.own_steps.len());
-        for input in inputs {
-            let step = self.effective_step(node, input);
-            self.own_steps.extend(step);
-        }
-        start..short(self.own_steps.len())
+    /// The list of the steps on these inputs that change something.
+    fn list_steps(&mut self, node: u32, inputs: Vec<Input>) -> u32 {
+        let steps = inputs
+            .into_iter()
+            .filter_map(|input| self.effective_step(node, input));
+        let steps: Vec<u32> = steps.collect();
+        self.lists.put(&steps)
     }
 
     #[cold]
-    fn find_own_steps(&mut self, node: u32) -> Range<u32> {
+    fn find_own_steps(&mut self, node: u32) {
         let inputs: Vec<Input> = match &self.nodes.get(node).status {
             NodeStatus::Up(timers) => {
                 let firing = (0..).zip(timers).filter(|(_, timer)| timer.may_fire);
@@ -197,18 +194,13 @@ impl Space<'_> {
             NodeStatus::Down(unflushed) => (0..=*unflushed).map(Input::Boot).collect(),
             NodeStatus::Byzantine => Vec::new(),
         };
-        let range = self.list_steps(node, inputs);
-        self.nodes.get_mut(node).own_steps = Some(range.clone());
-        range
+        self.nodes.get_mut(node).own_steps = self.list_steps(node, inputs);
     }
 
     /// The action of such a step.
     fn own_action(&self, node: u32, place: usize, step: u32) -> ActionId {
         let place = u32::try_from(place).expect("a world has at most 64 nodes");
-        match (
-            self.details[step as usize].input,
-            &self.nodes.get(node).status,
-        ) {
+        match (self.cause(step).1, &self.nodes.get(node).status) {
             (Input::Timer(at), NodeStatus::Up(timers)) => {
                 ActionId::Fire(place, timers[at as usize].number)
             }
@@ -233,7 +225,7 @@ impl Space<'_> {
         let stepped = self.stepped(step);
         let environment = self.after_observation(environment, stepped.observation);
         let count = usize::from(self.change(source, place, stepped, environment, sink));
-        self.stepped[step as usize].1 += count as u64;
+        self.stepped[step as usize].fired += count as u64;
         count
     }
 
@@ -285,8 +277,8 @@ impl Space<'_> {
         }
         let dropped = sink.envelopes.len();
         if sends != NONE {
-            for at in 0..self.sends[sends as usize] as usize {
-                let envelope = self.sends[sends as usize + 1 + at];
+            for at in self.lists.indices(sends) {
+                let envelope = self.lists[at];
                 let EnvelopeEntry { to, seen, .. } = *self.envelopes.get(envelope);
                 if seen == self.scratch.expansions
                     || self.rules.drops_obsolete
@@ -427,31 +419,16 @@ impl Space<'_> {
             if self.blocks(source.cut, me, place) || place == me {
                 continue;
             }
-            let key = pair(*node, forgeries);
-            let steps = self.deceptions.get(&key).cloned().unwrap_or_else(|| {
-                let forged = self
-                    .forgeries
-                    .get(forgeries)
-                    .forged
-                    .iter()
-                    .filter(|(to, _)| *to == place);
-                let steps = self.list_steps(
-                    *node,
-                    forged
-                        .map(|(_, envelope)| Input::Message(*envelope))
-                        .collect(),
-                );
-                self.deceptions.insert(key, steps.clone());
-                steps
+            let steps = self.deceptions.get(*node, forgeries).unwrap_or_else(|| {
+                let forged = self.forgeries.get(forgeries).forged.iter();
+                let inputs = forged
+                    .filter(|(to, _)| *to == place)
+                    .map(|(_, it)| Input::Message(*it));
+                let steps = self.list_steps(*node, inputs.collect());
+                self.deceptions.insert(*node, forgeries, steps)
             });
-            for at in steps {
-                count += self.apply(
-                    source,
-                    place,
-                    self.own_steps[at as usize],
-                    environment,
-                    sink,
-                );
+            for at in self.lists.indices(steps) {
+                count += self.apply(source, place, self.lists[at], environment, sink);
             }
         }
         self.faults[3] += count as u64;

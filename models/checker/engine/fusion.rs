@@ -17,8 +17,8 @@ use quorate_machine::NodeId;
 
 use super::expand::Source;
 use super::interner::NodeStatus;
-use super::memo::{WordMap, pair};
-use super::numbers::{Input, NONE, low, short};
+use super::memo::WordMap;
+use super::numbers::{Input, NONE, short};
 use super::space::{Reach, Space, Stepped};
 use super::successors::Successors;
 
@@ -59,14 +59,14 @@ impl Space<'_> {
                 }
                 let called = self.after_call(environment, client, place);
                 for at in steps {
-                    let step = self.fusion.list[at as usize];
+                    let step = self.lists[at];
                     count += self.apply(source, place, step, called, sink);
                 }
             }
             let can_crash = self.rules.can_crash.contains(NodeId(place as u64));
             if can_crash && self.environments.get(environment).adversary.crashes > 0 {
                 for at in self.outcomes(reach, Cause::Crash) {
-                    let crashed = self.fusion.list[at as usize];
+                    let crashed = self.lists[at];
                     count += self.crash(source, place, crashed, sink);
                 }
             }
@@ -97,7 +97,7 @@ impl Space<'_> {
         let (_, environment, _) = self.parts(source.vector);
         let mut count = 0;
         for at in self.outcomes(reach, Cause::Own) {
-            let step = self.fusion.list[at as usize];
+            let step = self.lists[at];
             count += self.apply(source, place, step, environment, sink);
         }
         count
@@ -136,23 +136,14 @@ impl Space<'_> {
 
     /// The index of the reach of a node with this inbox.
     fn reach(&mut self, node: u32, inbox: &[u32]) -> u32 {
-        let sum = inbox
-            .iter()
-            .map(|envelope| low(self.envelopes.fingerprint(*envelope)));
-        let fingerprint = sum.fold(0, u64::wrapping_add);
-        let inboxes = &mut self.fusion.inboxes;
-        let number = match inboxes.find(fingerprint, |known| **known == *inbox) {
-            Some(number) => number,
-            None => inboxes.add(fingerprint, inbox.into()),
-        };
-        if let Some(known) = self.fusion.known.get(&pair(node, number)) {
-            return *known;
+        let list = self.lists.put(inbox);
+        if let Some(known) = self.fusion.known.get(node, list) {
+            return known;
         }
         let found = self.find_reach(node, inbox);
         let reach = short(self.fusion.reaches.len());
         self.fusion.reaches.push(found);
-        self.fusion.known.insert(pair(node, number), reach);
-        reach
+        self.fusion.known.insert(node, list, reach)
     }
 
     fn find_reach(&mut self, node: u32, inbox: &[u32]) -> Reach {
@@ -167,14 +158,14 @@ impl Space<'_> {
                 .iter()
                 .filter_map(|envelope| self.effective_delivery(before, *envelope))
                 .collect();
-            possible.extend(self.own_steps(before).map(|at| self.own_steps[at as usize]));
+            possible.extend(self.own_steps(before).map(|at| self.lists[at]));
             for step in possible {
                 self.count_forgery(step);
                 if self.is_visible(step) {
                     steps.push((short(at), step));
                     continue;
                 }
-                self.stepped[step as usize].1 += 1;
+                self.stepped[step as usize].fired += 1;
                 let after = self.stepped(step).after;
                 let to = *places.entry(u64::from(after)).or_insert_with(|| {
                     nodes.push(after);
@@ -196,7 +187,7 @@ impl Space<'_> {
 
     /// Counts a step that accepts a forged message.
     fn count_forgery(&mut self, step: u32) {
-        if let Input::Message(envelope) = self.details[step as usize].input {
+        if let (_, Input::Message(envelope)) = self.cause(step) {
             let from = NodeId(self.envelopes.get(envelope).from as u64);
             self.faults[3] += u64::from(self.rules.byzantine.contains(from));
         }
@@ -209,11 +200,10 @@ impl Space<'_> {
         sends != NONE || observation != NONE
     }
 
-    /// The range in `list` of the distinct outcomes of a reach and a cause: steps, or nodes after a crash.
-    fn outcomes(&mut self, reach: u32, cause: Cause) -> Range<u32> {
-        let key = pair(reach, cause.key());
-        if let Some(known) = self.fusion.outcomes.get(&key) {
-            return known.clone();
+    /// The indices in `lists` of the distinct outcomes of a reach and a cause: steps, or nodes after a crash.
+    fn outcomes(&mut self, reach: u32, cause: Cause) -> Range<usize> {
+        if let Some(known) = self.fusion.outcomes.get(reach, cause.key()) {
+            return self.lists.indices(known);
         }
         let found = match cause {
             Cause::Own => {
@@ -239,12 +229,9 @@ impl Space<'_> {
                 left
             }
         };
-        let list = &mut self.fusion.list;
-        let start = short(list.len());
-        list.extend(found);
-        let range = start..short(list.len());
-        self.fusion.outcomes.insert(key, range.clone());
-        range
+        let list = self.lists.put(&found);
+        self.fusion.outcomes.insert(reach, cause.key(), list);
+        self.lists.indices(list)
     }
 
     /// Of these steps, keeps those that need every invisible step before them, and one of each effect.

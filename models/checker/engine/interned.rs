@@ -1,6 +1,10 @@
 //! Interning: small numbers for distinct values.
 
+use std::ops::{Index, Range};
+
 use hashbrown::HashTable;
+
+use super::numbers::{hash_all, short};
 
 /// Distinct values, numbered in the order of insertion, each with its content hash.
 ///
@@ -63,5 +67,49 @@ impl<T: Eq> Interned<T> {
             Some(number) => number,
             None => self.add(fingerprint, value),
         }
+    }
+}
+
+/// Distinct lists of numbers in one allocation, each after its length. A list is known by its start.
+#[derive(Default)]
+pub(super) struct Lists {
+    numbers: Vec<u32>,
+    starts: HashTable<u32>,
+}
+
+impl Lists {
+    /// The start of a list, which is added if it is new.
+    pub(super) fn put(&mut self, list: &[u32]) -> u32 {
+        // Not `==`: `memcmp` is slow on the dangling pointer of an empty list.
+        let (hash, is) = (hash_all(0, list), |at: &u32| self.get(*at).iter().eq(list));
+        if let Some(start) = self.starts.find(hash, is) {
+            return *start;
+        }
+        let (start, mut starts) = (short(self.numbers.len()), std::mem::take(&mut self.starts));
+        self.numbers.push(short(list.len()));
+        self.numbers.extend(list);
+        starts.insert_unique(hash, start, |other| hash_all(0, self.get(*other)));
+        self.starts = starts;
+        start
+    }
+
+    #[inline]
+    pub(super) fn get(&self, start: u32) -> &[u32] {
+        &self.numbers[self.indices(start)]
+    }
+
+    /// The indices of the numbers of a list, to read them while lists are added.
+    #[inline]
+    pub(super) fn indices(&self, start: u32) -> Range<usize> {
+        let first = start as usize + 1;
+        first..first + self.numbers[start as usize] as usize
+    }
+}
+
+impl Index<usize> for Lists {
+    type Output = u32;
+
+    fn index(&self, at: usize) -> &u32 {
+        &self.numbers[at]
     }
 }

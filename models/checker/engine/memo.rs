@@ -1,10 +1,11 @@
 //! Tables of results by one word: a fingerprint, or a pair of numbers.
 
 use std::hash::{BuildHasherDefault, Hasher};
+use std::hint::select_unpredictable;
 
 use hashbrown::HashMap;
 
-use super::numbers::{NONE, low, mix};
+use super::numbers::{low, mix};
 
 /// Hashes a word by one multiplication.
 #[derive(Default)]
@@ -36,60 +37,93 @@ pub(super) fn scale(hash: u64, len: usize) -> usize {
     low((u128::from(hash) * len as u128) >> 64) as usize
 }
 
-/// A map from pairs of numbers to numbers, in which a lookup reads one cache line: open addressing, at most half full.
+/// Keys with their values, the newest first. Zero stands for no key.
+#[derive(Clone, Copy)]
+struct Bucket<V, const WAYS: usize>([u64; WAYS], [V; WAYS]);
+
+impl<V: Copy + Default, const WAYS: usize> Bucket<V, WAYS> {
+    fn new() -> Self {
+        Self([0; WAYS], [V::default(); WAYS])
+    }
+
+    /// Finds a value without branches, which would be mispredicted and keep cache misses from overlapping.
+    #[inline]
+    fn get(&self, key: u64) -> Option<V> {
+        let found = |found, at| select_unpredictable(self.0[at] == key, at, found);
+        self.1.get((0..WAYS).fold(WAYS, found)).copied()
+    }
+
+    /// Adds an entry. A full bucket forgets its oldest one.
+    fn put(&mut self, key: u64, value: V) {
+        self.0.copy_within(..WAYS - 1, 1);
+        self.1.copy_within(..WAYS - 1, 1);
+        (self.0[0], self.1[0]) = (key, value);
+    }
+
+    fn is_full(&self) -> bool {
+        self.0[WAYS - 1] != 0
+    }
+
+    /// The entries, the oldest first.
+    fn entries(self) -> impl Iterator<Item = (u64, V)> {
+        let all = self.0.into_iter().zip(self.1).rev();
+        all.filter(|(key, _)| *key != 0)
+    }
+}
+
+#[derive(Clone, Copy)]
+#[repr(align(64))]
+struct Line(Bucket<u32, 5>);
+
+/// A map from pairs of numbers to numbers: open addressing over cache lines, of which a lookup seldom reads two.
 pub(super) struct Memo {
-    slots: Vec<[u32; 3]>,
+    lines: Vec<Line>,
     len: usize,
 }
 
 impl Default for Memo {
     fn default() -> Self {
         Self {
-            slots: vec![[NONE; 3]; 256],
+            lines: vec![Line(Bucket::new()); 32],
             len: 0,
         }
     }
 }
 
 impl Memo {
-    /// The slot of a pair, or the empty one where it belongs.
-    #[inline]
-    fn find(&self, a: u32, b: u32) -> Result<usize, usize> {
-        let mut at = scale(mix(0, pair(a, b)), self.slots.len());
-        loop {
-            let [first, second, _] = self.slots[at];
-            if pair(second, first) == pair(b, a) {
-                return Ok(at);
-            }
-            if first == NONE {
-                return Err(at);
-            }
-            at = (at + 1) & (self.slots.len() - 1);
-        }
-    }
-
     #[inline]
     pub(super) fn get(&self, a: u32, b: u32) -> Option<u32> {
-        self.find(a, b).ok().map(|at| self.slots[at][2])
+        let key = !pair(a, b);
+        let mut at = scale(mix(0, key), self.lines.len());
+        loop {
+            let Line(bucket) = &self.lines[at];
+            let found = bucket.get(key);
+            if found.is_some() || !bucket.is_full() {
+                return found;
+            }
+            at = (at + 1) & (self.lines.len() - 1);
+        }
     }
 
     /// Adds a new pair, and returns the value.
     pub(super) fn insert(&mut self, a: u32, b: u32, value: u32) -> u32 {
-        if self.slots.len() * 2 < self.len * 5 {
-            let wider = Self {
-                slots: vec![[NONE; 3]; self.slots.len() * 2],
-                len: 0,
-            };
-            for [a, b, value] in std::mem::replace(self, wider).slots {
-                if a != NONE {
-                    self.insert(a, b, value);
-                }
+        self.len += 1;
+        if self.lines.len() * 3 < self.len {
+            let wider = vec![Line(Bucket::new()); self.lines.len() * 2];
+            for Line(bucket) in std::mem::replace(&mut self.lines, wider) {
+                bucket.entries().for_each(|(key, old)| self.put(key, old));
             }
         }
-        let (Ok(at) | Err(at)) = self.find(a, b);
-        self.slots[at] = [a, b, value];
-        self.len += 1;
+        self.put(!pair(a, b), value);
         value
+    }
+
+    fn put(&mut self, key: u64, value: u32) {
+        let mut at = scale(mix(0, key), self.lines.len());
+        while self.lines[at].0.is_full() {
+            at = (at + 1) & (self.lines.len() - 1);
+        }
+        self.lines[at].0.put(key, value);
     }
 }
 
@@ -146,7 +180,7 @@ const CACHE_MAX: usize = 1 << 27;
 
 /// A map by hashes that forgets its oldest entries: it bounds the memory, and changes no result.
 pub(super) struct Cache<V = ()> {
-    buckets: Vec<[(u64, V); WAYS]>,
+    buckets: Vec<Bucket<V, WAYS>>,
     /// Insertions since it last grew.
     inserted: usize,
 }
@@ -160,39 +194,32 @@ impl<V: Copy + Default> Default for Cache<V> {
 impl<V: Copy + Default> Cache<V> {
     fn new(buckets: usize) -> Self {
         Self {
-            buckets: vec![[(0, V::default()); WAYS]; buckets],
+            buckets: vec![Bucket::new(); buckets],
             inserted: 0,
         }
     }
 
     #[inline]
     pub(super) fn get(&self, hash: u64) -> Option<V> {
-        let bucket = &self.buckets[scale(hash, self.buckets.len())];
-        // Without branches, which would be mispredicted.
-        let at = (0..WAYS).fold(0, |found, at| {
-            found | u32::from(bucket[at].0 == hash.max(1)) << at
-        });
-        bucket
-            .get(at.trailing_zeros() as usize)
-            .map(|(_, value)| *value)
+        self.buckets[scale(hash, self.buckets.len())].get(hash.max(1))
     }
 
     /// Reads the buckets of many hashes, so that their cache misses overlap.
     pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         std::hint::black_box(hashes.fold(0, |sum, hash| {
             let bucket = &self.buckets[scale(hash, self.buckets.len())];
-            sum ^ bucket[0].0 ^ bucket[WAYS - 1].0
+            sum ^ bucket.0[0] ^ bucket.0[WAYS - 1]
         }));
     }
 
     pub(super) fn insert(&mut self, hash: u64, value: V) -> V {
         self.inserted += 1;
-        if self.buckets.len() * WAYS < self.inserted && size_of_val(&*self.buckets) < CACHE_MAX {
+        if self.buckets.len() * WAYS < self.inserted && size_of_val(&*self.buckets) * 2 <= CACHE_MAX
+        {
             let old = std::mem::replace(self, Self::new(self.buckets.len() * 2));
-            let entries = old.buckets.iter().flat_map(|bucket| bucket.iter().rev());
-            entries
-                .filter(|(hash, _)| *hash != 0)
-                .for_each(|(hash, value)| self.put(*hash, *value));
+            for (hash, value) in old.buckets.into_iter().flat_map(Bucket::entries) {
+                self.put(hash, value);
+            }
         }
         self.put(hash, value);
         value
@@ -200,8 +227,7 @@ impl<V: Copy + Default> Cache<V> {
 
     fn put(&mut self, hash: u64, value: V) {
         let at = scale(hash, self.buckets.len());
-        let [first, second, third, _] = self.buckets[at];
-        self.buckets[at] = [(hash.max(1), value), first, second, third];
+        self.buckets[at].put(hash.max(1), value);
     }
 }
 

@@ -13,17 +13,14 @@
 
 use std::cmp::Ordering;
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-
 use quorate_machine::{NodeId, NodeSet};
 use serde::{Deserialize, Serialize};
 
-use super::interned::Interned;
+use super::interned::{Interned, Lists};
 use super::interner::{
     Effects, EnvironmentFacts, Interner, NodeStatus, Rules, SetTimer, StateNumbers, StateRef, Steps,
 };
-use super::memo::{Memo, Relation, WordMap};
+use super::memo::{Memo, Relation};
 use super::numbers::{
     ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, StateVector, hash_all, short,
     widen,
@@ -31,7 +28,7 @@ use super::numbers::{
 
 use crate::permutation::Permutation;
 use crate::property::Probe;
-use crate::state::{Adversary, Client, Parts};
+use crate::state::{Adversary, Client, Parts, nobody_waits};
 use crate::value::fingerprint;
 use crate::world::AnyWorld;
 
@@ -64,8 +61,8 @@ pub(super) struct NodeEntry {
     pub(super) status: NodeStatus,
     /// The node after a crash, or [`NONE`].
     pub(super) crashed: u32,
-    /// The range of its steps in `Space::own_steps`.
-    pub(super) own_steps: Option<Range<u32>>,
+    /// The list of its steps that need no message and no call, or [`NONE`].
+    pub(super) own_steps: u32,
     /// The nodes to which it may yet send something new.
     may_send: Option<NodeSet>,
 }
@@ -105,18 +102,19 @@ pub(super) enum Origin {
 pub(super) struct Stepped {
     /// The node after the step.
     pub(super) after: u32,
-    /// The start of the set of messages that it sends, or [`NONE`].
+    /// The sorted list of the messages that it sends, or [`NONE`].
     pub(super) sends: u32,
     /// The number of its observation, or [`NONE`].
     pub(super) observation: u32,
 }
 
-/// The cause and the ordered effects of a step.
-pub(super) struct Detail {
-    pub(super) before: u32,
-    pub(super) input: Input,
-    /// The bounds in `Space::effects` of its messages in the order of sending, of the timers that it sets, and of those that it ends.
-    bounds: [u32; 4],
+/// The facts about a step that searches and recoveries read often.
+pub(super) struct StepEntry {
+    pub(super) stepped: Stepped,
+    /// The list of [`Space::effects`]: the lengths of the first two, then all three.
+    effects: u32,
+    /// The number of its transitions that changed the state.
+    pub(super) fired: u64,
 }
 
 /// An environment.
@@ -189,9 +187,8 @@ pub(super) struct Space<'w> {
     pub(super) envelopes: Entries<EnvelopeEntry>,
     pub(super) environments: Entries<EnvironmentEntry>,
     clients: Interned<Box<[Client]>>,
-    /// Sets of messages that a step sends, each after its length, and the start of each.
-    pub(super) sends: Vec<u32>,
-    send_starts: BTreeMap<Vec<u32>, u32>,
+    /// Lists of messages, timers and steps.
+    pub(super) lists: Lists,
     /// The step that first made each observation.
     observations: Vec<u32>,
     /// The number of the first call of each script.
@@ -200,19 +197,15 @@ pub(super) struct Space<'w> {
     steps: Memo,
     /// Whether a node calls a message obsolete.
     obsolete: Relation,
-    /// The result of each step, and the number of its transitions that changed the state.
-    pub(super) stepped: Vec<(Stepped, u64)>,
-    effects: Vec<u32>,
-    pub(super) details: Vec<Detail>,
-
-    /// Steps of nodes that need no message and no call, node by node.
-    pub(super) own_steps: Vec<u32>,
+    pub(super) stepped: Vec<StepEntry>,
+    /// The node before each step, and its input.
+    pub(super) causes: Vec<(u32, Input)>,
     after_call: Memo,
     after_observation: Memo,
     client_observations: Memo,
     after_crash: Memo,
-    /// The range in `own_steps` of the steps of a node on a set of forged messages.
-    pub(super) deceptions: WordMap<Range<u32>>,
+    /// The list of the steps of a node on a set of forged messages.
+    pub(super) deceptions: Memo,
     /// Messages that Byzantine nodes can forge.
     pub(super) forgeries: Interned<Forgeries>,
     /// The number of crashes, cuts, healings and accepted forged messages.
@@ -279,21 +272,18 @@ impl<'w> Space<'w> {
             envelopes: Entries::default(),
             environments: Entries::default(),
             clients: Interned::default(),
-            sends: Vec::new(),
-            send_starts: BTreeMap::new(),
+            lists: Lists::default(),
             observations: Vec::new(),
             script_starts,
             steps: Memo::default(),
             stepped: Vec::new(),
-            details: Vec::new(),
-            effects: Vec::new(),
+            causes: Vec::new(),
             obsolete: Relation::default(),
-            own_steps: Vec::new(),
             after_call: Memo::default(),
             after_observation: Memo::default(),
             client_observations: Memo::default(),
             after_crash: Memo::default(),
-            deceptions: WordMap::default(),
+            deceptions: Memo::default(),
             forgeries: Interned::default(),
             faults: [0; 4],
             fusion: Fusion::default(),
@@ -319,7 +309,7 @@ impl<'w> Space<'w> {
             let entry = NodeEntry {
                 status: facts.status,
                 crashed: NONE,
-                own_steps: None,
+                own_steps: NONE,
                 may_send: None,
             };
             self.nodes.push(facts.fingerprint, entry, origin);
@@ -376,13 +366,13 @@ impl<'w> Space<'w> {
     }
 
     /// The initial state and its fingerprint.
-    pub(super) fn initial(&mut self) -> (Vec<u32>, Fingerprint) {
+    pub(super) fn initial(&mut self) -> Printed {
         let parts = self.interner.initial();
         self.register(Origin::Initial);
         self.vector(parts)
     }
 
-    fn vector(&self, parts: StateNumbers) -> (Vec<u32>, Fingerprint) {
+    fn vector(&self, parts: StateNumbers) -> Printed {
         let StateNumbers {
             nodes: mut vector,
             environment,
@@ -587,63 +577,49 @@ impl<'w> Space<'w> {
         let mut unique = sent.clone();
         unique.sort_unstable();
         unique.dedup();
-        let sends = if unique.is_empty() {
-            NONE
-        } else {
-            *self.send_starts.entry(unique).or_insert_with_key(|unique| {
-                let start = short(self.sends.len());
-                self.sends.push(short(unique.len()));
-                self.sends.extend(unique);
-                start
-            })
-        };
+        let sends = (!unique.is_empty()).then(|| self.lists.put(&unique));
         if observation as usize == self.observations.len() {
             self.observations.push(step);
         }
-        self.stepped.push((
-            Stepped {
+        let mut effects = vec![short(sent.len()), short(timers.len())];
+        let ended = (self.timers(before).iter().map(|timer| timer.number)).filter(|number| {
+            self.timers(after)
+                .iter()
+                .all(|timer| timer.number != *number)
+        });
+        effects.extend(sent.into_iter().chain(timers).chain(ended));
+        self.stepped.push(StepEntry {
+            stepped: Stepped {
                 after,
-                sends,
+                sends: sends.unwrap_or(NONE),
                 observation,
             },
-            0,
-        ));
-        let were_set = self.timers(before).iter().map(|timer| timer.number);
-        let ended = were_set
-            .filter(|number| {
-                self.timers(after)
-                    .iter()
-                    .all(|timer| timer.number != *number)
-            })
-            .collect();
-        let bounds = [Vec::new(), sent, timers, ended].map(|numbers| {
-            self.effects.extend(numbers);
-            short(self.effects.len())
+            effects: self.lists.put(&effects),
+            fired: 0,
         });
-        self.details.push(Detail {
-            before,
-            input,
-            bounds,
-        });
+        self.causes.push((before, input));
         step
     }
 
     /// The node before a step, and its input.
     pub(super) fn cause(&self, step: u32) -> (u32, Input) {
-        let Detail { before, input, .. } = self.details[step as usize];
-        (before, input)
+        self.causes[step as usize]
     }
 
     pub(super) fn stepped(&self, step: u32) -> Stepped {
-        self.stepped[step as usize].0
+        self.stepped[step as usize].stepped
     }
 
     /// The messages of a step in the order of sending, the timers that it sets, and those that it ends.
     #[inline]
     pub(super) fn effects(&self, step: u32) -> [&[u32]; 3] {
-        let bounds = self.details[step as usize].bounds;
-        let part = |at: usize| &self.effects[bounds[at] as usize..bounds[at + 1] as usize];
-        [part(0), part(1), part(2)]
+        let (lengths, all) = self
+            .lists
+            .get(self.stepped[step as usize].effects)
+            .split_at(2);
+        let (sent, timers) = all.split_at(lengths[0] as usize);
+        let (set, ended) = timers.split_at(lengths[1] as usize);
+        [sent, set, ended]
     }
 
     pub(super) fn sent(&self, step: u32) -> &[u32] {
@@ -680,11 +656,7 @@ impl<'w> Space<'w> {
 
     /// The clients after a node crashed.
     pub(super) fn clients_after_crash(&mut self, clients: u32, place: usize) -> u32 {
-        if self
-            .clients(clients)
-            .iter()
-            .all(|client| client.waiting.is_none())
-        {
+        if nobody_waits(self.clients(clients)) {
             return clients;
         }
         let mut next = self.clients.get(clients).clone();
@@ -817,7 +789,8 @@ impl<'w> Space<'w> {
     /// The number of the messages that a Byzantine node can forge after it received these.
     pub(super) fn forgeries(&mut self, byzantine: usize, received: &[u32]) -> u32 {
         let fingerprint = hash_all(byzantine as u64, received);
-        let is = |other: &Forgeries| other.byzantine == byzantine && *other.received == *received;
+        let is =
+            |other: &Forgeries| other.byzantine == byzantine && other.received.iter().eq(received);
         if let Some(found) = self.forgeries.find(fingerprint, is) {
             return found;
         }
@@ -860,14 +833,11 @@ impl<'w> Space<'w> {
 /// Memo of invisible steps.
 #[derive(Default)]
 pub(super) struct Fusion {
-    /// The messages that a node can receive.
-    pub(super) inboxes: Interned<Box<[u32]>>,
-    /// The index of the reach of a node and an inbox.
-    pub(super) known: WordMap<u32>,
+    /// The index of the reach of a node and the list of the messages that it can receive.
+    pub(super) known: Memo,
     pub(super) reaches: Vec<Reach>,
-    /// The range in `list` of the outcomes of a reach and a cause.
-    pub(super) outcomes: WordMap<Range<u32>>,
-    pub(super) list: Vec<u32>,
+    /// The list of the outcomes of a reach and a cause.
+    pub(super) outcomes: Memo,
     /// The inbox of each node, reused between states.
     pub(super) scratch: Vec<Vec<u32>>,
 }

@@ -131,7 +131,20 @@ impl Symmetry {
         vector: &StateVector,
         fingerprint: Fingerprint,
     ) -> (Fingerprint, u32) {
-        if let Some(permutation) = self.sorting(space, vector) {
+        let sorting = self.sorting(space, vector);
+        self.canonical_by(sorting, space, vector, fingerprint)
+    }
+
+    /// The same, right after [`Self::sorting`].
+    #[inline]
+    pub(super) fn canonical_by(
+        &mut self,
+        sorting: Option<u32>,
+        space: &Space<'_>,
+        vector: &StateVector,
+        fingerprint: Fingerprint,
+    ) -> (Fingerprint, u32) {
+        if let Some(permutation) = sorting {
             return (
                 self.image(space, permutation, vector, fingerprint),
                 permutation,
