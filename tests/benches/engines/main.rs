@@ -2,7 +2,8 @@
 //!
 //! Each engine has one thread and is measured in CPU time, which a busy machine disturbs less. Only the last
 //! section, one worker against two, is in wall-clock time and needs an idle machine. Runs of the engines
-//! alternate, the median counts, and every run must find the expected number of states.
+//! alternate, the median counts, and every run must find the expected number of states. The times
+//! of 56b6ce3 were recorded on one idle core of another machine, so a ratio to them compares the machines, too.
 //!
 //! - `-- --quick`: small state spaces, once: a test, not a measurement.
 //! - `-- --large`: two-phase commit with nine resource managers as well.
@@ -39,9 +40,11 @@ struct Engine {
     run: Box<dyn Fn() -> Run>,
 }
 
-/// A state space and the engines that explore it. The first engine is the baseline.
+/// A state space and the engines that explore it. The first engine is the baseline, unless one is recorded.
 struct Space {
     name: String,
+    /// The seconds of 56b6ce3.
+    recorded: Option<f64>,
     unique: usize,
     engines: Vec<Engine>,
 }
@@ -69,7 +72,7 @@ fn main() {
     if is_quick {
         compare(&two_phase_commit(6), 1);
         compare(&register(abd::SMALL), 1);
-        compare(&workers("register", "regular"), 1);
+        compare(&workers("register", "regular", None), 1);
         return;
     }
     compare(&two_phase_commit(8), 3);
@@ -77,13 +80,13 @@ fn main() {
     if is_large {
         compare(&two_phase_commit(9), 3);
     }
-    for (protocol, world) in [
-        ("register", "two-writers-two-readers"),
-        ("raft", "three-terms"),
-        ("pbft", "three-views"),
-        ("database", "two-writers"),
+    for (protocol, world, recorded) in [
+        ("register", "two-writers-two-readers", Some(6.4)),
+        ("raft", "three-terms", Some(21.9)),
+        ("pbft", "three-views", Some(9.9)),
+        ("database", "two-writers", None),
     ] {
-        compare(&workers(protocol, world), 3);
+        compare(&workers(protocol, world, recorded), 3);
     }
 }
 
@@ -101,6 +104,7 @@ fn two_phase_commit(resources: usize) -> Space {
     }
     Space {
         name: format!("two-phase commit, {resources} resource managers; CPU time"),
+        recorded: None,
         unique: two_phase::states(resources),
         engines,
     }
@@ -112,14 +116,14 @@ fn register(size: Size) -> Space {
     engines.extend(quorate(move || abd::world(size)));
     Space {
         name: format!("ABD register, {servers} servers, clients that put {puts:?} times; CPU time"),
+        recorded: None,
         unique: size.states,
         engines,
     }
 }
 
-/// One worker and two on a world of the registry. Two independent searches at once, at half of their time,
-/// are an upper bound on the gain: they share memory bandwidth and caches, too.
-fn workers(protocol: &str, name: &str) -> Space {
+/// One worker and two on a world of the registry.
+fn workers(protocol: &str, name: &str, recorded: Option<f64>) -> Space {
     let registry = registry();
     let found = registry.iter().find(|known| known.name == protocol);
     let check = found.and_then(|protocol| protocol.check(name));
@@ -128,29 +132,21 @@ fn workers(protocol: &str, name: &str) -> Space {
         panic!("the states of {name} are not counted");
     };
     let world = check.world();
-    let engine = |name, searches: u32, threads| {
+    let engine = |name, threads| {
         let world = world.clone();
         let run = Box::new(move || {
             let start = Instant::now();
-            let unique = std::thread::scope(|scope| {
-                for _ in 1..searches {
-                    scope.spawn(|| explore(world.clone(), false, threads));
-                }
-                explore(world.clone(), false, threads)
-            });
-            let time = start.elapsed() / searches;
+            let unique = explore(world.clone(), false, threads);
+            let time = start.elapsed();
             Run { unique, time }
         });
         Engine { name, run }
     };
     Space {
         name: format!("{protocol}, {name}; wall-clock time"),
+        recorded,
         unique,
-        engines: vec![
-            engine("one worker", 1, 1),
-            engine("two workers", 1, 2),
-            engine("upper bound", 2, 1),
-        ],
+        engines: vec![engine("one worker", 1), engine("two workers", 2)],
     }
 }
 
@@ -226,7 +222,10 @@ fn compare(space: &Space, repeats: usize) {
     }
     println!("{}, {} states", space.name, space.unique);
     println!("  {:22} {:>9} {:>10} {:>7}", "", "s", "states/s", "speed");
-    let mut baseline = None;
+    let mut baseline = space.recorded.map(Duration::from_secs_f64);
+    if let Some(seconds) = space.recorded {
+        println!("  {:22} {seconds:>9.3}", "56b6ce3, recorded");
+    }
     for (engine, mut times) in space.engines.iter().zip(times) {
         times.sort();
         let median = times[repeats / 2].max(Duration::from_millis(1));
