@@ -116,7 +116,8 @@ pub struct NemesisArguments {
     #[arg(long, default_value_t = 1.0)]
     minutes: f64,
     /// The number of members.
-    #[arg(long, default_value_t = Protocol::registered().next().map_or(5, Protocol::usual_size))]
+    #[arg(long, default_value_t = Protocol::registered().next().map_or(5, Protocol::usual_size),
+        value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
     members: usize,
     /// The number of clients of a built-in protocol. A member has places for 64.
     #[arg(long, default_value = "8")]

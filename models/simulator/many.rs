@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
+use quorate_protocols::membership::swim::Swim;
 use quorate_protocols::values::group::MEMBERS_MAX;
 use quorate_runtime::configuration::Protocol;
 
@@ -24,11 +25,20 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "members", default_value = "0,5,20", value_delimiter = ',', value_parser = value_parser!(u8).range(..100))]
     loss: Vec<u8>,
     /// The simulated time of each seed in which clients write, or before a member dies.
-    #[arg(long, requires = "members", default_value_t = 10, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, requires = "members", default_value_t = 10, value_parser = value_parser!(u32).range(1..=4_000_000))]
     seconds: u32,
     /// Each second: writes of gossip [default: 10], or forced false suspicions of membership [default: 0]
     #[arg(long, requires = "members", value_parser = value_parser!(u32).range(..=1_000))]
     rate: Option<u32>,
+    /// The members that die: for gossip at the start [default: 0], for membership at the end [default: 1]
+    #[arg(long, requires = "members")]
+    deaths: Option<usize>,
+    /// Cut half of the members off for that time.
+    #[arg(long, requires = "members")]
+    cut: bool,
+    /// For membership: skip from each quiet state to the next failed probe, whose time is drawn.
+    #[arg(long, requires = "members", conflicts_with_all = ["rate", "cut"])]
+    skip: bool,
     /// Draw the spread of gossip's writes into this SVG file.
     #[arg(long, requires = "members", value_name = "FILE")]
     plot: Option<PathBuf>,
@@ -42,21 +52,26 @@ impl Arguments {
         members: usize,
         seeds: Range<u64>,
     ) -> Result<bool, String> {
-        let plans = |rate| {
+        let plans = |rate, deaths| {
             self.loss.iter().map(move |&loss| Plan {
                 members,
                 loss,
                 seconds: self.seconds,
                 rate: self.rate.unwrap_or(rate),
+                deaths: self.deaths.unwrap_or(deaths),
+                is_cut: self.cut,
+                skips: self.skip,
             })
         };
         let mut missed = 0;
         match protocols {
             _ if seeds.is_empty() => return Err("give at least one seed".into()),
-            [Protocol::Gossip] => {
+            _ if self.deaths >= Some(members) => {
+                return Err("give fewer --deaths than --members".into());
+            }
+            [Protocol::Gossip] if !self.skip => {
                 println!("{}", gossip::HEADER);
-                let reports =
-                    plans(10).map(|plan| gossip::run(plan, gossip::Fault::None, seeds.clone()));
+                let reports = plans(10, 0).map(|plan| gossip::run(plan, seeds.clone()));
                 let reports: Vec<_> = reports.inspect(|report| println!("{report}")).collect();
                 missed = reports.iter().map(|report| report.missed).sum();
                 if let Some(path) = &self.plot {
@@ -66,14 +81,14 @@ impl Arguments {
             }
             [Protocol::Membership] if self.plot.is_none() => {
                 println!("{}", swim::HEADER);
-                for report in plans(0).map(|plan| swim::run(plan, seeds.clone())) {
+                for report in plans(0, 1).map(|plan| swim::run(plan, seeds.clone(), Swim::new)) {
                     println!("{report}");
                     missed += report.missed;
                 }
             }
             _ => {
                 return Err(
-                    "--members takes either gossip or membership, and --plot gossip".into(),
+                    "--members takes either gossip or membership, --plot gossip, and --skip membership".into(),
                 );
             }
         }

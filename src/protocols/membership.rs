@@ -7,6 +7,9 @@
 //! lease's token. Two more nodes do not take part in SWIM: the authority that grants leases, and the resource
 //! that is written to.
 //!
+//! SWIM takes up to 1,000 workers. Those with the ids 0 to 63 are *candidates*: only they may run the service,
+//! and only they count when the resolver compares sides. The others detect failures, and know who is alive.
+//!
 //! The module adds only the wrapping: two machines side by side, each with its own messages, timers and part
 //! of the disk, and one input from the first to the second.
 //!
@@ -149,7 +152,7 @@ impl Machine for Membership {
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         let mut inner_out = Outbox::default();
-        let swim = if self.is_worker() {
+        let swim = if self.is_worker(self.swim.me) {
             self.swim.boot(&mut durable.swim, &mut inner_out)
         } else {
             swim::Volatile::default()
@@ -194,7 +197,7 @@ impl Machine for Membership {
     ) {
         match message {
             Message::Swim(message) => {
-                if self.is_worker() && self.workers().contains(from) {
+                if self.is_worker(self.swim.me) && self.is_worker(from) {
                     self.step_swim(state, out, |swim, state, out| {
                         swim.on_message(state, from, message, out);
                     });
@@ -234,33 +237,36 @@ impl Machine for Membership {
             durable: durable.lease,
             volatile: volatile.singleton,
         };
-        (!self.is_worker() || self.swim.holds(&swim)) && self.singleton.holds(&service)
+        (!self.is_worker(self.swim.me) || self.swim.holds(&swim)) && self.singleton.holds(&service)
     }
 }
 
 impl Membership {
     /// The nodes that may run the service.
-    pub fn workers(&self) -> NodeSet {
+    pub fn candidates(&self) -> NodeSet {
         self.singleton.lease.holders
     }
 
-    /// The workers that SWIM believes alive, this node included.
+    /// The candidates that SWIM believes alive, this node included.
     pub fn seen(&self, volatile: &swim::Volatile) -> NodeSet {
-        let mut seen = self
-            .workers()
-            .intersection(self.swim.live(volatile).collect());
+        let live = self
+            .swim
+            .live(volatile)
+            .take_while(|it| !NodeSet::from(*it).is_empty());
+        let mut seen = self.candidates().intersection(live.collect());
         seen.insert(self.swim.me);
         seen
     }
 
-    fn is_worker(&self) -> bool {
-        self.singleton.lease.part() == Part::Holder
+    /// True if the node runs SWIM.
+    pub fn is_worker(&self, node: NodeId) -> bool {
+        self.candidates().contains(node) || self.swim.members.contains(node)
     }
 
     /// Passes SWIM's view to the service, if it has changed.
     fn update_service(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        if !self.is_worker() {
-            return; // Only workers run SWIM.
+        if self.singleton.lease.part() != Part::Holder {
+            return; // Not a candidate.
         }
         let seen = self.seen(&state.volatile.swim);
         let reports: Map<NodeId, NodeSet> = seen.iter().map(|node| (node, seen)).collect();
@@ -269,7 +275,7 @@ impl Membership {
             return; // Unchanged.
         }
         let roster = Roster {
-            up: self.workers(),
+            up: self.candidates(),
             ..Roster::default()
         };
         let call = singleton::Call::ViewChanged { roster, reports };

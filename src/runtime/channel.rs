@@ -39,6 +39,10 @@
 //! Probes and their replies carry the reports of the [`Roster`]. Messages count only in a session that it admits.
 //! So members that are `--insecure` have sessions too, under a key that everybody knows.
 //!
+//! In a [large](Cluster::is_large) cluster sessions are opened *on demand*: for a message, or because a message
+//! in an unknown session shows that the other side needs a new one. They end after 30 s without a message. A
+//! member has at most [`PEERS_MAX`] peers; of the others it keeps only the address, the key and the roster's mark.
+//!
 //! # Security
 //!
 //! An attacker on the network learns the length, time and endpoints of datagrams, and can drop them. Replayed
@@ -48,7 +52,7 @@
 //!
 //! A handshake costs the responder about 0.3 ms, so it takes [`ANSWERS_PER_SECOND_MAX`] a second in each
 //! member's name, and only from that member's address. An attacker who can send from there can delay new
-//! sessions, but not disturb those that exist.
+//! sessions, but not disturb those that exist, except that on demand a quarter of [`PEERS_MAX`] may be displaced.
 //!
 //! Whoever steals a member's secret key can act as that member, and read what is sent to it in sessions that
 //! still last. Earlier sessions stay secret. Clients on TCP are not protected.
@@ -62,7 +66,7 @@ use snow::{Builder, HandshakeState, StatelessTransportState};
 use zeroize::Zeroizing;
 
 use super::configuration::Cluster;
-use super::datagram::{MEMBERS_MAX, take};
+use super::datagram::take;
 use super::keys::{PublicKey, SecretKey};
 use super::roster::{Admission, Roster, SILENCE_MAX};
 use super::wire::{
@@ -70,6 +74,7 @@ use super::wire::{
 };
 use super::{Identity, random};
 use quorate_machine::NodeId;
+use quorate_protocols::values::group::MEMBERS_MAX;
 
 /// The handshake, in Noise's notation.
 pub const PATTERN: &str = "Noise_IK_25519_ChaChaPoly_BLAKE2s";
@@ -79,7 +84,13 @@ pub const WAITING_MAX: usize = 64;
 pub const WINDOW: u64 = 2048;
 /// Handshakes answered per second in the name of one member.
 pub const ANSWERS_PER_SECOND_MAX: u32 = 16;
+/// Members with a session or a handshake, in a large cluster. The one that was idle longest makes room.
+pub const PEERS_MAX: usize = 128;
 
+/// On demand: the time without a message after which sessions end.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+/// On demand: the seconds between reports to one peer. A prime, so that the peers of a view take turns.
+const REPORT_SECONDS: u64 = 29;
 /// Usable sessions with one member: one opened by each side, and their predecessors.
 const SESSIONS_MAX: usize = 4;
 /// Sessions with one member that it opened and has not used yet.
@@ -247,6 +258,10 @@ struct Peer {
     pause: Duration,
     /// The second of the last handshake answered, and the count in that second.
     answered: (u64, u32),
+    /// The time of the last message in either direction.
+    used: Duration,
+    /// On demand: the time before which [`Channels::reopen`] does nothing.
+    reopens: Duration,
 }
 
 /// The channels of one member to all others.
@@ -255,6 +270,8 @@ pub struct Channels {
     secret: Zeroizing<[u8; 32]>,
     pattern: NoiseParams,
     peers: BTreeMap<NodeId, Peer>,
+    /// The keys of the other members if sessions are opened on demand; else empty, and all are peers.
+    on_demand: BTreeMap<NodeId, [u8; 32]>,
     now: Duration,
     outgoing: Vec<(NodeId, Vec<u8>)>,
     /// The public key of all members, if they have none of their own.
@@ -285,6 +302,8 @@ impl Peer {
             due: Duration::ZERO,
             pause: PAUSE_MIN,
             answered: (0, 0),
+            used: Duration::ZERO,
+            reopens: Duration::ZERO,
         }
     }
 
@@ -316,6 +335,7 @@ impl Channels {
             secret: secret.agreement(),
             pattern: PATTERN.parse().expect("the pattern is one of Noise's"),
             peers: BTreeMap::new(),
+            on_demand: BTreeMap::new(),
             now: Duration::ZERO,
             outgoing: Vec::new(),
             common_key: None,
@@ -342,6 +362,7 @@ impl Channels {
     /// never reported a journal, which may run a version without sessions.
     pub(crate) fn is_plain(&self, node: NodeId) -> bool {
         self.is_insecure()
+            && !self.on_demand.contains_key(&node)
             && !self.peers.get(&node).is_some_and(Peer::is_connected)
             && !self.roster.as_ref().is_some_and(|it| it.knows(node))
     }
@@ -356,21 +377,88 @@ impl Channels {
     /// Takes the members' public keys. Sessions under other keys end.
     pub(crate) fn set_keys(&mut self, cluster: &Cluster) {
         let mut before = std::mem::take(&mut self.peers);
-        for node in cluster.members.keys() {
+        self.on_demand.clear();
+        for node in cluster
+            .members
+            .keys()
+            .filter(|it| **it != self.identity.node)
+        {
             let own = cluster.public_keys.get(node).map(PublicKey::agreement);
             let Some(public) = self.common_key.or(own) else {
                 continue;
             };
             let kept = before.remove(node).filter(|peer| peer.public == public);
-            self.peers
-                .insert(*node, kept.unwrap_or_else(|| Peer::new(public)));
+            if cluster.is_large() {
+                self.on_demand.insert(*node, public);
+                self.peers.extend(kept.map(|peer| (*node, peer)));
+            } else {
+                self.peers
+                    .insert(*node, kept.unwrap_or_else(|| Peer::new(public)));
+            }
         }
-        self.peers.remove(&self.identity.node);
     }
 
-    /// Ends the sessions with a member, and begins a new one.
+    pub(crate) fn is_on_demand(&self) -> bool {
+        !self.on_demand.is_empty()
+    }
+
+    pub(crate) fn is_peer(&self, node: NodeId) -> bool {
+        self.peers.contains_key(&node)
+    }
+
+    /// The state about a member. On demand it is created, with no handshake due.
+    fn peer(&mut self, node: NodeId) -> Option<&mut Peer> {
+        if let Some(public) = self.on_demand.get(&node).filter(|_| !self.is_peer(node)) {
+            if PEERS_MAX <= self.peers.len() {
+                // Handshakes prove nothing yet, and may be for the dead: beyond their share they displace each other.
+                let is_crowded = self.connected() <= PEERS_MAX * 3 / 4;
+                let peers = self
+                    .peers
+                    .iter()
+                    .filter(|(_, it)| it.is_connected() != is_crowded);
+                let idlest = *peers.min_by_key(|(_, it)| it.used)?.0;
+                self.peers.remove(&idlest);
+            }
+            let (due, used) = (Duration::MAX, self.now);
+            self.peers.insert(
+                node,
+                Peer {
+                    due,
+                    used,
+                    ..Peer::new(*public)
+                },
+            );
+        }
+        self.peers.get_mut(&node)
+    }
+
+    /// Notes a use of a member, and begins a handshake if none has begun yet.
+    fn demand(&mut self, node: NodeId) -> Option<&mut Peer> {
+        let now = self.now;
+        let peer = self.peer(node)?;
+        peer.used = now;
+        if peer.due == Duration::MAX {
+            self.open_or_probe(node);
+        }
+        self.peers.get_mut(&node)
+    }
+
+    /// On demand: begins a handshake although there may be a session, at most once a second.
+    fn reopen(&mut self, node: NodeId) {
+        let now = self.now;
+        if self.is_on_demand()
+            && let Some(peer) = self.peer(node).filter(|peer| peer.reopens <= now)
+        {
+            peer.reopens = now + Duration::from_secs(1);
+            self.begin_handshake(node);
+        }
+    }
+
+    /// Ends the sessions with a member, and begins a new one, at once or on demand.
     pub(crate) fn reconnect(&mut self, node: NodeId) {
-        if let Some(peer) = self.peers.get_mut(&node) {
+        if self.is_on_demand() {
+            self.peers.remove(&node);
+        } else if let Some(peer) = self.peers.get_mut(&node) {
             *peer = Peer::new(peer.public);
         }
     }
@@ -396,11 +484,24 @@ impl Channels {
     /// [`Channels::outgoing`].
     pub fn advance(&mut self, now: Duration) {
         self.now = now;
-        if self
+        let reports = self
             .roster
             .as_mut()
-            .is_some_and(|roster| roster.advance(now))
-        {
+            .is_some_and(|roster| roster.advance(now));
+        if self.is_on_demand() {
+            let idle_max = |peer: &Peer| {
+                if peer.is_connected() {
+                    IDLE_MAX
+                } else {
+                    SILENCE_MAX
+                }
+            };
+            self.peers
+                .retain(|_, peer| now < peer.used + idle_max(peer));
+            if reports {
+                self.report_on_demand();
+            }
+        } else if reports {
             for (node, peer) in &mut self.peers {
                 if let Some(session) = peer.sessions.front_mut() {
                     let probe = session.report(PayloadKind::Probe, self.roster.as_ref());
@@ -422,6 +523,21 @@ impl Channels {
         }
     }
 
+    /// Reports to the peers whose turn it is, and asks some that reject this member for a new verdict.
+    fn report_on_demand(&mut self) {
+        let rejecting = self.roster.iter().flat_map(Roster::rejecting);
+        for node in rejecting.take(8).collect::<Vec<_>>() {
+            self.reopen(node);
+        }
+        for (node, peer) in &mut self.peers {
+            let has_turn = (node.0 + self.now.as_secs()).is_multiple_of(REPORT_SECONDS);
+            if let Some(session) = peer.sessions.front_mut().filter(|_| has_turn) {
+                let probe = session.report(PayloadKind::Probe, self.roster.as_ref());
+                self.outgoing.push((*node, probe));
+            }
+        }
+    }
+
     /// Takes the datagrams to send to members.
     pub fn outgoing(&mut self) -> Vec<(NodeId, Vec<u8>)> {
         std::mem::take(&mut self.outgoing)
@@ -429,7 +545,7 @@ impl Channels {
 
     /// Encrypts a payload for `to`. None if it has to wait for a session, or if `to` has no public key.
     pub fn seal(&mut self, to: NodeId, form: Form, payload: &[u8]) -> Option<Vec<u8>> {
-        let peer = self.peers.get_mut(&to)?;
+        let peer = self.demand(to)?;
         if let Some(session) = peer.sessions.front_mut() {
             return Some(session.seal(PayloadKind::Message(form), payload));
         }
@@ -488,6 +604,27 @@ impl Channels {
         from: NodeId,
         datagram: &[u8],
     ) -> Result<Option<(Form, Vec<u8>)>, Refusal> {
+        let opened = self.open_known(from, datagram);
+        match (&opened, self.peers.get_mut(&from)) {
+            (Ok(Some(_)), Some(peer)) => peer.used = self.now,
+            // Not for a report: the two sides would keep each other's idle sessions open in turn.
+            (Err(Refusal::NoSession), _)
+                if datagram.starts_with(&MAGIC_OF_SESSIONS)
+                    && matches!(PayloadKind::of(datagram[5]), Ok(PayloadKind::Message(_))) =>
+            {
+                self.reopen(from)
+            }
+            _ => {}
+        }
+        opened
+    }
+
+    fn open_known(
+        &mut self,
+        from: NodeId,
+        datagram: &[u8],
+    ) -> Result<Option<(Form, Vec<u8>)>, Refusal> {
+        self.peer(from);
         let peer = self.peers.get_mut(&from).ok_or(Refusal::UnknownSender)?;
         let mut rest = datagram;
         let magic: [u8; 4] = take(&mut rest)?;
@@ -598,7 +735,14 @@ impl Channels {
                 return;
             }
         }
-        peer.due = now + peer.pause;
+        self.begin_handshake(node);
+    }
+
+    fn begin_handshake(&mut self, node: NodeId) {
+        let Some(peer) = self.peers.get_mut(&node) else {
+            return;
+        };
+        peer.due = self.now + peer.pause;
         peer.pause = (peer.pause * 2).min(PAUSE_MAX);
         let public = peer.public;
         // Without random numbers the handshake is retried later.
@@ -698,7 +842,7 @@ impl Channels {
 
 /// A random session number, from which [`peer_of`] recovers the member.
 fn fresh(with: NodeId) -> Option<u64> {
-    Some(random().ok()? / MEMBERS_MAX * MEMBERS_MAX + with.0 % MEMBERS_MAX)
+    Some(random().ok()? / 2 / MEMBERS_MAX * MEMBERS_MAX + with.0 % MEMBERS_MAX)
 }
 
 /// The member whose session has this number.

@@ -45,6 +45,7 @@ pub use super::registry::Protocol;
 use quorate_machine::{NodeId, NodeSet, QuorumError, Quorums};
 use quorate_protocols::consensus::raft::ELECTION_MIN_MS;
 use quorate_protocols::storage::register::Reads;
+use quorate_protocols::values::group::{self, Group};
 use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
@@ -127,7 +128,7 @@ pub struct PublicKeyOf {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// The member's id, from 0 to 63.
+    /// The member's id, from 0 to 63; with gossip and membership, to 999.
     pub id: u64,
     /// The host name or IP address, and the port, where the member receives datagrams.
     pub address: String,
@@ -147,7 +148,7 @@ pub struct Cluster {
     pub members: BTreeMap<NodeId, SocketAddr>,
     /// The members' addresses for Redis clients.
     pub clients: BTreeMap<NodeId, SocketAddr>,
-    /// The quorums of the initial members.
+    /// The quorums of the initial members; of a [large](Self::is_large) cluster, of the first 64.
     pub quorums: Quorums,
     /// The nodes that can become members later.
     pub spares: NodeSet,
@@ -183,6 +184,16 @@ pub struct LocalMember {
 }
 
 impl Cluster {
+    /// The ids of all members, including spares.
+    pub fn group(&self) -> Group {
+        self.members.keys().copied().collect()
+    }
+
+    /// True if it has more than 64 members. Their ids are consecutive, and their sessions opened on demand.
+    pub fn is_large(&self) -> bool {
+        self.members.len() as u64 > MEMBERS_MAX
+    }
+
     /// The cluster as operators reach it: with their password in place of the clients'.
     #[must_use]
     pub fn for_operators(&self) -> Self {
@@ -282,8 +293,8 @@ pub enum ConfigurationError {
         address: String,
     },
     /// A member's id is too large.
-    #[error("a member has the id {0}: number the members from 0 to {last}", last = MEMBERS_MAX - 1)]
-    IdTooLarge(u64),
+    #[error("a member has the id {0}: number the members from 0 to {1}")]
+    IdTooLarge(u64, u64),
     /// Two members have the same id.
     #[error("two members have the id {0}: give each its own")]
     DuplicateId(u64),
@@ -463,7 +474,7 @@ impl Settings {
                 .unwrap_or(Protocol::default().name()),
         )
         .map_err(ConfigurationError::UnknownProtocol)?;
-        let members = self.members()?;
+        let members = self.members(protocol)?;
         let count = members.len();
         if !protocol.members().contains(&count) {
             return Err(ConfigurationError::MemberCount { protocol, count });
@@ -632,7 +643,10 @@ impl Settings {
         Ok(addresses)
     }
 
-    fn members(&self) -> Result<BTreeMap<NodeId, SocketAddr>, ConfigurationError> {
+    fn members(
+        &self,
+        protocol: Protocol,
+    ) -> Result<BTreeMap<NodeId, SocketAddr>, ConfigurationError> {
         let members = self.members.as_deref().unwrap_or_default();
         if members.is_empty() {
             return Err(ConfigurationError::Missing {
@@ -641,9 +655,15 @@ impl Settings {
             });
         }
         let mut addresses: BTreeMap<NodeId, SocketAddr> = BTreeMap::new();
+        let may_be_large = matches!(protocol, Protocol::Gossip | Protocol::Membership);
+        let ids = if may_be_large {
+            group::MEMBERS_MAX
+        } else {
+            MEMBERS_MAX
+        };
         for member in members {
-            if member.id >= MEMBERS_MAX {
-                return Err(ConfigurationError::IdTooLarge(member.id));
+            if member.id >= ids {
+                return Err(ConfigurationError::IdTooLarge(member.id, ids - 1));
             }
             let node = NodeId(member.id);
             let whose = node.to_string();
@@ -658,6 +678,13 @@ impl Settings {
             if addresses.insert(node, address).is_some() {
                 return Err(ConfigurationError::DuplicateId(member.id));
             }
+        }
+        if let Some((last, _)) = addresses.range(NodeId(MEMBERS_MAX)..).next_back()
+            && let Some(gap) = (0..last.0)
+                .map(NodeId)
+                .find(|it| !addresses.contains_key(it))
+        {
+            return Err(ConfigurationError::NotConsecutive(gap));
         }
         let has_ipv4 = addresses
             .values()

@@ -1,6 +1,6 @@
 //! The limits of datagrams and of their senders, and the reasons to drop one.
 
-/// Members have ids below this, clients from here on.
+/// Members have ids below this, clients from here on. Only gossip and membership have members beyond it.
 pub const MEMBERS_MAX: u64 = 64;
 
 /// The longest datagram, in bytes.

@@ -26,6 +26,7 @@ use std::{fs, thread};
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
+use quorate_protocols::values::group::Group;
 use serde_json::json;
 
 use super::configuration::Protocol;
@@ -67,7 +68,7 @@ pub fn export(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
     }
     let (mut entries, sources) = read(operator)?;
     entries.extend(
-        requests(operator, sources)?
+        requests(operator, &sources)?
             .iter()
             .map(|(key, value)| (key.into(), (value.into(), None))),
     );
@@ -83,8 +84,8 @@ pub fn export(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
     })
     .map_err(|error| Invalid(format!("cannot write {file}: {error}")))?;
     let mut summary = format!("{} of {sources} exported to {file}", count(&entries));
-    let absent = operator.cluster.quorums.members().difference(sources);
-    if answers_alone(operator.cluster.protocol) && !absent.is_empty() {
+    let absent = operator.cluster.group().without(&sources);
+    if answers_alone(operator.cluster.protocol) && !absent.ids().is_empty() {
         summary += &format!(
             "\nWARNING: the export lacks any acknowledged write that is only at {absent}: unless those disks are lost, export again when all members answer"
         );
@@ -147,10 +148,10 @@ fn count(entries: &BTreeMap<Bytes, Stored>) -> String {
 /// The entries for the request ids that a quorum had in the states that `sources` listed.
 fn requests(
     operator: &mut Operator<'_>,
-    sources: NodeSet,
+    sources: &Group,
 ) -> Result<Vec<(String, String)>, OperatorError> {
     let mut holders = BTreeMap::new();
-    for node in sources {
+    for &node in sources.ids() {
         let requests =
             postcard::from_bytes::<Requests>(&operator.fetch(node, &["FETCH", "REQUESTS"])?);
         for request in requests.map_err(|_| Invalid(format!("{node} sent no request ids")))? {
@@ -205,14 +206,14 @@ fn escaped(operator: &Operator<'_>, key: &[u8]) -> Bytes {
 }
 
 /// All keys and values, and the members that listed them.
-fn read(operator: &mut Operator<'_>) -> Result<(BTreeMap<Bytes, Stored>, NodeSet), OperatorError> {
+fn read(operator: &mut Operator<'_>) -> Result<(BTreeMap<Bytes, Stored>, Group), OperatorError> {
     let protocol = operator.cluster.protocol;
     if protocol == Protocol::Raft {
         return operator.retry("reading the leader's state", |it| {
             it.leader()?;
             let entries = list(it, it.preferred)?.into_iter();
             let values = entries.filter_map(|(key, value)| Some((key, value?)));
-            Ok((values.collect(), NodeSet::from_iter([it.preferred])))
+            Ok((values.collect(), Group::from_iter([it.preferred])))
         });
     }
     let (keys, sources) = operator.retry("listing the keys", list_all)?;
@@ -221,7 +222,7 @@ fn read(operator: &mut Operator<'_>) -> Result<(BTreeMap<Bytes, Stored>, NodeSet
         let get = ["GET".into(), escaped(operator, key)];
         let value = operator.retry(&format!("reading {key:?}"), |it| {
             if answers_alone(protocol) {
-                agreed(it, sources, &get)
+                agreed(it, &sources, &get)
             } else if protocol.has_keyspace() {
                 with_deadline(it, key)
             } else {
@@ -268,10 +269,16 @@ fn stored(reply: &Value) -> Option<Stored> {
 /// The reply that all of `nodes` give to a command.
 fn agreed(
     operator: &mut Operator<'_>,
-    nodes: NodeSet,
+    nodes: &Group,
     words: &[Bytes],
 ) -> Result<Value, OperatorError> {
-    let replies = nodes.iter().map(|node| operator.ask(node, words));
+    let replies = nodes.ids().iter().map(|node| {
+        let reply = operator.ask(*node, words);
+        if operator.cluster.is_large() {
+            operator.disconnect(*node); // Each worker would hold a descriptor for each member.
+        }
+        reply
+    });
     let mut replies = replies.collect::<Result<Vec<_>, _>>()?;
     replies.dedup();
     replies.pop().filter(|_| replies.is_empty()).ok_or_else(|| {
@@ -282,15 +289,15 @@ fn agreed(
 }
 
 /// The keys of all members that answer, and those members, if they are a quorum.
-fn list_all(operator: &mut Operator<'_>) -> Result<(BTreeSet<Bytes>, NodeSet), OperatorError> {
+fn list_all(operator: &mut Operator<'_>) -> Result<(BTreeSet<Bytes>, Group), OperatorError> {
     let cluster = operator.cluster;
-    let (mut keys, mut sources, mut ring) = (BTreeSet::new(), NodeSet::EMPTY, NodeSet::EMPTY);
+    let (mut keys, mut sources, mut ring) = (BTreeSet::new(), Vec::new(), NodeSet::EMPTY);
     let mut reasons = vec!["too few members answer".to_owned()];
     for node in cluster.clients.keys().copied() {
         match list(operator, node) {
             Ok(entries) => {
                 keys.extend(entries.into_iter().map(|(key, _)| key));
-                sources.insert(node);
+                sources.push(node);
                 ring = ring.union(operator.info(node)?.nodes("members"));
                 operator.preferred = node;
             }
@@ -298,20 +305,25 @@ fn list_all(operator: &mut Operator<'_>) -> Result<(BTreeSet<Bytes>, NodeSet), O
             Err(invalid) => return Err(invalid),
         }
     }
-    let members = if ring.is_empty() {
-        cluster.quorums.members()
+    let members = if cluster.is_large() {
+        cluster.group()
+    } else if ring.is_empty() {
+        cluster.quorums.members().into()
     } else {
-        ring
+        ring.into()
     };
-    let missing = members.difference(sources).len();
+    let sources = Group::from_iter(sources);
+    let (missing, members) = (members.without(&sources).ids().len(), members.ids());
     let are_enough = if cluster.protocol == Protocol::Database {
         missing < members.len().min(2) // A quorum write is at two replicas.
     } else if cluster.protocol == Protocol::Pbft {
         3 * missing < members.len() // f + 1 replicas have executed a write.
     } else if cluster.protocol == Protocol::Register {
-        cluster.quorums.can_read(sources)
+        cluster
+            .quorums
+            .can_read(sources.ids().iter().copied().collect())
     } else {
-        members.majority() <= sources.len()
+        members.len() / 2 < sources.ids().len()
     };
     are_enough
         .then_some((keys, sources))

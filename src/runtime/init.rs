@@ -6,9 +6,9 @@ use std::net::IpAddr;
 
 use super::configuration::{ConfigurationError, Member, Protocol, PublicKeyOf, Settings};
 use super::keys::{KeyError, Password, SecretKey};
-use super::transport::MEMBERS_MAX;
 use super::{files, random};
 use quorate_machine::NodeId;
+use quorate_protocols::values::group::MEMBERS_MAX;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};

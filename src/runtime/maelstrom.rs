@@ -41,7 +41,7 @@
 //! # Limits
 //!
 //! - Keys and values have the machine's maximum length, elements at most 64 bytes of JSON, and a cluster at most
-//!   64 nodes. Integers have 64 bits; larger ones become floating-point numbers.
+//!   64 nodes, on gossip 1,000. Integers have 64 bits; larger ones become floating-point numbers.
 //! - `topology` is acknowledged and ignored: gossip chooses its own partners.
 //! - The timeouts are those of the machines, for networks with a latency of a few milliseconds. A vote
 //!   takes a round trip, and election timeouts begin at 150 ms: give `--timer-factor` 1 for each 40 ms of `--latency`.

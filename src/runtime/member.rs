@@ -233,11 +233,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let reported = roster
             .reported_membership()
             .filter(|it| own.is_some_and(|own| own.index <= it.index));
-        let mut rejecting = roster.rejecting();
-        if let Some(membership) = reported.or(own) {
-            rejecting = rejecting.intersection(membership.nodes);
-        }
-        if rejecting.len() > self.event_loop.machine().byzantine_max() {
+        let counts = |node: &NodeId| reported.or(own).is_none_or(|it| it.nodes.contains(*node));
+        if roster.rejecting().filter(counts).count() > self.event_loop.machine().byzantine_max() {
             return Some(Exclusion::Rejected(me));
         }
         (!reported?.nodes.contains(me)).then_some(Exclusion::Removed(me))
@@ -363,7 +360,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             states.push(("membership", stage.into()));
         }
         if let Some(roster) = self.roster() {
-            states.push(("reachable", roster.reachable().to_string()));
+            if !self.event_loop.io().transport.is_on_demand() {
+                states.push(("reachable", roster.reachable().to_string()));
+            }
             states.push(("rejected", roster.rejected().to_string()));
         }
         states

@@ -9,12 +9,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_machine::{NodeId, NodeSet};
+use quorate_protocols::values::group::Group;
 
 use super::configuration::{Cluster, Protocol};
 use super::remote::{Remote, RemoteError, display};
 use super::requests::CALL_TIMEOUT;
 use super::resp::Value;
-use super::transport::MEMBERS_MAX;
 
 /// The pause between the attempts of a step.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -51,17 +51,29 @@ impl Info {
 
     /// The nodes of a line such as `voters:{n0, n1}`; none if there is no such line.
     pub(crate) fn nodes(&self, name: &str) -> NodeSet {
+        self.group(name).ids().iter().copied().collect()
+    }
+
+    fn group(&self, name: &str) -> Group {
         let numbers = self
             .get(name)
             .unwrap_or_default()
             .split(|it: char| !it.is_ascii_digit());
         let ids = numbers.filter_map(|number| number.parse().ok());
-        ids.filter(|id| *id < MEMBERS_MAX).map(NodeId).collect()
+        ids.map(NodeId).collect()
     }
 
-    pub(crate) fn reaches(&self, nodes: NodeSet) -> Result<(), OperatorError> {
-        let missing = nodes.difference(self.nodes("reachable"));
+    /// Checks that the member reaches `nodes`. One of a large cluster has met only some: it must take part,
+    /// and reject none of them.
+    pub(crate) fn reaches(&self, nodes: &Group, cluster: &Cluster) -> Result<(), OperatorError> {
+        let reachable = match self.get("ready") {
+            _ if !cluster.is_large() => self.group("reachable"),
+            Some("yes") => nodes.without(&self.group("rejected")),
+            why => return Err(Unavailable(why.unwrap_or("it is not ready").into())),
+        };
+        let missing = nodes.without(&reachable);
         missing
+            .ids()
             .is_empty()
             .then_some(())
             .ok_or_else(|| Unavailable(format!("it does not reach {missing}")))
@@ -131,23 +143,26 @@ impl<'a> Operator<'a> {
     pub(crate) fn readmit(&mut self, node: NodeId) -> Result<String, OperatorError> {
         let is_raft = self.cluster.protocol == Protocol::Raft;
         self.await_running(node)?;
-        let mut others = if is_raft {
-            self.retry("finding the leader", Self::leader)?.members()
+        let members = if is_raft {
+            self.retry("finding the leader", Self::leader)?
+                .members()
+                .into()
         } else {
-            self.cluster.quorums.members()
+            self.cluster.group()
         };
-        others.remove(node);
+        let others = members.without(&Group::from_iter([node]));
         // Without them, the removal might leave no quorum.
         others
+            .ids()
             .iter()
-            .try_for_each(|other| self.await_running(other))?;
+            .try_for_each(|other| self.await_running(*other))?;
         if is_raft {
             self.change(node, |info| {
                 info.members().contains(node).then_some("REMOVE")
             })?;
         }
         let forget = ["MEMBERS", "FORGET", &node.0.to_string()];
-        for other in others {
+        for &other in others.ids() {
             self.retry(&format!("admitting {node}"), |it| it.ask(other, &forget))?;
         }
         if is_raft {
@@ -160,7 +175,7 @@ impl<'a> Operator<'a> {
             return self.join(node);
         }
         self.retry(&format!("connecting {node}"), |it| {
-            it.info(node)?.reaches(others)
+            it.info(node)?.reaches(&others, it.cluster)
         })?;
         Ok(format!("{node} takes part again"))
     }
@@ -178,7 +193,7 @@ impl<'a> Operator<'a> {
             )));
         }
         let running = members.intersection(leader.nodes("reachable"));
-        own.reaches(running)
+        own.reaches(&running.into(), self.cluster)
     }
 
     fn await_running(&mut self, node: NodeId) -> Result<(), OperatorError> {
@@ -286,6 +301,11 @@ impl<'a> Operator<'a> {
             }
         }
         Err(Unavailable(reasons.join("; ")))
+    }
+
+    /// Closes the connection to a member.
+    pub(crate) fn disconnect(&mut self, node: NodeId) {
+        self.connections.remove(&node);
     }
 
     /// Sends a command to one member.

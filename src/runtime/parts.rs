@@ -156,6 +156,11 @@ impl Joiner {
         Ok(Some(bytes))
     }
 
+    /// Drops the incomplete messages of all members but these.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(NodeId) -> bool) {
+        self.members.retain(|(node, _), _| is_kept(*node));
+    }
+
     /// Count of incomplete messages.
     pub fn waiting(&self) -> usize {
         self.members.len() + self.clients.len()

@@ -713,14 +713,18 @@ impl Connection {
                 Err(_) => error("ERR give milliseconds, such as -5000"),
             },
             [what, names @ ..] if what.eq_ignore_ascii_case("CUT") && !names.is_empty() => {
-                let others: Option<Vec<NodeId>> =
-                    names.iter().map(|name| self.member(name).ok()).collect();
+                let others: Option<Vec<NodeId>> = names
+                    .iter()
+                    .map(|name| self.member(name).ok().filter(|it| it.0 < 64))
+                    .collect();
                 match others {
                     Some(others) => {
                         self.request(RequestKind::Chaos(Chaos::Cut(others.into_iter().collect())))
                             .await
                     }
-                    None => error("ERR give the numbers of members, such as CHAOS CUT 1 2"),
+                    None => {
+                        error("ERR give the numbers of members up to 63, such as CHAOS CUT 1 2")
+                    }
                 }
             }
             _ => error(

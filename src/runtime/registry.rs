@@ -166,14 +166,14 @@ impl Protocol {
             | Self::CapCp
             | Self::CapAp
             | Self::Causal
-            | Self::Gossip
             | Self::Database => 1..=64,
+            Self::Gossip => 1..=1_000,
             // Enough for one Byzantine member; few enough for a new-view message to fit its limit.
             Self::Pbft => 4..=25,
             // A store and a cache; a log and a batcher.
             Self::Cache | Self::Log => 2..=64,
             // A worker, the lease authority and the resource.
-            Self::Membership => 3..=64,
+            Self::Membership => 3..=1_000,
             Self::Registered(Key(at)) => locked(&REGISTERED)[at].members.clone(),
         }
     }

@@ -4,6 +4,7 @@
 //! thread of their own, as a name service may be slow.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
@@ -40,11 +41,14 @@ impl Reloader {
         self.log_unresolved();
         let run = move || {
             let mut resolved_at = Instant::now();
+            // No more names a second than in a cluster of 64.
+            let blocks = locked(&self.cluster).members.len().div_ceil(64);
+            let interval = RESOLVE_INTERVAL * u32::try_from(blocks).unwrap_or(1);
             while !stop.load(Ordering::Relaxed) {
                 thread::sleep(SIGNAL_INTERVAL);
                 if is_requested.swap(false, Ordering::Relaxed) {
                     self.reload();
-                } else if resolved_at.elapsed() < RESOLVE_INTERVAL {
+                } else if resolved_at.elapsed() < interval || !self.has_names() {
                     continue;
                 }
                 resolved_at = Instant::now();
@@ -59,6 +63,13 @@ impl Reloader {
         };
         thread::Builder::new().name("reload".into()).spawn(run)?;
         Ok(receiver)
+    }
+
+    /// True if an address of a member is a host name.
+    fn has_names(&self) -> bool {
+        let members = self.settings.members.iter().flatten();
+        let mut addresses = members.flat_map(|it| it.clients.iter().chain([&it.address]));
+        addresses.any(|it| it.parse::<SocketAddr>().is_err())
     }
 
     fn reload(&mut self) {

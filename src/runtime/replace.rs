@@ -6,6 +6,7 @@
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::replace::{Mark, Refusal};
+use quorate_protocols::values::group::Group;
 
 use super::configuration::Settings;
 use super::journal::{Journal, JournalError};
@@ -56,8 +57,9 @@ fn run<M: Served>(
             "{node} runs, and nothing was changed: stop it first"
         )));
     }
-    let others = cluster.members.keys().copied().filter(|it| *it != node);
-    let others = others.collect::<NodeSet>().difference(gone);
+    let others = &cluster
+        .group()
+        .without(&gone.iter().chain([node]).collect());
     // A fence bars the old disk for good, so everything that can be refused before it is.
     let machine = M::machine(cluster, node);
     match await_others(operator, others)? {
@@ -65,8 +67,9 @@ fn run<M: Served>(
         Some(ring) => return Err(refused(Refusal::Missing(ring.intersection(gone)))),
         None => {
             let empty: Vec<_> = others
+                .ids()
                 .iter()
-                .map(|it| (it, M::Durable::default()))
+                .map(|it| (*it, M::Durable::default()))
                 .collect();
             rebuild(&machine, &empty).map_err(refused)?;
         }
@@ -127,15 +130,15 @@ fn directory(
 /// there is a ring and it ever changed.
 fn await_others(
     operator: &mut Operator<'_>,
-    others: NodeSet,
+    others: &Group,
 ) -> Result<Option<NodeSet>, OperatorError> {
-    for other in others {
+    for &other in others.ids() {
         let step = format!("reaching {other}, which has to run with its disk,");
-        operator.retry(&step, |it| it.info(other)?.reaches(others))?;
+        operator.retry(&step, |it| it.info(other)?.reaches(others, it.cluster))?;
     }
     operator.retry("nothing was changed: waiting for the ring", |it| {
         let mut rings = Vec::new();
-        for other in others {
+        for &other in others.ids() {
             let info = it.info(other)?;
             rings.push(
                 info.get("ring")
@@ -156,11 +159,11 @@ fn fence_and_copy(
     operator: &mut Operator<'_>,
     node: NodeId,
     number: u64,
-    others: NodeSet,
+    others: &Group,
 ) -> Result<Vec<(NodeId, Vec<u8>)>, OperatorError> {
     let (id, number) = (node.0.to_string(), number.to_string());
 
-    for other in others {
+    for &other in others.ids() {
         operator.retry(&format!("fencing {node}"), |it| {
             it.ask(other, &["FENCE", &id, &number])
         })?;
@@ -170,7 +173,7 @@ fn fence_and_copy(
             Ok((other, it.fetch(other, &["FETCH", "DISK", &id, &number])?))
         })
     };
-    others.iter().map(copy).collect()
+    others.ids().iter().copied().map(copy).collect()
 }
 
 fn refused(refusal: Refusal) -> OperatorError {

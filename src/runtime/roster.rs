@@ -13,10 +13,13 @@
 //! Reports also say who is reachable, and
 //! tell a removed member of its removal.
 //!
+//! In a large cluster a member knows only the journals of those that it has met, and reports to each of its
+//! present peers twice a minute.
+//!
 //! The file `roster` beside the journal holds `qrtros`, the format's version in two bytes, the numbers and the
-//! members that reject this one in postcard, and the CRC-32 of all that.
+//! members that reject this one (a set, and a list of those beyond it) in postcard, and the CRC-32 of all that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
@@ -25,6 +28,7 @@ use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::replace::Mark;
+use quorate_protocols::values::group::Group;
 use serde::{Deserialize, Serialize};
 
 use super::journal::{Journal, JournalError, Problem};
@@ -78,7 +82,7 @@ pub struct Roster {
     reported_membership: Option<Membership>,
     /// The time of each admitted member's last verdict on this one, and that verdict.
     heard: BTreeMap<NodeId, (Duration, bool)>,
-    rejected: NodeSet,
+    rejected: BTreeSet<NodeId>,
     now: Duration,
     report_due: Duration,
     /// The count of numbers learned since the start, and of those among them that are saved.
@@ -108,7 +112,7 @@ impl Roster {
                 how: "its checksum or its version is wrong",
             }),
             Err(error) if error.kind() == ErrorKind::NotFound => random()
-                .map(|number| (number, BTreeMap::new(), NodeSet::EMPTY))
+                .map(|number| (number, BTreeMap::new(), Vec::new()))
                 .map_err(Problem::Unusable),
             Err(error) => Err(Problem::Unusable(error)),
         }
@@ -124,10 +128,10 @@ impl Roster {
             membership: None,
             reported_membership: None,
             heard: rejecting
-                .iter()
+                .into_iter()
                 .map(|node| (node, (Duration::ZERO, false)))
                 .collect(),
-            rejected: NodeSet::EMPTY,
+            rejected: BTreeSet::new(),
             now: Duration::ZERO,
             report_due: REPORT_INTERVAL,
             learned: 0,
@@ -150,10 +154,7 @@ impl Roster {
         marks: Vec<(NodeId, Mark)>,
     ) -> Result<(), JournalError> {
         let path = directory.join(FILE);
-        let written = write(
-            &path,
-            &(number, marks.into_iter().collect(), NodeSet::EMPTY),
-        );
+        let written = write(&path, &(number, marks.into_iter().collect(), Vec::new()));
         written.map_err(|error| JournalError {
             path,
             problem: Problem::Unwritable(error),
@@ -214,14 +215,18 @@ impl Roster {
     }
 
     /// The members that reject this one.
-    pub(crate) fn rejecting(&self) -> NodeSet {
+    pub(crate) fn rejecting(&self) -> impl Iterator<Item = NodeId> {
         let rejecting = self.heard.iter().filter(|(_, (_, admits))| !admits);
-        rejecting.map(|(node, _)| *node).collect()
+        rejecting.map(|(node, _)| *node)
     }
 
     /// The members that this one rejects.
-    pub(crate) fn rejected(&self) -> NodeSet {
-        self.rejected
+    pub(crate) fn rejected(&self) -> Group {
+        self.rejected.iter().copied().collect()
+    }
+
+    pub(crate) fn rejects(&self, node: NodeId) -> bool {
+        self.rejected.contains(&node)
     }
 
     /// Advances the time. True if all others are to get a report now.
@@ -238,6 +243,8 @@ impl Roster {
         let is_due = self.report_due <= now;
         if is_due {
             self.report_due = now + REPORT_INTERVAL;
+            self.heard
+                .retain(|_, (at, admits)| !*admits || now < *at + SILENCE_MAX);
         }
         is_due
     }
@@ -284,10 +291,13 @@ impl Roster {
             mark.commits = report.mark.commits;
             self.save_due.get_or_insert(self.now + SAVE_INTERVAL);
         }
-        let rejecting = self.rejecting();
-        self.heard
-            .extend(report.admits.map(|admits| (from, (self.now, admits))));
-        if rejecting != self.rejecting() {
+        if let Some(admits) = report.admits
+            && self
+                .heard
+                .insert(from, (self.now, admits))
+                .is_none_or(|it| it.1)
+                != admits
+        {
             self.save_due = Some(self.now);
         }
         let memberships = self
@@ -304,7 +314,7 @@ impl Roster {
             mark
         });
         let Err(how) = known.judge(mark, commits_min) else {
-            self.rejected.remove(node);
+            self.rejected.remove(&node);
             return true;
         };
         self.save_due = Some(self.now);
@@ -332,7 +342,7 @@ impl Roster {
             )
         }));
         self.heard.remove(&node);
-        self.rejected.remove(node);
+        self.rejected.remove(&node);
         self.save()
     }
 
@@ -359,7 +369,11 @@ impl Roster {
 
     /// A function that writes the roster as it is now.
     fn writer(&self) -> impl FnOnce() -> io::Result<()> + use<> {
-        let content = (self.own.journal, self.marks.clone(), self.rejecting());
+        let content = (
+            self.own.journal,
+            self.marks.clone(),
+            self.rejecting().collect(),
+        );
         let path = self.path.clone();
         move || write(&path, &content)
     }
@@ -374,10 +388,12 @@ impl Drop for Roster {
     }
 }
 
-type Content = (u64, BTreeMap<NodeId, Mark>, NodeSet);
+type Content = (u64, BTreeMap<NodeId, Mark>, Vec<NodeId>);
 
-fn write(path: &Path, content: &Content) -> io::Result<()> {
-    let bytes = postcard::to_extend(content, MAGIC.to_vec());
+fn write(path: &Path, (number, marks, rejecting): &Content) -> io::Result<()> {
+    let set: NodeSet = rejecting.iter().copied().collect();
+    let beyond: Vec<_> = rejecting.iter().filter(|it| !set.contains(**it)).collect();
+    let bytes = postcard::to_extend(&(number, marks, set, beyond), MAGIC.to_vec());
     let mut bytes = bytes.expect("plain data in memory always has an encoding");
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     files::write_atomically(path, &path.with_extension("new"), |file| {
@@ -389,10 +405,8 @@ fn decode(bytes: &[u8]) -> Option<Content> {
     let (content, checksum) = bytes.split_last_chunk()?;
     let content = (crc32fast::hash(content).to_le_bytes() == *checksum).then_some(content)?;
     let ((number, marks), rest) = postcard::take_from_bytes(content.strip_prefix(MAGIC)?).ok()?;
-    // Files of earlier versions end here.
-    Some((
-        number,
-        marks,
-        postcard::from_bytes(rest).unwrap_or_default(),
-    ))
+    // Files of earlier versions end before the set, or before the list.
+    let (set, rest) = postcard::take_from_bytes::<NodeSet>(rest).unwrap_or_default();
+    let beyond: Vec<NodeId> = postcard::from_bytes(rest).unwrap_or_default();
+    Some((number, marks, set.iter().chain(beyond).collect()))
 }

@@ -604,12 +604,16 @@ fn ready_line<M: Served>(cluster: &Cluster, local: &LocalMember, member: &Deploy
         status.len().min(1),
         format!("commits {}", writer.stats().commits()),
     );
+    let members = if cluster.is_large() {
+        format!("n0 to n{}", cluster.members.len() - 1)
+    } else {
+        cluster.quorums.members().to_string()
+    };
     format!(
-        "{} serves {} at {}{clients}, members {}, journal {} ({}){trusting}",
+        "{} serves {} at {}{clients}, members {members}, journal {} ({}){trusting}",
         local.node,
         cluster.protocol.name(),
         local.listen,
-        cluster.quorums.members(),
         writer.place().display(),
         status.join(", "),
     )

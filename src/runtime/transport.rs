@@ -415,6 +415,10 @@ impl<S: Socket> Transport<S> {
         self.channels.as_ref()
     }
 
+    pub(crate) fn is_on_demand(&self) -> bool {
+        self.channels().is_some_and(Channels::is_on_demand)
+    }
+
     pub(crate) fn roster(&self) -> Option<&Roster> {
         self.channels.as_ref()?.roster.as_ref()
     }
@@ -456,7 +460,7 @@ impl<S: Socket> Transport<S> {
     /// Advances the time: retries handshakes that are due, and sends datagrams whose delay is over.
     pub fn advance(&mut self, now: Duration) {
         self.now = now;
-        for to in self.bulk.keys().copied().collect::<NodeSet>() {
+        for to in self.bulk.keys().copied().collect::<Vec<_>>() {
             self.with_bulk(to, |bulk| bulk.advance(now));
         }
         while let Some(entry) = self.faults.held.first_entry()
@@ -468,6 +472,10 @@ impl<S: Socket> Transport<S> {
         }
         if let Some(channels) = &mut self.channels {
             channels.advance(now);
+            if channels.is_on_demand() {
+                self.bulk.retain(|node, _| channels.is_peer(*node));
+                self.joiner.retain(|node| channels.is_peer(node));
+            }
             self.send_from_channels();
         }
     }
@@ -484,7 +492,7 @@ impl<S: Socket> Transport<S> {
     }
 
     fn is_cut(&self, to: NodeId) -> bool {
-        let rejects = self.roster().is_some_and(|it| it.rejected().contains(to));
+        let rejects = self.roster().is_some_and(|it| it.rejects(to));
         rejects || self.is_muted || self.faults.cut.contains(to)
     }
 
@@ -735,6 +743,7 @@ impl<S: Socket> Transport<S> {
         for to in coalesced {
             self.send_coalesced(to);
         }
+        self.send_from_channels();
     }
 
     /// Adds a short message to the datagram for its receiver.

@@ -450,6 +450,7 @@ fn timer() -> impl Strategy<Value = Timer> {
     node().prop_flat_map(|peer| {
         prop_oneof![
             Just(Timer::Gossip(peer)),
+            Just(Timer::Visit(peer)),
             Just(Timer::Bypass(peer, NodeId(0))),
             Just(Timer::Repair(peer)),
             Just(Timer::Sweep)
@@ -473,10 +474,11 @@ proptest! {
         me in 0..4_u64,
         members in 1..6_usize,
         siblings in any::<bool>(),
+        is_partial in any::<bool>(),
         moves in vec(one_move(), 0..60),
     ) {
         let conflicts = if siblings { Conflicts::Siblings } else { Conflicts::LastWriterWins };
-        let machine = Gossip { me: NodeId(me), ..machine(members, conflicts) };
+        let machine = Gossip { me: NodeId(me), is_partial, ..machine(members, conflicts) };
         laws::check(&machine, moves);
     }
 }

@@ -20,6 +20,7 @@ fn machine(me: u64) -> Membership {
             me,
             members: workers.into(),
             seeds: NodeSet::EMPTY,
+            neighbours_max: None,
             helpers: 1,
             updates_max: 4,
             update_pings: 2,

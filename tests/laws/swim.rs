@@ -17,6 +17,7 @@ fn machine(me: u64, members: usize) -> Swim {
         me: NodeId(me),
         members: Group::first(members),
         seeds: NodeSet::EMPTY,
+        neighbours_max: None,
         helpers: 2,
         updates_max: 4,
         update_pings: 3,
@@ -417,11 +418,12 @@ fn message() -> impl Strategy<Value = Message> {
 }
 
 fn timer() -> impl Strategy<Value = Timer> {
-    (node(), 0..3_u8, 0..5_u8).prop_map(|(peer, health, kind)| match kind {
+    (node(), 0..3_u8, 0..6_u8).prop_map(|(peer, health, kind)| match kind {
         0 => Timer::Probe { peer, health },
         1 => Timer::Direct { health },
         2 => Timer::Indirect { health },
         3 => Timer::Suspicion { peer },
+        4 => Timer::Exchange { after: peer },
         _ => Timer::Announce { peer },
     })
 }
@@ -443,9 +445,10 @@ proptest! {
         me in 0..4_u64,
         members in 0..4_usize,
         seeds in 0..3_usize,
+        neighbours_max in proptest::option::of(0..3_usize),
         moves in vec(one_move(), 0..80),
     ) {
-        let machine = Swim { seeds: NodeSet::first(seeds), ..machine(me, members) };
+        let machine = Swim { seeds: NodeSet::first(seeds), neighbours_max, ..machine(me, members) };
         laws::check(&machine, moves);
     }
 }

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use quorate_machine::NodeId;
 use quorate_runtime::Identity;
 use quorate_runtime::channel::{
-    ANSWERS_PER_SECOND_MAX, Channels, ReplayWindow, WAITING_MAX, WINDOW,
+    ANSWERS_PER_SECOND_MAX, Channels, PEERS_MAX, ReplayWindow, WAITING_MAX, WINDOW,
 };
 use quorate_runtime::configuration::{Cluster, Member, PublicKeyOf, Settings};
 use quorate_runtime::journal::Journal;
@@ -34,6 +34,7 @@ fn members(count: u64) -> (Cluster, Vec<SecretKey>) {
     });
     let settings = Settings {
         cluster: Some(7),
+        protocol: Some("gossip".into()),
         members: Some(members.collect()),
         public_keys: Some(keys.collect()),
         ..Settings::default()
@@ -59,7 +60,12 @@ type Delivered = (usize, Vec<u8>);
 
 impl Pair {
     fn new() -> Self {
-        let (cluster, secrets) = members(2);
+        Self::among(2)
+    }
+
+    /// The first two of `count` members.
+    fn among(count: u64) -> Self {
+        let (cluster, secrets) = members(count);
         let boot = |id: usize| Channels::new(&identity(id as u64), &cluster, &secrets[id]);
         Self {
             members: [boot(0), boot(1)],
@@ -159,6 +165,38 @@ fn the_last_messages_before_a_session_arrive_in_order() {
     assert_eq!(datagram.len(), FRAME_BYTES + 5, "as long as without keys");
     let is_plain = datagram.windows(5).any(|part| part == b"hello");
     assert!(!is_plain, "it is encrypted");
+}
+
+#[test]
+fn in_a_large_cluster_sessions_open_on_demand_and_are_few() {
+    let mut pair = Pair::among(200);
+    assert_eq!(pair.run().1, []);
+    assert_eq!(pair.members[0].seal(NodeId(1), Form::Whole, b"first"), None);
+    assert_eq!(pair.run().0, [(1, b"first".to_vec())]);
+    for id in 2..200 {
+        let mut other = Channels::new(&identity(id as u64), &pair.cluster, &pair.secrets[id]);
+        other.seal(NodeId(0), Form::Whole, b"");
+        for _ in 0..2 {
+            other
+                .outgoing()
+                .iter()
+                .for_each(|it| drop(pair.receive(0, &it.1)));
+            pair.members[0]
+                .outgoing()
+                .iter()
+                .for_each(|it| drop(receive(&mut other, &it.1)));
+        }
+    }
+    assert_eq!(pair.members[0].connected(), PEERS_MAX);
+    let displaced = pair.seal(1, b"lost");
+    assert_eq!(pair.receive(0, &displaced), Err(Refusal::NoSession));
+    pair.run();
+    pair.deliver(1, b"again");
+    for connected in [1, 0] {
+        pair.run();
+        pair.run();
+        assert_eq!(pair.members[0].connected(), connected, "idle sessions end");
+    }
 }
 
 #[test]

@@ -128,7 +128,17 @@ members = [{ id = 0, address = "0.0.0.0:7000" }]
 cluster = 1
 protocol = "membership"
 members = [{ id = 0, address = "127.0.0.1:1" }]
-=> there are 1 members, and membership supports 3 to 64: change `members`
+=> there are 1 members, and membership supports 3 to 1000: change `members`
+
+cluster = 1
+protocol = "gossip"
+members = [{ id = 1000, address = "127.0.0.1:1" }]
+=> a member has the id 1000: number the members from 0 to 999
+
+cluster = 1
+protocol = "gossip"
+members = [{ id = 64, address = "127.0.0.1:1" }]
+=> no member has the id 0: number the members from 0 without a gap
 
 cluster = 1
 members = [{ id = 0 }]

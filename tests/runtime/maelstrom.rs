@@ -607,7 +607,7 @@ fn invalid_clusters_are_refused_and_invalid_datagrams_dropped() {
         json!(["n1", "n2", "n1"]),
         json!(["n1", 2]),
         json!("n1"),
-        json!(names(65)),
+        json!(names(1_001)),
         json!(["n1", "n2"]),
     ];
     let datagrams = ["", "0", "xx", "7172746d", &"00".repeat(3000)];

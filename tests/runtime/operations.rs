@@ -6,10 +6,11 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_machine::{Machine, NodeId};
 use quorate_protocols::consensus::raft::server::Server;
+use quorate_runtime::channel::PEERS_MAX;
 use quorate_runtime::loopback::free_addresses;
 use quorate_runtime::served::Served as _;
 use quorate_runtime::transport::{Received, Transport};
@@ -368,6 +369,96 @@ fn every_store_rebuilds_its_disks_and_keeps_the_lost_ones_out() {
             scope.spawn(move || check(protocol));
         }
         check("store --insecure");
+    });
+}
+
+/// Starts a cluster beyond the reach of a `NodeSet`: 72 processes, or as many as `MEMBERS` says.
+fn large(protocol: &str) -> (Members, usize) {
+    let count = std::env::var("MEMBERS").map_or(72, |it| it.parse().unwrap());
+    let mut members = Members::prepare(protocol, count, "");
+    (0..count).for_each(|id| drop(members.serve(id, "--bootstrap")));
+    (members, count)
+}
+
+/// Waits until a condition holds of each member, and checks that each has few sessions.
+fn everywhere(members: &Members, ids: &[usize], what: &str, holds: impl Fn(usize) -> bool) {
+    let started = Instant::now();
+    for id in ids {
+        eventually(&format!("{what} at n{id}"), || holds(*id));
+    }
+    let elapsed = started.elapsed();
+    let sessions = ids
+        .iter()
+        .map(|id| members.info(*id, "channels").parse::<usize>().unwrap());
+    let most = sessions.max().unwrap();
+    println!(
+        "{what} at {} members: {elapsed:.1?}, at most {most} sessions",
+        ids.len()
+    );
+    assert!((1..=PEERS_MAX).contains(&most));
+}
+
+#[test]
+fn a_large_gossip_cluster_replaces_a_disk_and_survives_the_death_of_half() {
+    let (mut members, count) = large("gossip");
+    let (all, last) = (Vec::from_iter(0..count), count - 1);
+    members.ask(last, "SET colour green");
+    everywhere(&members, &all, "a write", |id| {
+        members.ask(id, "GET colour") == "green"
+    });
+    members.ask(last, "DEL colour");
+    members.ask(last, "SET size large");
+    everywhere(&members, &all, "a sweep", |id| {
+        members.ask(id, "GET size") == "large" && members.info(id, "tombstones") == "0"
+    });
+    for is_rejected in [true, false] {
+        members.kill(last);
+        fs::remove_dir_all(journal(&members, last)).unwrap();
+        if is_rejected {
+            members.serve(last, "--bootstrap");
+            await_rejection(&members, last);
+        }
+    }
+    let replaced = run(quorate(&format!("replace {last} --config")).arg(&members.settings[last]));
+    assert_eq!(replaced.0, 0, "{replaced:?}");
+    members.serve(last, "");
+    members.kill(last - 1);
+    assert!(succeeds(&members, "export all").contains(&format!("only at {{n{}}}", last - 1)));
+    // All regular peers of the writer but the first are among the dead.
+    let (dead, left): (Vec<_>, Vec<_>) =
+        (0..last - 1).partition(|id| id % 2 == 1 || [2, 4].contains(id));
+    dead.into_iter().for_each(|id| members.kill(id));
+    members.ask(last, "SET colour blue");
+    everywhere(&members, &left, "a write", |id| {
+        members.ask(id, "GET colour") == "blue"
+    });
+}
+
+#[test]
+fn a_large_membership_cluster_detects_deaths_and_replaces_a_worker() {
+    let (mut members, count) = large("membership");
+    let (workers, last) = (Vec::from_iter(1..count - 3), count - 3);
+    let holds = |members: &Members, id, status: &str| {
+        let view = members.info(id, "view");
+        [0, last]
+            .iter()
+            .all(|it| view.contains(&format!("n{it} {status}")))
+    };
+    eventually("a write", || members.ask(0, "SET colour green") == "OK");
+    members.kill(0);
+    members.kill(last);
+    everywhere(&members, &workers, "two deaths", |id| {
+        holds(&members, id, "dead")
+    });
+    eventually("a successor", || members.ask(1, "SET colour blue") == "OK");
+    assert_eq!(members.info(count - 1, "written"), "colour=blue");
+    fs::remove_dir_all(journal(&members, last)).unwrap();
+    members.serve(0, "");
+    members.serve(last, "--bootstrap");
+    await_rejection(&members, last);
+    succeeds(&members, &format!("replace {last}"));
+    everywhere(&members, &workers, "two returns", |id| {
+        holds(&members, id, "alive")
     });
 }
 

@@ -8,8 +8,11 @@ use quorate_protocols::values::clock::Vector;
 
 use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
+use quorate_checker::brute_force::{States, visit};
 use quorate_checker::check::{Check, Obligation, Protocol};
 use quorate_checker::mutant::{Make, Variant};
+use quorate_checker::state::WorldState;
+use quorate_checker::value::Shared;
 use quorate_checker::world::{Disk, World};
 
 mod history;
@@ -21,14 +24,15 @@ use history::History;
 use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender, offers_nothing};
 use properties::{
-    AT_ONCE, CLIENT_NOT_BACK, EFFECTS_WIN, NO_RESURRECTION, NOT_BACK, NOTHING_LOST, RECOVERY,
-    REPAIRS, SAME_STATE, repairs,
+    AT_ONCE, BOUNDED_VIEWS, CLIENT_NOT_BACK, EFFECTS_WIN, NO_RESURRECTION, NOT_BACK, NOTHING_LOST,
+    RECOVERY, REPAIRS, SAME_STATE, repairs,
 };
 
 /// The key that the history observes.
 const KEY: &str = "x";
 
 /// The timers that may fire in a recovery: a few for each pair of nodes. Four nodes have twice the pairs of three.
+/// Six have partial views: a tour of five visits takes as long as forty exchanges of each node.
 const ROUNDS: u32 = 30;
 
 type Model = World<Variant<Gossip>, History>;
@@ -43,6 +47,8 @@ struct Setting {
     block_size: usize,
     is_eager: bool,
     retries_max: u8,
+    /// True if views are partial, and a node bypasses only one child.
+    is_partial: bool,
     /// True if the first node can begin an exchange with the second before the recovery.
     meets: fn(NodeId, NodeId) -> bool,
 }
@@ -59,6 +65,8 @@ impl Setting {
             radix: 2,
             is_eager: self.is_eager,
             retries_max: self.retries_max,
+            is_partial: self.is_partial,
+            bypassed_max: if self.is_partial { 1 } else { usize::MAX },
         }
     }
 }
@@ -90,6 +98,7 @@ const TWO: Setting = Setting {
     block_size: 4,
     is_eager: false,
     retries_max: 0,
+    is_partial: false,
     meets: |_, _| true,
 };
 const THREE: Setting = Setting { nodes: 3, ..TWO };
@@ -130,6 +139,12 @@ const TREE: Setting = Setting {
 const TREE_AND_EXCHANGE: Setting = Setting {
     exchange: Some(Exchange::PushPull),
     ..TREE
+};
+/// Each node has those 1, 2 and 4 ahead in its view, so only visits link opposite nodes.
+const PARTIAL: Setting = Setting {
+    nodes: 6,
+    is_partial: true,
+    ..TREE_AND_EXCHANGE
 };
 const THREE_IN_BATCHES: Setting = Setting {
     nodes: 3,
@@ -193,8 +208,8 @@ fn correct(setting: Setting, scripts: &[&str], crashes: u32) -> Model {
         .except(CLIENT_NOT_BACK)
 }
 
-/// A bound, with no obligation: loses each digest that offers nothing new, unless it is empty. All that
-/// is left of it is a request to pull, which the empty digest of the same sender makes whenever this one does.
+/// Loses each digest that offers nothing new, unless it is empty. All that is left of it is a request to pull,
+/// which the empty digest of the same sender makes whenever this one does. [`same_nodes`] is its obligation.
 fn pulling_by_empty_digests(world: Model, setting: Setting) -> Model {
     let gossip = setting.machine(NodeId(0));
     world.drop_obsolete(obsolete_at_sender, move |sent, to| {
@@ -205,6 +220,24 @@ fn pulling_by_empty_digests(world: Model, setting: Setting) -> Model {
             || Receiver(setting, sent.to).is_lost(sent.from, sent.message)
             || obsolete_at_receiver(sent, to, &gossip, 0)
     })
+}
+
+/// Checks that the reduced world has fewer states, and the same ones but for their messages.
+fn same_nodes(whole: Model, reduced: Model) -> Result<(), String> {
+    let states = |world: Model| -> Result<(usize, States), String> {
+        let all = visit(&world.into(), |_, _| Ok(()))?;
+        let without_messages = |state: &WorldState| WorldState {
+            network: Shared::new(std::iter::empty().collect()),
+            ..state.clone()
+        };
+        Ok((all.len(), all.iter().map(without_messages).collect()))
+    };
+    let (whole, reduced) = (states(whole)?, states(reduced)?);
+    let counts = [&whole, &reduced].map(|(all, nodes)| (all, nodes.len()));
+    let holds = reduced.0 < whole.0 && reduced.1 == whole.1;
+    holds
+        .then_some(())
+        .ok_or_else(|| format!("states with and without messages: {counts:?}"))
 }
 
 /// A mutant. No message is dropped: what is obsolete to the correct machine need not be to a mutant.
@@ -221,7 +254,15 @@ fn one_contact(world: Model) -> Model {
 
 /// Before the recovery, writes travel along the trees alone.
 fn late_exchanges(world: Model) -> Model {
-    world.fires_only_in_recovery(|timer| matches!(timer, Timer::Gossip(_)))
+    world.fires_only_in_recovery(|timer| matches!(timer, Timer::Gossip(_) | Timer::Visit(_)))
+}
+
+/// A world with partial views, in which a client calls the first node.
+fn partial(world: Model) -> Model {
+    late_exchanges(one_contact(world)).always_of_nodes(BOUNDED_VIEWS, |nodes| {
+        let mut states = nodes.iter().filter_map(|node| node.up());
+        states.all(|state| state.volatile.bypassed.len() <= 1)
+    })
 }
 
 /// Gossip.
@@ -385,6 +426,17 @@ fn worlds() -> Vec<Check> {
                 .named("tree-siblings")
                 .describe("four nodes in a tree that keep siblings and retry; two blind puts")
         }),
+        Check::holds(193, 726, || {
+            partial(correct(PARTIAL, &["A"], 0))
+                .named("partial")
+                .describe("six nodes with views of three, of which any four may die; one put")
+        }),
+        Check::holds(35_705, 166_108, || {
+            partial(correct(PARTIAL, &["A"], 0))
+                .cuts(Cut::all(6), 1)
+                .named("partial-cut")
+                .describe("six nodes with views of three, any one cut; one put")
+        }),
     ]
 }
 
@@ -522,6 +574,16 @@ fn mutants() -> Vec<Check> {
                 .named("strays-hidden")
                 .describe("a write that came early is in no digest, and its origin dies")
         }),
+        Check::violates(RECOVERY, 2, || {
+            partial(mutant(Mutant::NoVisits, PARTIAL, &["A"]))
+                .named("no-visits")
+                .describe("a node meets only its partial view, whose members may all die")
+        }),
+        Check::violates(BOUNDED_VIEWS, 3, || {
+            partial(mutant(Mutant::BypassesAll, PARTIAL, &["A"]))
+                .named("bypasses-all")
+                .describe("a node adopts the children of every child that does not answer")
+        }),
     ]
 }
 
@@ -553,7 +615,25 @@ fn weakened() -> Vec<Check> {
 }
 
 fn obligations() -> Vec<Obligation> {
+    let spent = |name, setting, scripts: &'static [&str]| {
+        let world = move || {
+            correct(setting, scripts, 0).fires_only_in_recovery(|timer| *timer == Timer::Sweep)
+        };
+        Obligation::new(name, move || {
+            same_nodes(world(), pulling_by_empty_digests(world(), setting))
+        })
+    };
     vec![
+        spent("spent digests of pull", PULL, &["A", "-"]),
+        spent("spent digests of a star", STAR, &["A"]),
+        Obligation::new("empty digests are spent", || {
+            let world = || correct(PULL, &["A"], 0);
+            let reduced = world().drop_obsolete(obsolete_at_sender, |sent, _| {
+                matches!(sent.message, Message::Digest(it) if it.exchange == Exchange::Pull)
+            });
+            same_nodes(world(), reduced)
+        })
+        .refuted(),
         Obligation::obsolete("obsolete put and delete", || {
             correct(TWO, &["A-"], 0).fires_only_in_recovery(|timer| *timer == Timer::Sweep)
         }),

@@ -38,6 +38,8 @@ pub(super) enum Mutant {
     TrustsReports,
     SweepsOwnOnly,
     HidesStrays,
+    NoVisits,
+    BypassesAll,
 }
 
 impl Mutation<Gossip> for Mutant {
@@ -68,6 +70,11 @@ impl Mutation<Gossip> for Mutant {
             }
             Input::Timer(Timer::Repair(_)) if *self == Self::NoLazyRepair => None,
             Input::Timer(Timer::Bypass(..)) if *self == Self::NoBypass => None,
+            Input::Timer(Timer::Visit(_)) if *self == Self::NoVisits => None,
+            Input::Timer(timer @ Timer::Bypass(child, _)) if *self == Self::BypassesAll => {
+                state.volatile.bypassed.insert(child);
+                Some(Input::Timer(timer))
+            }
             Input::Timer(Timer::Repair(origin)) if *self == Self::NeverGivesUp => {
                 let repairs = state.volatile.repairs.clone();
                 correct.on_timer(state, Timer::Repair(origin), out);

@@ -25,6 +25,9 @@ pub(super) const RECOVERY: &str = "recovery";
 /// Without anti-entropy, a new write reaches all running nodes, with the earlier ones of its origin.
 pub(super) const REPAIRS: &str = "the tree repairs itself";
 
+/// A node with a partial view bypasses no more children than its limit.
+pub(super) const BOUNDED_VIEWS: &str = "views are bounded";
+
 type Disks<'a> = WithoutMessages<'a, Variant<Gossip>, History>;
 type State<'a> = Snapshot<'a, Variant<Gossip>, History>;
 
@@ -56,7 +59,11 @@ pub(super) fn all(
         .always_observed(AT_ONCE, |seen| nobody_waits(seen.clients))
         .recovers_with(
             RECOVERY,
-            if all.len() < 4 { ROUNDS } else { 2 * ROUNDS },
+            match all.len() {
+                ..4 => ROUNDS,
+                4 => 2 * ROUNDS,
+                _ => 10 * ROUNDS,
+            },
             move |state| {
                 if state.running().count() < all.len() {
                     return survivors_agree(state);

@@ -150,6 +150,7 @@ fn machine(me: NodeId) -> Membership {
             me,
             members: workers.into(),
             seeds: NodeSet::EMPTY,
+            neighbours_max: None,
             helpers: 1,
             updates_max: 2,
             update_pings: 1,

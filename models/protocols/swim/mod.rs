@@ -36,6 +36,7 @@ struct Setting {
     can_crash: NodeSet,
     /// The last member joins, and contacts the first.
     joins: bool,
+    neighbours_max: Option<usize>,
     updates_max: u32,
     health_max: u8,
     confirmations_max: u8,
@@ -48,6 +49,7 @@ const THREE: Setting = Setting {
     crash: Crash::Restart,
     can_crash: NodeSet::EMPTY,
     joins: false,
+    neighbours_max: None,
     updates_max: 2,
     health_max: 0,
     confirmations_max: 0,
@@ -72,6 +74,17 @@ const UNCONFIRMED: Setting = Setting {
     probes: [2, 1, 0],
     confirmations_max: 2,
     ..TWO
+};
+/// Each of three pings only its successor, and nothing is piggybacked: as if every update were lost.
+const PARTIAL: Setting = Setting {
+    neighbours_max: Some(1),
+    updates_max: 0,
+    ..ONE_PROBES
+};
+const PARTIAL_STOP: Setting = Setting {
+    crash: Crash::Stop,
+    can_crash: NodeSet::first(3),
+    ..PARTIAL
 };
 const TWO_CRASH: Setting = Setting {
     can_crash: NodeSet::first(2),
@@ -100,6 +113,7 @@ impl Setting {
                 me,
                 members: members.into(),
                 seeds,
+                neighbours_max: self.neighbours_max,
                 helpers: 1,
                 updates_max: self.updates_max,
                 update_pings: 1,
@@ -188,11 +202,11 @@ pub fn protocol() -> Protocol {
     Protocol {
         name: "swim",
         summary: "SWIM: membership and failure detection, by each member for itself",
-        worlds: [worlds_of_three(), worlds_of_two()]
+        worlds: [worlds_of_three(), worlds_of_two(), partial_worlds()]
             .into_iter()
             .flatten()
             .collect(),
-        mutants: mutants(),
+        mutants: mutants().into_iter().chain(partial_mutants()).collect(),
         obligations: obligations(),
     }
 }
@@ -334,6 +348,50 @@ fn worlds_of_two() -> Vec<Check> {
     ]
 }
 
+fn partial_worlds() -> Vec<Check> {
+    vec![
+        Check::holds(7_022, 28_661, || {
+            correct("partial", PARTIAL)
+                .describe("three members with one neighbour each; one probes once")
+        }),
+        Check::holds(98_308, 472_379, || {
+            correct("partial-cut", PARTIAL)
+                .cuts(Cut::all(3), 1)
+                .describe("the same, and any one cut")
+        }),
+        Check::holds(18_378, 91_523, || {
+            correct("partial-crash-stop", PARTIAL_STOP)
+                .describe("the same without a cut; any one member may crash for good")
+        }),
+    ]
+}
+
+fn partial_mutants() -> Vec<Check> {
+    vec![
+        Check::violates(COMPLETENESS, 4, || {
+            mutant(Mutant::NoExchange, "no-exchange", PARTIAL_STOP)
+                .describe("a member with a partial view relies on updates alone")
+        }),
+        Check::violates(COMPLETENESS, 1, || {
+            mutant(Mutant::ViewNotRepaired, "view-not-repaired", PARTIAL_STOP)
+                .describe("a dead neighbour is not replaced")
+        }),
+        Check::violates(CONVERGE, 6, || {
+            let setting = Setting {
+                members: 2,
+                probes: [1, 1, 0],
+                ..PARTIAL
+            };
+            mutant(
+                Mutant::ExchangesWithLiveOnly,
+                "exchanges-with-live-only",
+                setting,
+            )
+            .describe("a member with a partial view announces itself to no dead member")
+        }),
+    ]
+}
+
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(NEVER_BACK, 4, || {
@@ -443,6 +501,15 @@ fn obligations() -> Vec<Obligation> {
         obsolete("obsolete, three members", ONE_PROBES),
         obsolete("obsolete, a crash for good", crash(Crash::Stop)),
         obsolete("obsolete, a restart", crash(Crash::Restart)),
+        Obligation::obsolete("obsolete, partial views", || {
+            correct(
+                "",
+                Setting {
+                    members: 2,
+                    ..PARTIAL
+                },
+            )
+        }),
         // To a mutant that accepts old states every message is new.
         Obligation::obsolete("obsolete, old states accepted", || {
             drop_obsolete(mutant(Mutant::SameIncarnationRefutes, "", TWO), TWO)

@@ -42,6 +42,12 @@ pub(super) enum Mutant {
     ConfirmsItself,
     /// Timeouts of a suspicion do not add up.
     NeedsConfirmations,
+    /// A member does not fetch the states of its neighbour.
+    NoExchange,
+    /// A member pings only its first successor, dead or alive.
+    ViewNotRepaired,
+    /// A member with a partial view never contacts a dead one.
+    ExchangesWithLiveOnly,
 }
 
 impl Mutation<Swim> for Mutant {
@@ -72,7 +78,13 @@ impl Mutation<Swim> for Mutant {
                 Some(Input::Timer(Timer::Indirect { health }))
             }
             (Self::NeverConfirmed, Input::Timer(Timer::Suspicion { .. }))
-            | (Self::DeadNeverContacted, Input::Timer(Timer::Announce { .. })) => None,
+            | (Self::DeadNeverContacted, Input::Timer(Timer::Announce { .. }))
+            | (Self::NoExchange, Input::Timer(Timer::Exchange { .. })) => None,
+            (Self::ViewNotRepaired, Input::Timer(Timer::Probe { peer, .. }))
+                if peer.0 != (correct.me.0 + 1) % 3 =>
+            {
+                None
+            }
             (_, input) => Some(input),
         }
     }
@@ -105,6 +117,12 @@ impl Mutation<Swim> for Mutant {
                 (Self::NeedsConfirmations, Some(suspicion)) => suspicion.timeouts = 0,
                 _ => {}
             }
+        }
+        if *self == Self::ExchangesWithLiveOnly {
+            outputs.retain(|output| {
+                !matches!(output, Output::Send { message: Message::Announce { held, .. }, .. }
+                    if held.is_some_and(|it| !it.is_live()))
+            });
         }
         if *self == Self::DeadForgotten {
             let view = &mut state.volatile.view;

@@ -9,16 +9,6 @@ use quorate_protocols::storage::gossip::{Call, Gossip, Overwrites};
 
 use super::network::{DEADLINE_MS, Network, Plan, Traffic, percentile};
 
-/// A fault besides loss.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    None,
-    /// Half of the members are cut off until the writes end. Times count from then.
-    Partition,
-    /// The last member is down.
-    Crash,
-}
-
 /// The sum of several runs. Times are milliseconds since the write, sorted.
 #[derive(Debug, Default)]
 pub struct Report {
@@ -58,32 +48,30 @@ impl Writes {
 }
 
 /// Runs the plan once for each seed.
-pub fn run(plan: Plan, fault: Fault, seeds: Range<u64>) -> Report {
+pub fn run(plan: Plan, seeds: Range<u64>) -> Report {
     let mut report = Report {
         plan,
         ..Report::default()
     };
-    let (end, up) = (
-        plan.seconds * 1_000,
-        plan.members - usize::from(fault == Fault::Crash),
-    );
+    let end = plan.seconds * 1_000;
     for seed in seeds {
         let mut network = Network::boot(plan, 100..=100, seed, Gossip::new);
-        (network.traffic, network.dead) = (report.traffic, Some(up));
+        network.traffic = report.traffic;
+        let up = network.kill(plan.deaths);
         let mut writes = Writes {
             times: Vec::new(),
-            lacking: vec![BTreeMap::new(); up],
+            lacking: vec![BTreeMap::new(); plan.members],
         };
         for now in 0..end + DEADLINE_MS {
-            let is_cut = fault == Fault::Partition && now < end;
-            network.side = 0..if is_cut { up / 2 } else { 0 };
+            let is_cut = plan.is_cut && now < end;
+            network.side = 0..if is_cut { plan.members / 2 } else { 0 };
             if now < end && plan.is_due(now) {
-                let (number, at) = (writes.times.len(), network.rng.usize(..up));
+                let (number, at) = (writes.times.len(), up[network.rng.usize(..up.len())]);
                 writes
                     .times
                     .push((if is_cut { end } else { now }, Vec::new()));
-                for keys in &mut writes.lacking {
-                    keys.insert(number.to_string(), number);
+                for member in &up {
+                    writes.lacking[*member].insert(number.to_string(), number);
                 }
                 let put = Call::Put {
                     call_id: 0,
@@ -102,7 +90,7 @@ pub fn run(plan: Plan, fault: Fault, seeds: Range<u64>) -> Report {
         report.traffic = network.traffic;
         report.elapsed_ms += u64::from(network.now);
         for (_, arrivals) in writes.times {
-            report.missed += up - arrivals.len();
+            report.missed += up.len() - arrivals.len();
             for (times, percent) in report.reached.iter_mut().zip([50, 99, 100]) {
                 times.push(percentile(&arrivals, percent));
             }
@@ -115,17 +103,20 @@ pub fn run(plan: Plan, fault: Fault, seeds: Range<u64>) -> Report {
 }
 
 pub(super) const HEADER: &str = "| loss | writes | messages per write | per second | bytes per member and second \
-    | ms to 50 % of members: median, worst | 99 % | 100 % |\n|--:|--:|--:|--:|--:|--:|--:|--:|";
+    | most peers | ms to 50 % of members: median, worst | 99 % | 100 % |\n|--:|--:|--:|--:|--:|--:|--:|--:|--:|";
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (loss, writes) = (self.plan.loss, self.reached[0].len() as u64);
         let per_write = self.traffic.messages.checked_div(writes).unwrap_or(0);
         let per_second = self.traffic.messages * 1_000 / self.elapsed_ms;
-        let bytes = self.traffic.bytes * 1_000 / self.elapsed_ms / self.plan.members as u64;
+        let bytes = self.traffic.bytes * 1_000
+            / self.elapsed_ms
+            / (self.plan.members - self.plan.deaths) as u64;
         write!(
             f,
-            "| {loss} % | {writes} | {per_write} | {per_second} | {bytes} |"
+            "| {loss} % | {writes} | {per_write} | {per_second} | {bytes} | {} |",
+            self.traffic.peers_max
         )?;
         self.reached
             .iter()

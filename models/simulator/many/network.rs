@@ -21,6 +21,12 @@ pub struct Plan {
     pub seconds: u32,
     /// Writes, or forced suspicions, per second.
     pub rate: u32,
+    /// The number of random members that die: for gossip at the start, for SWIM at the end.
+    pub deaths: usize,
+    /// True if half of the members are cut off until the end. Times count from then.
+    pub is_cut: bool,
+    /// True if SWIM skips quiet stretches.
+    pub skips: bool,
 }
 
 impl Plan {
@@ -42,6 +48,8 @@ pub struct Traffic {
     pub messages: u64,
     /// Bytes with frames, without the headers of UDP and IP.
     pub bytes: u64,
+    /// The most members that one member sent to or received from, in any of successive periods of ten seconds.
+    pub peers_max: usize,
 }
 
 pub(super) struct Node<M: Machine> {
@@ -49,6 +57,9 @@ pub(super) struct Node<M: Machine> {
     pub(super) state: State<M>,
     /// The timers that are set, and their times.
     timers: Vec<(M::Timer, u32)>,
+    pub(super) is_dead: bool,
+    /// Its peers in the present ten seconds.
+    peers: Vec<usize>,
 }
 
 /// Gets the time, the node, its state and its events after each step.
@@ -62,7 +73,6 @@ pub(super) struct Network<M: Machine> {
     pub(super) traffic: Traffic,
     /// The nodes on one side of a partition.
     pub(super) side: Range<usize>,
-    pub(super) dead: Option<usize>,
     loss: u8,
     latency_ms: RangeInclusive<u32>,
     /// The inputs of this millisecond and of each later one.
@@ -86,7 +96,6 @@ impl<M: Machine> Network<M> {
             rng: Rng::with_seed(seed),
             traffic: Traffic::default(),
             side: 0..0,
-            dead: None,
             loss: plan.loss,
             latency_ms,
             calendar: VecDeque::new(),
@@ -101,10 +110,22 @@ impl<M: Machine> Network<M> {
                 machine,
                 state,
                 timers,
+                is_dead: false,
+                peers: Vec::new(),
             });
             network.perform(index(me), out);
         }
         network
+    }
+
+    /// Stops `count` random members for good, and returns the others.
+    pub(super) fn kill(&mut self, count: usize) -> Vec<usize> {
+        let mut running: Vec<usize> = (0..self.nodes.len()).collect();
+        for _ in 0..count {
+            let dead = running.remove(self.rng.usize(..running.len()));
+            self.nodes[dead].is_dead = true;
+        }
+        running
     }
 
     /// Runs one millisecond.
@@ -119,12 +140,15 @@ impl<M: Machine> Network<M> {
                 Input::Message { from, .. } => self.are_linked(index(*from), at),
                 Input::Call(_) => true,
             };
-            if happens && self.dead != Some(at) {
+            if happens && !self.nodes[at].is_dead {
                 self.step(at, input, observe);
             }
         }
         self.calendar.pop_front();
         self.now += 1;
+        if self.now.is_multiple_of(10_000) {
+            self.nodes.iter_mut().for_each(|node| node.peers.clear());
+        }
     }
 
     /// Gives an input to a node. Nodes never restart here, so nothing is persisted.
@@ -171,6 +195,13 @@ impl<M: Machine> Network<M> {
         let datagrams = bytes.div_ceil(DATAGRAM_BYTES_MAX - FRAME_BYTES);
         self.traffic.messages += datagrams as u64;
         self.traffic.bytes += (bytes + datagrams * FRAME_BYTES) as u64;
+        for (one, other) in [(from, to), (to, from)] {
+            let Node { peers, is_dead, .. } = &mut self.nodes[one];
+            if let (false, Err(place)) = (*is_dead, peers.binary_search(&other)) {
+                peers.insert(place, other);
+                self.traffic.peers_max = self.traffic.peers_max.max(peers.len());
+            }
+        }
         if self.are_linked(from, to) && (0..datagrams).all(|_| self.loss <= self.rng.u8(..100)) {
             let (delay, from) = (self.rng.u32(self.latency_ms.clone()), NodeId(from as u64));
             self.schedule(delay, to, Input::Message { from, message });

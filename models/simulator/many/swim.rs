@@ -1,11 +1,21 @@
-//! Failure detection: all members run for a time, then one dies. A hop takes 1 to 10 ms.
+//! Failure detection: all members run for a time, then some die. A hop takes 1 to 10 ms.
+//!
+//! # Skipping quiet stretches
+//!
+//! The cluster is *quiet* while all members hold all others alive in their present incarnations, and have the
+//! best local health. No message then carries news, so only a failed probe changes anything. Answers never miss
+//! a timeout here, so each probe fails independently, with the probability that [`Swim::new`] states. A run that
+//! skips draws the number of probes until the next failure from that geometric distribution, adds the time that
+//! they take at the rate measured so far, and fails the probe of a random member. It then steps all machines,
+//! with loss, until the cluster is quiet again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
-use quorate_machine::Input;
+use quorate_machine::{Input, NodeId};
 use quorate_protocols::membership::swim::{Event, Status, Swim, Timer};
+use quorate_protocols::values::group::Group;
 
 use super::network::{DEADLINE_MS, Network, Plan, Traffic, index, percentile};
 
@@ -13,37 +23,48 @@ use super::network::{DEADLINE_MS, Network, Plan, Traffic, index, percentile};
 #[derive(Debug, Default)]
 pub struct Report {
     plan: Plan,
-    elapsed_ms: u64,
-    traffic: Traffic,
-    /// For each death, the time until all others hold the member dead, sorted.
+    /// The simulated time in which machines were stepped, and the time that was skipped.
+    pub stepped_ms: u64,
+    pub skipped_ms: u64,
+    pub traffic: Traffic,
+    /// For each run, the time until all survivors know of all deaths, sorted.
     pub detected: Vec<u32>,
-    /// Members that never learned of a death.
+    /// Pairs of a member and a death that it never learned of, and members that stayed dead after a partition.
     pub missed: usize,
-    /// Suspicions that failed probes of running members raised or confirmed.
-    pub false_suspicions: u64,
+    /// Suspicions that failed probes raised or confirmed before any member died.
+    pub false_suspicions: u32,
+    /// The number of those that the probability of a failed probe predicts.
+    pub expected: f64,
     /// The longest time for which any member suspected a running one.
     pub suspected_max: u32,
     /// The number of times that any member came to hold a running one dead.
     pub false_deaths: u64,
     /// Of the present run: the start of each false suspicion, by observer and suspect.
     open: BTreeMap<(usize, usize), u32>,
-    /// Of the present run: the members that know of the death.
-    informed: BTreeSet<usize>,
+    /// Of the present run: the members on whose states the views may differ.
+    disputed: BTreeSet<NodeId>,
+    /// Of the present run: the dead members, and the pairs of an observer and a death that it knows of.
+    dead: BTreeSet<usize>,
+    informed: BTreeSet<(usize, usize)>,
 }
 
 impl Report {
-    fn observe(&mut self, now: u32, at: usize, dead: Option<usize>, events: &[Event]) {
+    fn observe(&mut self, now: u32, at: usize, events: &[Event]) {
         for event in events {
-            if let Event::Suspected { node, .. } = event {
-                self.false_suspicions += u64::from(dead != Some(index(*node)));
+            if let Event::Suspected { .. } = event {
+                self.false_suspicions += u32::from(self.dead.is_empty());
             }
             let Event::Changed { node, member_state } = event else {
                 continue;
             };
             let pair = (at, index(*node));
-            if dead == Some(pair.1) {
-                self.informed
-                    .extend((!member_state.is_live()).then_some(at));
+            self.disputed.insert(*node);
+            if self.dead.contains(&pair.1) {
+                if member_state.is_live() {
+                    self.informed.remove(&pair);
+                } else {
+                    self.informed.insert(pair);
+                }
             } else if member_state.status == Status::Suspect {
                 self.open.entry(pair).or_insert(now);
             } else {
@@ -53,70 +74,135 @@ impl Report {
             }
         }
     }
+
+    fn tick(&mut self, network: &mut Network<Swim>) {
+        network.tick(&mut |now, at, _, events| self.observe(now, at, events));
+    }
+
+    /// True if the cluster is quiet. To save time, it is checked every 50 ms.
+    fn is_quiet(&mut self, network: &Network<Swim>) -> bool {
+        let members = || network.nodes.iter().map(|node| &node.state.volatile);
+        network.now.is_multiple_of(50) && {
+            self.disputed.retain(|node| {
+                let own = network.nodes[index(*node)].state.volatile.view.get(node);
+                members().any(|it| it.view.get(node) != own)
+            });
+            self.disputed.is_empty() && members().all(|it| it.health == 0)
+        }
+    }
+
+    /// Runs all members until the end of the plan. `failure` is the probability that a probe fails.
+    #[expect(
+        clippy::cast_precision_loss,
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "estimates"
+    )]
+    fn run_all(&mut self, network: &mut Network<Swim>, failure: f64) {
+        let (plan, end) = (self.plan, self.plan.seconds * 1_000);
+        let probes_per_ms = |network: &Network<Swim>| {
+            let probes = network.nodes.iter().map(|it| it.state.volatile.number);
+            probes.sum::<u64>() as f64 / f64::from(network.now)
+        };
+        let (mut owed, mut skipped) = (0, 0);
+        network.side = 0..if plan.is_cut { plan.members / 2 } else { 0 };
+        while network.now + skipped < end {
+            owed += u32::from(plan.is_due(network.now));
+            let at = network.rng.usize(..plan.members);
+            if owed > 0 && network.nodes[at].state.volatile.probe.is_some() {
+                owed -= 1;
+                let timeout = Input::Timer(Timer::Indirect { health: 0 });
+                network.step(at, timeout, &mut |now, at, _, events| {
+                    self.observe(now, at, events)
+                });
+            }
+            self.tick(network);
+            // The first ten seconds measure the rate of probes.
+            if plan.skips && owed == 0 && 10_000 <= network.now && self.is_quiet(network) {
+                let probes = network.rng.f64().ln() / (-failure).ln_1p();
+                let left = end - network.now - skipped;
+                skipped += left.min((probes / probes_per_ms(network)) as u32);
+                owed = 1;
+            }
+        }
+        self.skipped_ms += u64::from(skipped);
+        self.expected += failure * probes_per_ms(network) * f64::from(end);
+        network.side = 0..0;
+        if plan.is_cut {
+            while network.now < end + DEADLINE_MS && !self.is_quiet(network) {
+                self.tick(network);
+            }
+            self.missed += self.disputed.len();
+        }
+    }
+
+    /// Stops members, and goes on until all know, and each earlier false suspicion has ended one way or the other.
+    fn run_survivors(&mut self, network: &mut Network<Swim>) {
+        let (start, up) = (network.now, network.kill(self.plan.deaths));
+        self.dead = (0..self.plan.members)
+            .filter(|it| !up.contains(it))
+            .collect();
+        let dead = &self.dead;
+        self.open
+            .retain(|pair, _| !dead.contains(&pair.0) && !dead.contains(&pair.1));
+        for (at, gone) in up
+            .iter()
+            .flat_map(|at| dead.iter().map(|gone| (*at, *gone)))
+        {
+            let held = network.nodes[at].state.volatile.view[&NodeId(gone as u64)];
+            self.informed
+                .extend((!held.is_live()).then_some((at, gone)));
+        }
+        let (pairs, mut detected) = (up.len() * dead.len(), None);
+        while network.now < start + DEADLINE_MS
+            && (detected.is_none() || self.open.values().any(|since| *since < start))
+        {
+            self.tick(network);
+            detected = detected.or((self.informed.len() == pairs).then(|| network.now - start));
+        }
+        self.detected.extend(detected);
+        self.missed += pairs - self.informed.len();
+        (self.open, self.disputed, self.dead, self.informed) = Default::default();
+    }
 }
 
 /// Runs the plan once for each seed. A forced suspicion is a probe that times out although its target runs.
-pub fn run(plan: Plan, seeds: Range<u64>) -> Report {
+pub fn run(plan: Plan, seeds: Range<u64>, machine: fn(NodeId, Group) -> Swim) -> Report {
     let mut report = Report {
         plan,
         ..Report::default()
     };
-    let end = plan.seconds * 1_000;
+    let helpers =
+        (machine(NodeId(0), Group::first(plan.members)).helpers as usize).min(plan.members - 2);
+    let lost = |hops| 1.0 - (1.0 - f64::from(plan.loss) / 100.0).powi(hops);
+    let failure = (0..helpers).fold(lost(2), |all, _| all * lost(4));
     for seed in seeds {
-        let mut network = Network::boot(plan, 1..=10, seed, Swim::new);
+        let mut network = Network::boot(plan, 1..=10, seed, machine);
         network.traffic = report.traffic;
-        let mut owed = 0;
-        for now in 0..end {
-            let mut observe = |now, at, _: &_, events: &_| report.observe(now, at, None, events);
-            owed += u32::from(plan.is_due(now));
-            let at = network.rng.usize(..plan.members);
-            if owed > 0 && network.nodes[at].state.volatile.probe.is_some() {
-                owed -= 1;
-                network.step(
-                    at,
-                    Input::Timer(Timer::Indirect { health: 0 }),
-                    &mut observe,
-                );
-            }
-            network.tick(&mut observe);
-        }
-        let dead = network.rng.usize(..plan.members);
-        network.dead = Some(dead);
-        report
-            .open
-            .retain(|pair, _| pair.0 != dead && pair.1 != dead);
-        // Goes on until each false suspicion from before the death has ended, one way or the other.
-        let mut detected = None;
-        while network.now < end + DEADLINE_MS
-            && (detected.is_none() || report.open.values().any(|since| *since < end))
-        {
-            network.tick(&mut |now, at, _, events| report.observe(now, at, Some(dead), events));
-            detected =
-                detected.or((report.informed.len() + 1 == plan.members).then(|| network.now - end));
-        }
-        report.detected.extend(detected);
-        report.missed += plan.members - 1 - std::mem::take(&mut report.informed).len();
-        report.open.clear();
+        report.run_all(&mut network, failure);
+        report.run_survivors(&mut network);
         report.traffic = network.traffic;
-        report.elapsed_ms += u64::from(network.now);
+        report.stepped_ms += u64::from(network.now);
     }
     report.detected.sort_unstable();
     report
 }
 
-pub(super) const HEADER: &str = "| loss | simulated seconds | bytes per member and second | deaths \
-    | ms until all know: median, worst | false suspicions | longest, ms | false deaths |\n|--:|--:|--:|--:|--:|--:|--:|--:|";
+pub(super) const HEADER: &str = "| loss | seconds: stepped, skipped | bytes per member and second | most peers \
+    | ms until all know: median, worst | false suspicions: seen, predicted | longest, ms | false deaths |\n|--:|--:|--:|--:|--:|--:|--:|--:|";
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (loss, seconds) = (self.plan.loss, self.elapsed_ms / 1_000);
-        let bytes = self.traffic.bytes * 1_000 / self.elapsed_ms / self.plan.members as u64;
+        let [stepped, skipped] = [self.stepped_ms, self.skipped_ms].map(|it| it / 1_000);
+        let bytes = self.traffic.bytes * 1_000 / self.stepped_ms / self.plan.members as u64;
         let [median, worst] = [50, 100].map(|it| percentile(&self.detected, it));
         write!(
             f,
-            "| {loss} % | {seconds} | {bytes} | {} | {median}, {worst} | {} | {} | {} |",
-            self.detected.len(),
+            "| {} % | {stepped}, {skipped} | {bytes} | {} | {median}, {worst} | {}, {:.0} | {} | {} |",
+            self.plan.loss,
+            self.traffic.peers_max,
             self.false_suspicions,
+            self.expected,
             self.suspected_max,
             self.false_deaths
         )

@@ -13,12 +13,18 @@
 //! answers, a few on each. A member announces itself now and then to members it believes dead, because the
 //! two sides of a healed partition would otherwise believe each other dead for ever.
 //!
+//! In a large group a member has a *partial view*: it pings only O(log N) [neighbours](Swim::neighbours), and
+//! replaces those that die. It learns of the others from updates. In case it misses one, it fetches the states
+//! of its first neighbour now and then, and on the same timer announces itself to one dead member, each in
+//! turn. The list of all members and their states remains O(N): it is the service that SWIM gives.
+//!
 //! - **Source.** Das, Gupta, Motivala, *SWIM: Scalable Weakly-consistent Infection-style Process Group
 //!   Membership Protocol*, DSN 2002: §3.1 pings, §4.1 piggybacked updates, §4.2 suspicion, §4.3 round-robin
 //!   order; Dadgar, Phillips, Currey, *Lifeguard: Local Health Awareness for More Accurate Failure
 //!   Detection*, 2017: local health, confirmations, and pings that carry the suspicion to the suspected member.
 //!   Chandra, Toueg, *Unreliable Failure Detectors for Reliable Distributed Systems*, JACM 43(2), 1996:
-//!   completeness.
+//!   completeness. Suresh et al., *Stable and Consistent Membership at Scale with Rapid*, ATC 2018, §4.1: each
+//!   member monitors a few, in an overlay that follows from the list of members.
 //! - **Guarantees.** *member states never go back*: the state that one member holds of another only grows. *only
 //!   its owner raises an incarnation*: no member holds an incarnation that its owner has not begun. *no two
 //!   runs share an incarnation*: each boot and each refutation begins a new one, even with a restart in
@@ -37,7 +43,6 @@
 //! - **Leaves out.** Accuracy: any member may be suspected and declared dead by mistake. The paper's final
 //!   deaths (§4.2, where `Confirm` overrides every incarnation): here a later incarnation refutes a death, as
 //!   in memberlist. Lifeguard's negative answers from helpers. Addresses, and forgetting dead members.
-//!   Partial views: a view has an entry for each member. Only [`Message::View`] carries them all.
 //!
 //! # Compared with other implementations
 //!
@@ -48,7 +53,7 @@
 //! | no clock and no socket inside | yes | yes | no |
 //! | indirect pings, suspicion, incarnations | yes | yes | yes |
 //! | order of pings | round-robin, shuffled | round-robin | round-robin |
-//! | exchange of whole views | to join and to rejoin | left to the caller | periodic, over TCP |
+//! | exchange of whole views | to join, to rejoin, and with a neighbour | left to the caller | periodic, over TCP |
 //! | updates apart from pings | no | if configured | yes |
 //! | dead members are contacted again | yes | if configured | by exchanges of whole views |
 //! | Lifeguard's local health | of probes and suspicions | not named | yes |
@@ -73,7 +78,7 @@ mod view;
 pub use probe::{Probe, Relay};
 pub use view::Suspicion;
 
-/// The size from which a group confirms suspicions, and restarted members ask for a view.
+/// The size from which a group confirms suspicions and has local health, and restarted members ask for a view.
 const LARGE: usize = 10;
 
 /// One member.
@@ -85,6 +90,8 @@ pub struct Swim {
     pub members: Group,
     /// The members to contact in order to join, until one of them answers. Their ids are below 64.
     pub seeds: NodeSet,
+    /// The size of the partial view, at least 1. Without one, a member pings all others.
+    pub neighbours_max: Option<usize>,
     /// The number of members that are asked to ping in this member's place.
     pub helpers: u32,
     /// The most updates on a ping or an answer, besides the states of sender and receiver.
@@ -266,6 +273,11 @@ pub enum Timer {
         /// The receiver.
         peer: NodeId,
     },
+    /// With a partial view: announces this member to its first neighbour, and to the next dead member.
+    Exchange {
+        /// The dead member of the last time.
+        after: NodeId,
+    },
 }
 
 /// Events for observers.
@@ -340,7 +352,7 @@ pub struct Volatile {
     pub updates: BTreeMap<NodeId, u32>,
     /// The probe in progress.
     pub probe: Option<Probe>,
-    /// The live members that the present round has yet to ping.
+    /// The neighbours that the present round has yet to ping.
     #[serde(with = "unordered")]
     pub round: BTreeSet<NodeId>,
     /// Those of them whose timers race for the next probe.
@@ -352,7 +364,7 @@ pub struct Volatile {
     pub number: u64,
     /// Local health; 0 is best.
     pub health: u8,
-    /// The last ping request of each other member.
+    /// The last ping request of each other member, for at most 64 of them.
     pub relays: BTreeMap<NodeId, Relay>,
 }
 
@@ -404,6 +416,9 @@ impl Machine for Swim {
         view.insert(self.me, MemberState::alive(incarnation));
         out.emit(Event::Began { incarnation });
         self.set_probe_timers(&mut volatile, out);
+        if self.neighbours_max.is_some() {
+            out.set_timer(Timer::Exchange { after: self.me });
+        }
         if incarnation > 0 && LARGE <= self.members.ids().len() {
             // Earlier deaths are on no ping any more, and a round of its own would take long to find them.
             for peer in self.pick_helpers(&volatile, self.me, volatile.number) {
@@ -484,6 +499,7 @@ impl Machine for Swim {
                     self.announce(&state.volatile, peer, out);
                 }
             }
+            Timer::Exchange { after } => self.exchange(&state.volatile, after, out),
         }
     }
 
@@ -496,7 +512,7 @@ impl Machine for Swim {
             Timer::Direct { health } => (stretched(health) / 5, period / 5),
             Timer::Indirect { health } => (stretched(health) * 2 / 5, period / 5),
             Timer::Suspicion { .. } => (period * self.suspicion_periods.clamp(1, 1_000), period),
-            Timer::Announce { .. } => {
+            Timer::Announce { .. } | Timer::Exchange { .. } => {
                 // Spread out, so that a dead member gets a few announcements a period from all together.
                 let spread = u32::try_from(self.members.ids().len() / 2)
                     .unwrap_or(1)
@@ -549,17 +565,30 @@ impl Swim {
     ///   suspicion must outlast two updates, itself and its refutation: it lasts 3 L periods, unconfirmed 12 L.
     /// - If messages arrive with probability q, a probe with k helpers fails with (1 − q²)(1 − q⁴)ᵏ. So one more
     ///   helper for four times the members keeps false suspicions in the whole group as rare, at q = 0.95.
+    ///
+    /// Beyond 64 members it has at most (k + 1) · ⌈log N / log (k + 2)⌉ neighbours, 27 of 1,000, and is the
+    /// neighbour of as many.
     pub fn new(me: NodeId, members: Group) -> Self {
         let count = members.ids().len();
         let log = count.next_power_of_two().ilog2().max(3);
+        let helpers = 3 + log / 2;
+        let lines = count
+            .saturating_sub(1)
+            .checked_ilog(helpers as usize + 2)
+            .unwrap_or(0)
+            + 1;
         Self {
             me,
+            neighbours_max: members
+                .is_large()
+                .then_some(((helpers + 1) * lines) as usize),
             members,
             seeds: NodeSet::EMPTY,
-            helpers: 3 + log / 2,
+            helpers,
             updates_max: 6 * log,
             update_pings: 2 * log,
-            health_max: 2,
+            // Poor health slows probes, but not suspicions. In a small group too few would carry a refutation.
+            health_max: if count < LARGE { 0 } else { 2 },
             period_ms: 200,
             suspicion_periods: 3 * log,
             // In a small group too few are left to confirm, after those that suspect concurrently.
@@ -570,7 +599,7 @@ impl Swim {
 
     /// An upper bound on the time, in milliseconds, until each of `others` running members believes a crashed
     /// one dead, if all timers fire in their ranges. Each member detects the crash by itself, whether or not
-    /// an update arrives.
+    /// an update arrives. With partial views this holds only for those whose neighbour it is.
     ///
     /// A round pings each member once, so the crashed one may have been first in one round and last in the
     /// next. A probe takes longest at the worst local health and without an answer: see [`Machine::delay`].
@@ -587,7 +616,7 @@ impl Swim {
         (turn.saturating_mul(turns)).saturating_add(period.saturating_mul(suspicion))
     }
 
-    /// Leaves the group: notifies all live members, and stops probing.
+    /// Leaves the group: notifies the neighbours, and stops probing.
     fn on_leave(&self, state: &mut State<Self>, call_id: CallId, out: &mut Outbox<Self>) {
         let known: Vec<NodeId> = state.volatile.view.keys().copied().collect();
         for peer in known {
@@ -607,7 +636,7 @@ impl Swim {
             mine.status = Status::Left;
         }
         let states = self.about(&state.volatile, self.me);
-        out.broadcast(self.live(&state.volatile), &Message::Leave { states });
+        out.broadcast(self.neighbours(&state.volatile), &Message::Leave { states });
         out.emit(Event::Left { call_id });
     }
 

@@ -6,6 +6,11 @@
 //! skipped (*lazy repair*). Twice a second it compares digests with one peer, each in turn, and either fetches
 //! what it still lacks (*anti-entropy*). [`Gossip::new`] states the costs.
 //!
+//! In a large group a node has a *partial view* of O(log N) members: its children in all trees. It compares
+//! digests with those alone, and bypasses only a few. Every four seconds it also *visits* one of all members,
+//! each in turn, so that survivors meet even if their views have died. O(N) remain the list of members, the
+//! digest, which has an entry for each member that has written, and the bytes of its hashes, N / 4.
+//!
 //! Each write has a time, later than all that its node had seen. So the writes of one node are ordered by
 //! time, one vector of times tells which writes a node has seen, and this vector is the digest. Of two writes
 //! of a key either the later wins, by time and then by node, or both stay as siblings, unless the client of
@@ -30,7 +35,8 @@
 //!   *answers at once*: no call waits. *recovery*: once every node is up and faults have ended, all have seen
 //!   and store the same, and no tombstone is left. *the tree repairs itself*: even without anti-entropy, a
 //!   write after the last fault reaches every running node, with the earlier ones of its origin if they fit a
-//!   batch.
+//!   batch. With partial views, only while no node has to bypass more than [`Gossip::bypassed_max`]:
+//!   *views are bounded*.
 //! - **Assumes.** The members are known, a [`Group`] of up to 1,000. Different blocks of digests have
 //!   different 64-bit hashes. The siblings of a key fit one message, which in the runtime has 5 MiB. Disks
 //!   keep what they acknowledged. Members crash and restart, and are not Byzantine. Clients return only
@@ -39,7 +45,7 @@
 //! - **Leaves out.** *reads of a client do not go back*: a client that moves between nodes may read an older
 //!   value than before (`gossip/moving-client`); see [`crate::storage::causal`] for what that takes. Also
 //!   left out: changing the members; trees that adapt to latency, as Plumtree's do; sampling of unknown
-//!   members, as by `HyParView`.
+//!   members, as by `HyParView` (Leitão et al., DSN 2007), whose active view has log N + c members, too.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -90,6 +96,10 @@ pub struct Gossip {
     pub is_eager: bool,
     /// Number of timeouts in a row that a [`Repair`] outlasts.
     pub retries_max: u8,
+    /// True if most exchanges are with the [view](Self::view).
+    pub is_partial: bool,
+    /// Limit on the children that are bypassed at a time. Anti-entropy serves the subtrees of further ones.
+    pub bypassed_max: usize,
 }
 
 /// Resolution of conflicting writes of a key.
@@ -210,7 +220,7 @@ pub enum Message {
 /// Timers of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    /// Begins an exchange with this peer. One is set at a time.
+    /// Begins an exchange with this member of the view. One is set at a time.
     Gossip(NodeId),
     /// Bypasses a child whose acknowledgement for an origin is late.
     Bypass(NodeId, NodeId),
@@ -218,6 +228,8 @@ pub enum Timer {
     Repair(NodeId),
     /// Asks neighbours for reports, while a tombstone waits.
     Sweep,
+    /// Begins an exchange with this member, if the view is partial. One is set at a time.
+    Visit(NodeId),
 }
 
 /// Replies to calls.
@@ -287,7 +299,10 @@ impl Machine for Gossip {
     type Volatile = Volatile;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
-        self.schedule_exchange(None, out);
+        self.schedule_exchange(Timer::Gossip, &self.view(), None, out);
+        if self.is_partial {
+            self.schedule_exchange(Timer::Visit, &self.members, None, out);
+        }
         let mut sweep = Sweep::default();
         sweep.want(store::latest_tombstone(durable.cells.values()), out);
         Volatile {
@@ -355,7 +370,14 @@ impl Machine for Gossip {
 
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
         match timer {
-            Timer::Gossip(peer) => self.begin_exchange(state, peer, out),
+            Timer::Gossip(peer) => {
+                self.schedule_exchange(Timer::Gossip, &self.view(), Some(peer), out);
+                self.begin_exchange(state, peer, out);
+            }
+            Timer::Visit(peer) => {
+                self.schedule_exchange(Timer::Visit, &self.members, Some(peer), out);
+                self.begin_exchange(state, peer, out);
+            }
             Timer::Bypass(child, origin) => self.bypass(&mut state.volatile, child, origin, out),
             Timer::Repair(origin) => self.retry(state, origin, out),
             Timer::Sweep => self.sweep(state, out),
@@ -368,6 +390,7 @@ impl Machine for Gossip {
             Timer::Bypass(..) | Timer::Repair(_) => (250, 300),
             Timer::Gossip(_) => (500, 560),
             Timer::Sweep => (500, 1_000),
+            Timer::Visit(_) => (3_000, 5_000),
         };
         Duration::from_millis(from)..Duration::from_millis(to)
     }
@@ -389,14 +412,15 @@ impl Gossip {
     /// A node with the deployed parameters. Among N members:
     ///
     /// - A write takes N − 1 pushes and at most N / 6 acknowledgements, and arrives within ⌈log₆ N⌉ hops. A node
-    ///   pushes to a *partial view* of at most 5 · ⌈log₆ N⌉ members, 19 of 1,000, and to the children of those
-    ///   that it bypasses.
+    ///   pushes to at most 5 · ⌈log₆ N⌉ members, 19 of 1,000, and to the children of those that it
+    ///   bypasses. Beyond 64 members it bypasses at most four, so it pushes to at most 79 of 1,000.
     /// - An exchange between equal nodes is one datagram. Otherwise it costs a block of the digest for each
     ///   origin that differs, and the missing keys.
     /// - Anti-entropy with random peers takes O(log N) rounds, log₂ N + ln N + O(1) by push alone; with pull,
     ///   each round squares the fraction of nodes that lack a write (Demers et al., §1.3). Here peers follow a
-    ///   [tour](Group::next_peer), so that any two members also meet within N − 1 rounds.
+    ///   [tour](Group::next_peer), so that any two members also meet within N − 1 rounds, or visits.
     pub fn new(me: NodeId, members: Group) -> Self {
+        let is_partial = members.is_large();
         Self {
             me,
             members,
@@ -407,7 +431,18 @@ impl Gossip {
             radix: 6,
             is_eager: true,
             retries_max: 12,
+            is_partial,
+            bypassed_max: if is_partial { 4 } else { usize::MAX },
         }
+    }
+
+    /// This node and its regular peers: its children in all trees if the view is partial, or else all members.
+    pub fn view(&self) -> Group {
+        if !self.is_partial {
+            return self.members.clone();
+        }
+        let children = self.members.children(self.radix, self.me, self.me);
+        children.into_iter().chain([self.me]).collect()
     }
 
     /// Checks the invariant, with `looked_at` for the cells.

@@ -2,8 +2,10 @@
 //!
 //! - **Source.** El-Ansary, Alima, Brand, Haridi, *Efficient Broadcast in Structured P2P Networks*, IPTPS 2003.
 
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt;
 use core::iter::successors;
 
 use quorate_machine::{NodeId, NodeSet};
@@ -18,6 +20,19 @@ pub struct Group(Arc<[NodeId]>);
 impl From<NodeSet> for Group {
     fn from(nodes: NodeSet) -> Self {
         Self(nodes.iter().collect())
+    }
+}
+
+impl FromIterator<NodeId> for Group {
+    fn from_iter<I: IntoIterator<Item = NodeId>>(nodes: I) -> Self {
+        Self(BTreeSet::from_iter(nodes).into_iter().collect())
+    }
+}
+
+/// As a [`NodeSet`].
+impl fmt::Display for Group {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.ids()).finish()
     }
 }
 
@@ -40,6 +55,23 @@ impl Group {
     /// True if the node is a member.
     pub fn contains(&self, node: NodeId) -> bool {
         self.rank(node).is_some()
+    }
+
+    /// True if a member has an id that no [`NodeSet`] holds. Members of such groups have partial views.
+    pub fn is_large(&self) -> bool {
+        self.0
+            .last()
+            .is_some_and(|last| NodeSet::from(*last).is_empty())
+    }
+
+    /// The members that are not in `others`.
+    #[must_use]
+    pub fn without(&self, others: &Self) -> Self {
+        self.0
+            .iter()
+            .copied()
+            .filter(|it| !others.contains(*it))
+            .collect()
     }
 
     fn distance(&self, from: NodeId, to: NodeId) -> Option<usize> {

@@ -5,8 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use super::message::{Code, Failure, Message};
 use crate::configuration::{Cluster, Member, Settings};
-use crate::transport::{MEMBERS_MAX, Socket};
+use crate::transport::Socket;
 use quorate_machine::NodeId;
+use quorate_protocols::values::group::MEMBERS_MAX;
 use std::io::{self, ErrorKind};
 
 /// The number of the cluster: Maelstrom's network has only one.

@@ -9,20 +9,37 @@ use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::gossip::{
     Call, Cell, Event, Gossip, KEY_BYTES_MAX, Overwrites, Refusal, VALUE_BYTES_MAX,
 };
+use serde::Serialize;
+
+/// The parameters of a cluster that may be large. Those of a small one are encoded as its set alone.
+#[derive(Debug, Serialize)]
+pub struct Members(
+    NodeSet,
+    #[serde(skip_serializing_if = "Option::is_none")] Option<usize>,
+);
+
+impl Members {
+    pub(super) fn of(cluster: &Cluster) -> Self {
+        Self(
+            cluster.quorums.members(),
+            cluster.is_large().then_some(cluster.members.len()),
+        )
+    }
+}
 
 impl Served for Gossip {
     const NAME: &'static str = "gossip";
     const VERSION: &'static str = "gossip/1";
     const REVISION: u32 = 1;
-    type ClusterParameters = NodeSet;
+    type ClusterParameters = Members;
     type Session = ();
 
-    fn cluster_parameters(cluster: &Cluster) -> NodeSet {
-        cluster.quorums.members()
+    fn cluster_parameters(cluster: &Cluster) -> Members {
+        Members::of(cluster)
     }
 
     fn machine(cluster: &Cluster, node: NodeId) -> Self {
-        Self::new(node, cluster.quorums.members().into())
+        Self::new(node, cluster.group())
     }
 
     fn session(_: u64) {}

@@ -1,12 +1,13 @@
 //! Clients' access to the membership protocol: the worker that runs the service accepts writes.
 //!
 //! The last member is the resource that the service writes to, the last but one is the lease authority, and
-//! the others are workers that may run the service. A write is one line, `key=value`. The resource keeps the
+//! the others are workers. Those up to n63 may run the service. A write is one line, `key=value`. The resource keeps the
 //! latest one and shows it in its status.
 
+use super::gossip::Members;
 use super::{Answer, Command, Served, unsupported};
 use crate::configuration::Cluster;
-use quorate_machine::{CallId, NodeId, NodeSet, State};
+use quorate_machine::{CallId, NodeId, State};
 use quorate_protocols::membership::lease::{self, Epoch, Lease, Outcome, VALUE_BYTES_MAX};
 use quorate_protocols::membership::singleton::{self, Role, Singleton};
 use quorate_protocols::membership::split_brain::Strategy;
@@ -17,28 +18,27 @@ impl Served for Membership {
     const NAME: &'static str = "membership";
     const VERSION: &'static str = "membership/1";
     const REVISION: u32 = 1;
-    type ClusterParameters = NodeSet;
+    type ClusterParameters = Members;
     type Session = ();
 
-    fn cluster_parameters(cluster: &Cluster) -> NodeSet {
-        cluster.quorums.members()
+    fn cluster_parameters(cluster: &Cluster) -> Members {
+        Members::of(cluster)
     }
 
     fn machine(cluster: &Cluster, me: NodeId) -> Self {
-        let mut members: Vec<NodeId> = cluster.quorums.members().iter().collect();
+        let mut workers = cluster.group().ids().to_vec();
         // A cluster of this protocol has at least three members.
-        let resource = members.pop().unwrap_or(me);
-        let authority = members.pop().unwrap_or(me);
-        let workers: NodeSet = members.into_iter().collect();
+        let resource = workers.pop().unwrap_or(me);
+        let authority = workers.pop().unwrap_or(me);
 
         Self {
-            swim: Swim::new(me, workers.into()),
+            swim: Swim::new(me, workers.iter().copied().collect()),
             singleton: Singleton {
                 lease: Lease {
                     me,
                     authority,
                     resource,
-                    holders: workers,
+                    holders: workers.into_iter().collect(),
                     term_ms: 1_000,
                     drift_ms: 100,
                     attempts: 1,

@@ -16,6 +16,7 @@ use quorate_protocols::values::keyspace::Keyspace;
 use quorate_protocols::values::kv::{Record, Records};
 
 use crate::roster::Membership;
+use crate::transport::MEMBERS_MAX;
 
 /// The number of keys in a page.
 const PAGE_KEYS: usize = 48;
@@ -243,8 +244,13 @@ impl Operated for Causal {
 }
 
 impl Operated for membership::Membership {
-    fn is_ready(&self, _: &State<Self>, reachable: NodeSet) -> bool {
+    fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
         let lease = &self.singleton.lease;
+        if MEMBERS_MAX <= lease.resource.0 {
+            // A large cluster has no reports of who is reachable, except those of SWIM.
+            return !self.is_worker(lease.me)
+                || has_majority(lease.holders, self.seen(&state.volatile.swim));
+        }
         reachable.contains(lease.authority)
             && reachable.contains(lease.resource)
             && has_majority(lease.holders, reachable)
@@ -252,7 +258,7 @@ impl Operated for membership::Membership {
 
     /// Workers keep no data, and the resource fences off their writes by the authority's tokens.
     fn tolerates_empty_disk(&self, _: &State<Self>, node: NodeId) -> bool {
-        self.singleton.lease.holders.contains(node)
+        self.is_worker(node)
     }
 }
 

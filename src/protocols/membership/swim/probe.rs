@@ -1,12 +1,17 @@
 //! Probes: direct and indirect pings.
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::iter::{once, successors};
 
 use serde::{Deserialize, Serialize};
 
 use super::{MemberStates, Message, Swim, Timer, Volatile};
 use crate::values::group::hash;
 use quorate_machine::{NodeId, Outbox, State};
+
+/// Limit on [`Volatile::relays`].
+const RELAYS_MAX: usize = 64;
 
 /// The probe in progress. A member has at most one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -36,6 +41,45 @@ impl Relay {
 }
 
 impl Swim {
+    /// The members that this one pings. Without a partial view, all live ones.
+    ///
+    /// With one, it puts the n live members on a circle. For r = `helpers` + 2, a *line* is the r − 1 members
+    /// at 1, 2, … strides ahead, and the strides are 1, n / r, n / r², … So news takes O(log N) hops, and every
+    /// member has a predecessor that pings it. The helpers of a probe are the others on the line of its target,
+    /// who are linked to the target, too.
+    pub fn neighbours(&self, volatile: &Volatile) -> Vec<NodeId> {
+        match self.neighbours_max {
+            Some(count) => self
+                .lines(volatile, count)
+                .into_iter()
+                .flatten()
+                .take(count)
+                .collect(),
+            None => self.live(volatile).collect(),
+        }
+    }
+
+    /// Lines with `count` members together, or a few more.
+    fn lines(&self, volatile: &Volatile, count: usize) -> Vec<Vec<NodeId>> {
+        let mut circle: Vec<NodeId> = self.live(volatile).collect();
+        let lower = circle.partition_point(|node| *node < self.me);
+        circle.rotate_left(lower);
+        let radix = self.helpers as usize + 2;
+        let strides = successors(Some((circle.len() + 1) / radix), |it| Some(it / radix));
+        let line = |stride: usize| {
+            circle
+                .iter()
+                .skip(stride - 1)
+                .step_by(stride)
+                .take(radix - 1)
+        };
+        once(1)
+            .chain(strides.take_while(|stride| 1 < *stride))
+            .take(count.div_ceil(radix - 1))
+            .map(|stride| line(stride).copied().collect())
+            .collect()
+    }
+
     /// An id up to the greatest known one, scattered by this member and `number`.
     fn scatter(&self, volatile: &Volatile, number: u64) -> NodeId {
         let last = volatile.view.last_key_value().map_or(0, |(node, _)| node.0);
@@ -48,7 +92,7 @@ impl Swim {
             return;
         }
         if volatile.round.is_empty() {
-            volatile.round = self.live(volatile).collect();
+            volatile.round = self.neighbours(volatile).into_iter().collect();
         }
         let (start, health) = (self.scatter(volatile, volatile.number), volatile.health);
         for &peer in volatile.round.range(start..).chain(&volatile.round).take(2) {
@@ -188,6 +232,15 @@ impl Swim {
         target: NodeId,
         number: u64,
     ) -> BTreeSet<NodeId> {
+        if let Some(count) = self.neighbours_max {
+            let lines = self.lines(volatile, count);
+            let line = lines
+                .iter()
+                .find(|it| it.contains(&target))
+                .or(lines.first());
+            let others = line.into_iter().flatten().filter(|it| **it != target);
+            return others.copied().take(self.helpers as usize).collect();
+        }
         let (view, start) = (&volatile.view, self.scatter(volatile, !number));
         view.range(start..)
             .chain(view.range(..start))
@@ -219,6 +272,9 @@ impl Swim {
                 out.send(from, Message::Outdated { latest });
             }
             return; // A duplicate, or of an earlier probe: a member has one at a time.
+        }
+        if RELAYS_MAX <= relays.len() && !relays.contains_key(&from) {
+            relays.clear(); // As in a restart. Most are of members whose views have changed.
         }
         relays.insert(from, Relay::open(number, target));
         let (origin, states) = (from, self.about(&state.volatile, target));

@@ -1,6 +1,7 @@
 //! The view of a member, and its updates.
 
 use alloc::collections::BTreeSet;
+use core::ops::Bound::{Excluded, Unbounded};
 
 use serde::{Deserialize, Serialize};
 
@@ -26,21 +27,40 @@ impl Swim {
         live.map(|(node, _)| *node)
     }
 
-    /// True if this member announces itself to `peer`: a member believed dead, or a seed without a known
-    /// state.
+    /// True if `peer` has a timer for announcements: a seed without a known state, or, unless the view is
+    /// partial, a member believed dead.
     pub(super) fn is_announced_to(&self, volatile: &Volatile, peer: NodeId) -> bool {
         match volatile.view.get(&peer) {
-            Some(member) => member.status == Status::Dead,
+            Some(member) => member.status == Status::Dead && self.neighbours_max.is_none(),
             None => self.seeds.contains(peer),
         }
     }
 
     /// Announces this member to `peer`, and sets the timer for the next time.
     pub(super) fn announce(&self, volatile: &Volatile, peer: NodeId, out: &mut Outbox<Self>) {
+        out.send(peer, self.announcement(volatile, peer));
+        out.set_timer(Timer::Announce { peer });
+    }
+
+    fn announcement(&self, volatile: &Volatile, peer: NodeId) -> Message {
         let held = volatile.view.get(&peer).copied();
         let states = self.about(volatile, peer);
-        out.send(peer, Message::Announce { held, states });
-        out.set_timer(Timer::Announce { peer });
+        Message::Announce { held, states }
+    }
+
+    /// Asks for the states of the next live member, and of the next dead one after `after`.
+    pub(super) fn exchange(&self, volatile: &Volatile, after: NodeId, out: &mut Outbox<Self>) {
+        if self.has_left(volatile) {
+            return;
+        }
+        let view = &volatile.view;
+        let mut circle = view.range((Excluded(after), Unbounded)).chain(view);
+        let dead = circle.find_map(|(node, it)| (it.status == Status::Dead).then_some(*node));
+        for peer in self.neighbours(volatile).into_iter().take(1).chain(dead) {
+            out.send(peer, self.announcement(volatile, peer));
+        }
+        let after = dead.unwrap_or(after);
+        out.set_timer(Timer::Exchange { after });
     }
 
     /// Merges the states that a message carries.
@@ -126,7 +146,7 @@ impl Swim {
         } else {
             out.cancel_timer(Timer::Suspicion { peer });
         }
-        if member.status == Status::Dead {
+        if self.is_announced_to(&state.volatile, peer) {
             out.set_timer(Timer::Announce { peer });
         } else {
             out.cancel_timer(Timer::Announce { peer });
@@ -134,7 +154,9 @@ impl Swim {
         let was_live = known.is_some_and(MemberState::is_live);
         match (was_live, member.is_live()) {
             (false, true) => {
-                state.volatile.round.insert(peer);
+                if self.neighbours_max.is_none() {
+                    state.volatile.round.insert(peer);
+                }
                 self.set_probe_timers(&mut state.volatile, out);
             }
             (true, false) => self.stop_probing(state, peer, out),

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cell, Gossip, Key, Message, Timer, Update, Volatile};
 use crate::values::clock::{Dot, Vector};
+use crate::values::group::Group;
 use quorate_machine::{Map, NodeId, Outbox, State};
 
 /// Limit on the cells in one datagram, in bytes. A single cell may exceed it.
@@ -72,16 +73,21 @@ impl Gossip {
         blocks.nth(block).unwrap_or_default()
     }
 
-    /// Sets the timer of the exchange that follows the one with `last`.
-    pub(super) fn schedule_exchange(&self, last: Option<NodeId>, out: &mut Outbox<Self>) {
-        if let Some(peer) = self.exchange.and(self.members.next_peer(self.me, last)) {
-            out.set_timer(Timer::Gossip(peer));
+    /// Sets the timer of the exchange that follows the one with `last`, on a tour of `peers`.
+    pub(super) fn schedule_exchange(
+        &self,
+        timer: fn(NodeId) -> Timer,
+        peers: &Group,
+        last: Option<NodeId>,
+        out: &mut Outbox<Self>,
+    ) {
+        if let Some(peer) = self.exchange.and(peers.next_peer(self.me, last)) {
+            out.set_timer(timer(peer));
         }
     }
 
     /// Begins an exchange: with the digest itself if that is one block, or else with its hashes.
     pub(super) fn begin_exchange(&self, state: &State<Self>, peer: NodeId, out: &mut Outbox<Self>) {
-        self.schedule_exchange(Some(peer), out);
         match (self.exchange, &state.volatile.index.summary(self)[..]) {
             (None, _) => {}
             (Some(exchange), [_]) => out.send(peer, self.digest(state, exchange, 0)),

@@ -84,7 +84,7 @@ impl Gossip {
         out.cancel_timer(Timer::Bypass(child, origin));
     }
 
-    /// Adopts the children of a child that does not answer.
+    /// Adopts the children of a child that does not answer, if the view has room for them.
     pub(super) fn bypass(
         &self,
         volatile: &mut Volatile,
@@ -92,7 +92,9 @@ impl Gossip {
         origin: NodeId,
         out: &mut Outbox<Self>,
     ) {
-        if let Some(update) = volatile.unacknowledged.remove(&(child, origin)) {
+        if let Some(update) = volatile.unacknowledged.remove(&(child, origin))
+            && (volatile.bypassed.len() < self.bypassed_max || volatile.bypassed.contains(&child))
+        {
             volatile.bypassed.insert(child);
             self.push(volatile, child, &update, out);
         }
