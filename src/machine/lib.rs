@@ -52,7 +52,7 @@ pub use data::Data;
 pub use quorum::{QuorumError, Quorums};
 
 /// A node's id. Members of a cluster have the ids 0 to 63, so that a [`NodeSet`] of them is one word. Larger
-/// ids belong to outsiders, such as clients that come and go.
+/// ids belong to outsiders, such as clients that come and go, or to members of protocols that need no such set.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 

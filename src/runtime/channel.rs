@@ -612,7 +612,7 @@ impl Channels {
                 if datagram.starts_with(&MAGIC_OF_SESSIONS)
                     && matches!(PayloadKind::of(datagram[5]), Ok(PayloadKind::Message(_))) =>
             {
-                self.reopen(from)
+                self.reopen(from);
             }
             _ => {}
         }

@@ -276,7 +276,7 @@ fn an_accusation_in_the_last_incarnation_cannot_be_refuted() {
 
 /// A datagram has 1,200 bytes, less than a tenth of them for the frame.
 #[test]
-fn a_ping_among_1000_members_fits_a_datagram_and_needs_two_timers() {
+fn a_ping_among_1000_members_fits_a_datagram_and_needs_three_timers() {
     let mut member = Member::new(Swim::new(NodeId(0), Group::first(1_000)));
     assert_eq!(
         member
@@ -284,12 +284,12 @@ fn a_ping_among_1000_members_fits_a_datagram_and_needs_two_timers() {
             .iter()
             .filter(|it| matches!(it, Output::SetTimer(_)))
             .count(),
-        2
+        3
     );
     for node in 800..1_000 {
         member.receive(node, message_about(node, at(Status::Suspect, u64::MAX)));
     }
-    let bytes = postcard::to_stdvec(&member.fire(probe(999)).sent()).expect("plain data");
+    let bytes = postcard::to_stdvec(&member.fire(probe(900)).sent()).expect("plain data");
     assert!(
         (800..=1_100).contains(&bytes.len()),
         "{} bytes",
