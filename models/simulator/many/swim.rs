@@ -113,7 +113,7 @@ impl Report {
                 owed -= 1;
                 let timeout = Input::Timer(Timer::Indirect { health: 0 });
                 network.step(at, timeout, &mut |now, at, _, events| {
-                    self.observe(now, at, events)
+                    self.observe(now, at, events);
                 });
             }
             self.tick(network);
