@@ -401,7 +401,7 @@ fn everywhere(members: &Members, ids: &[usize], what: &str, holds: impl Fn(usize
 #[test]
 fn a_large_gossip_cluster_replaces_a_disk_and_survives_the_death_of_half() {
     let (mut members, count) = large("gossip");
-    let (all, last) = (Vec::from_iter(0..count), count - 1);
+    let (all, last) = ((0..count).collect::<Vec<_>>(), count - 1);
     members.ask(last, "SET colour green");
     everywhere(&members, &all, "a write", |id| {
         members.ask(id, "GET colour") == "green"
@@ -437,7 +437,7 @@ fn a_large_gossip_cluster_replaces_a_disk_and_survives_the_death_of_half() {
 #[test]
 fn a_large_membership_cluster_detects_deaths_and_replaces_a_worker() {
     let (mut members, count) = large("membership");
-    let (workers, last) = (Vec::from_iter(1..count - 3), count - 3);
+    let (workers, last) = ((1..count - 3).collect::<Vec<_>>(), count - 3);
     let holds = |members: &Members, id, status: &str| {
         let view = members.info(id, "view");
         [0, last]
