@@ -522,6 +522,15 @@ fn deep_worlds() -> Vec<Check> {
             correct("three-terms-two-crashes", cluster, &["ABC"])
                 .describe("three members, three terms, two crashes of any; three commands")
         }),
+        Check::holds(1_357_642_592, 10_374_640_874, || {
+            let cluster = Cluster {
+                terms: 3,
+                crashes: 5,
+                ..THREE
+            };
+            correct("three-terms-five-crashes", cluster, &["ABC"])
+                .describe("three members, three terms, five crashes of any; three commands")
+        }),
         Check::holds(44_743_341, 309_149_944, || {
             correct(
                 "three-terms-four-commands",
@@ -570,7 +579,7 @@ fn option_worlds() -> Vec<Check> {
                 .except(OVERWRITTEN)
         })
         .cross_checked(),
-        Check::holds(865, 2_292, || {
+        Check::holds(1_055, 2_612, || {
             let cluster = Cluster {
                 members: 2,
                 leadership: Leadership::CheckQuorum,
@@ -653,6 +662,12 @@ fn obligations() -> Vec<Obligation> {
             "obsolete with quorum checks",
             one_term(check_quorum),
             &["A"],
+        ),
+        // A follower that has gone on to a later term answers an entry that it has, too.
+        obsolete(
+            "obsolete with quorum checks and two terms",
+            check_quorum,
+            &[],
         ),
         Obligation::obsolete("obsolete with reads", move || {
             correct_serving("", one_term(TWO_READ), &["r"])

@@ -335,7 +335,8 @@ fn worlds_of_two() -> Vec<Check> {
             correct("unconfirmed", UNCONFIRMED)
                 .describe("two members that wait for confirmations in vain; one probes twice")
         }),
-        Check::holds(5_658, 23_607, || {
+        // Not symmetric: a view is merged in the order of ids, so a probe may be set before or after health declines.
+        Check::holds(11_258, 47_063, || {
             let setting = Setting {
                 probes: [2, 2, 0],
                 health_max: 2,
@@ -343,7 +344,6 @@ fn worlds_of_two() -> Vec<Check> {
             };
             correct("health", setting)
                 .describe("two members with local health that probe twice each")
-                .symmetric(TWO.all())
         }),
     ]
 }

@@ -19,15 +19,9 @@ pub type View<'a, A> = (Option<&'a Durable<A>>, Option<&'a Volatile<A>>);
 
 /// The assumptions of the rules.
 #[derive(Clone, Copy)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "each is an assumption of its own"
-)]
 pub struct Rules {
     /// Answers matter only to the counts of votes, copies and rounds, and stale messages are not answered.
     only_counts: bool,
-    /// A follower gains nothing from another message of its leader.
-    no_contact: bool,
     no_crashes: bool,
     is_pipelined: bool,
 }
@@ -36,10 +30,10 @@ impl Rules {
     /// The rules for these settings, and at most so many crashes.
     pub fn new<A: Application>(raft: &Raft<A>, crashes: u32) -> Self {
         let by_lease = matches!(raft.reads, Reads::Lease { .. });
-        let no_contact = raft.elections == Elections::Direct && !by_lease;
         Self {
-            only_counts: no_contact && raft.leadership == Leadership::UntilDeposed,
-            no_contact,
+            only_counts: raft.elections == Elections::Direct
+                && !by_lease
+                && raft.leadership == Leadership::UntilDeposed,
             no_crashes: crashes == 0,
             is_pipelined: raft.flow != Flow::StopAndWait,
         }
@@ -110,18 +104,14 @@ impl Rules {
                 ..
             } => {
                 let terms: Vec<Term> = entries.iter().map(|entry| entry.term).collect();
-                (*term < now && self.only_counts)
-                    || (*term == now
-                        && self.no_contact
-                        && follows(to)
-                        && self.has(to, *previous, &terms, *commit))
+                self.only_counts
+                    && (*term < now
+                        || *term == now && follows(to) && self.has(to, *previous, &terms, *commit))
             }
             Message::InstallSnapshot { term, chunk } => {
-                (*term < now && self.only_counts)
-                    || (*term == now
-                        && self.no_contact
-                        && follows(to)
-                        && chunk.position.index <= self.commit(to))
+                self.only_counts
+                    && (*term < now
+                        || *term == now && follows(to) && chunk.position.index <= self.commit(to))
             }
             Message::TimeoutNow { term } => *term < now && self.only_counts,
             Message::Appended {
