@@ -73,6 +73,7 @@ impl NodeSet {
     pub const EMPTY: Self = Self(0);
 
     /// The nodes 0 to `count - 1`: the members of a cluster of that size, at most 64.
+    #[inline]
     pub const fn first(count: usize) -> Self {
         if count < 64 {
             Self((1 << count) - 1)
@@ -82,11 +83,13 @@ impl NodeSet {
     }
 
     /// The bit of a node; 0 for an outsider.
+    #[inline]
     const fn bit(node: NodeId) -> u64 {
         if node.0 < 64 { 1 << node.0 } else { 0 }
     }
 
     /// Adds a node. True if that changed the set.
+    #[inline]
     pub const fn insert(&mut self, node: NodeId) -> bool {
         let before = self.0;
         self.0 |= Self::bit(node);
@@ -94,6 +97,7 @@ impl NodeSet {
     }
 
     /// Removes a node. True if it was in the set.
+    #[inline]
     pub const fn remove(&mut self, node: NodeId) -> bool {
         let before = self.0;
         self.0 &= !Self::bit(node);
@@ -101,55 +105,65 @@ impl NodeSet {
     }
 
     /// True if the node is in the set.
+    #[inline]
     pub const fn contains(self, node: NodeId) -> bool {
         self.0 & Self::bit(node) != 0
     }
 
     /// The number of nodes.
+    #[inline]
     pub const fn len(self) -> usize {
         self.0.count_ones() as usize
     }
 
     /// True if the set is empty.
+    #[inline]
     pub const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
     /// The nodes by increasing id.
+    #[inline]
     pub const fn iter(self) -> NodeSetIter {
         NodeSetIter(self)
     }
 
     /// The nodes in either.
     #[must_use]
+    #[inline]
     pub const fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
     /// The nodes in both.
     #[must_use]
+    #[inline]
     pub const fn intersection(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
     /// The nodes in `self` that are not in `other`.
     #[must_use]
+    #[inline]
     pub const fn difference(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
     /// True if every node of `self` is in `other`.
+    #[inline]
     pub const fn is_subset(self, other: Self) -> bool {
         self.0 & !other.0 == 0
     }
 
     /// True if no node of `self` is in `other`.
+    #[inline]
     pub const fn is_disjoint(self, other: Self) -> bool {
         self.0 & other.0 == 0
     }
 
     /// The size of the smallest majority: any two majorities intersect. For the empty set it is 1, which no
     /// subset reaches.
+    #[inline]
     pub const fn majority(self) -> usize {
         self.len() / 2 + 1
     }
@@ -205,6 +219,7 @@ impl IntoIterator for NodeSet {
     type Item = NodeId;
     type IntoIter = NodeSetIter;
 
+    #[inline]
     fn into_iter(self) -> NodeSetIter {
         self.iter()
     }
@@ -217,6 +232,7 @@ pub struct NodeSetIter(NodeSet);
 impl Iterator for NodeSetIter {
     type Item = NodeId;
 
+    #[inline]
     fn next(&mut self) -> Option<NodeId> {
         let least = NodeId(u64::from(self.0.0.trailing_zeros()));
         self.0.remove(least).then_some(least)

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use quorate_checker::action::Cut;
 use quorate_checker::brute_force::{Counts, count};
 use quorate_checker::engine::{Options, example, ignore_progress, search};
-use quorate_checker::ghost::Ghost;
+use quorate_checker::ghost::{Ghost, NoGhost};
 use quorate_checker::property::Kind;
 use quorate_checker::state::Node;
 use quorate_checker::symmetry::{Permutation, obligations};
@@ -357,4 +357,56 @@ fn two_phase_commit_has_as_many_states_as_classes_of_resource_managers() {
         manager.is_err(),
         "the transaction manager differs from them"
     );
+}
+
+/// A machine that draws a number, and sends one message to any node without remembering to which.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Forgetful(NodeSet);
+
+impl Machine for Forgetful {
+    type Call = ();
+    type Message = ();
+    type Timer = (u8, NodeId);
+    type Event = ();
+    type Durable = ();
+    type Volatile = Option<u8>;
+
+    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> Option<u8> {
+        self.choices().for_each(|timer| out.set_timer(timer));
+        None
+    }
+
+    fn on_call(&self, _: &mut State<Self>, (): (), _: &mut Outbox<Self>) {}
+
+    fn on_message(&self, _: &mut State<Self>, _: NodeId, (): (), _: &mut Outbox<Self>) {}
+
+    fn on_timer(
+        &self,
+        state: &mut State<Self>,
+        (number, to): (u8, NodeId),
+        out: &mut Outbox<Self>,
+    ) {
+        self.choices().for_each(|timer| out.cancel_timer(timer));
+        state.volatile = Some(number);
+        out.send(to, ());
+    }
+
+    fn delay(&self, _: &(u8, NodeId)) -> Range<Duration> {
+        Duration::from_millis(5)..Duration::from_millis(30)
+    }
+}
+
+impl Forgetful {
+    fn choices(&self) -> impl Iterator<Item = (u8, NodeId)> {
+        (0..6).flat_map(|number| self.0.iter().map(move |to| (number, to)))
+    }
+}
+
+/// Two such states have the same pairs of parts, up to symmetry, and only all parts together tell them apart.
+#[test]
+fn a_ring_of_messages_differs_from_one_in_the_other_direction() {
+    let all = NodeSet::first(3);
+    let world = || World::new("rings", vec![Forgetful(all); 3], NoGhost).symmetric(all);
+    let outcome = search(&world(), Options::default(), &mut ignore_progress);
+    assert_eq!(Counts::from(&outcome), count(world()));
 }

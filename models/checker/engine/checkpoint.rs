@@ -15,9 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::exchange::{Decoder, Encoder, Parcel};
 use super::frame;
 use super::interner::Interner;
-use super::numbers::Fingerprint;
+use super::numbers::{Fingerprint, NONE};
 use super::outcome::Tally;
 use super::search::Search;
+use super::state_vectors::StateVectors;
 use super::table::BITS;
 use crate::value::fingerprint;
 use crate::world::AnyWorld;
@@ -147,9 +148,13 @@ impl Checkpoint {
             let mut encoder = Encoder::new(&mut search.space);
             for chunk in level.chunks() {
                 let chunk = chunk.map_err(io::Error::other)?;
-                let of_chunk = chunk
-                    .vectors()
-                    .filter_map(|vector| search.key(vector).to_le_bytes().first_chunk().copied());
+                let mut vectors = StateVectors::default();
+                for vector in chunk.vectors() {
+                    vectors.push(vector, search.space.fingerprint(vector), NONE);
+                }
+                search.symmetry.identify(&search.space, &mut vectors);
+                let of_chunk = (vectors.fingerprints.iter())
+                    .filter_map(|key| key.to_le_bytes().first_chunk().copied());
                 frame::write(&mut keys, &of_chunk.collect::<Vec<Key>>())?;
                 frame::write(&mut states, &encoder.pack(&search.space, chunk))?;
             }

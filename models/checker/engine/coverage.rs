@@ -47,10 +47,10 @@ impl Space<'_> {
     /// The transitions by kind of event, with zeros for events that could happen and never changed the state.
     pub(super) fn coverage(&self) -> Vec<TransitionCount> {
         let mut times = BTreeMap::new();
-        let [crashes, cuts, heals, forgeries] = self.faults;
+        let [cuts, heals] = self.cuts_and_healings;
         let rules = &self.rules;
         if rules.crashes > 0 && !rules.can_crash.is_empty() {
-            times.insert("crash".to_owned(), crashes);
+            times.insert("crash".to_owned(), 0);
             times.insert("restart".to_owned(), 0);
             if rules.lying_disk {
                 times.insert("restart, writes lost".to_owned(), 0);
@@ -61,9 +61,9 @@ impl Space<'_> {
             times.insert("heal".to_owned(), heals);
         }
         if !rules.byzantine.is_empty() {
-            times.insert("forge".to_owned(), forgeries);
+            times.insert("forge".to_owned(), 0);
         }
-        let interner = self.interner();
+        let interner = &self.interner;
         for call in interner.calls() {
             times.insert(call, 0);
         }
@@ -87,6 +87,9 @@ impl Space<'_> {
         }
         for (input, fired) in inputs {
             *times.entry(interner.name(input)).or_insert(0) += fired;
+            if self.is_forged(input) {
+                *times.entry("forge".to_owned()).or_insert(0) += fired;
+            }
         }
         by_kind(times)
     }

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-use super::numbers::{ActionId, Fingerprint, StateVector, low, short};
+use super::numbers::{ActionId, Fingerprint, Input, NONE, StateVector, low, short};
 use super::space::Space;
 use super::state_vectors::StateVectors;
 use super::successors::Successors;
@@ -60,6 +60,25 @@ pub(super) fn lasso(space: &mut Space<'_>, property: usize) -> Option<Vec<usize>
     Some(retrace(space, &graph, &steps))
 }
 
+/// The action of a step in an environment.
+fn action(space: &Space<'_>, environment: u32, step: u32) -> ActionId {
+    let environment = space.environments.get(environment);
+    if step == NONE {
+        return (environment.adversary.cut).map_or(ActionId::Fault, |_| ActionId::Heal);
+    }
+    let ((node, input), place) = (space.cause(step), space.stepped[step as usize].place);
+    match input {
+        Input::Message(envelope) if !space.is_forged(input) => ActionId::Deliver(envelope),
+        Input::Message(_) | Input::Crash => ActionId::Fault,
+        Input::Timer(at) => ActionId::Fire(place, space.timers(node)[at as usize].number),
+        Input::Boot(lost) => ActionId::Restart(place, lost),
+        Input::Call(call) => {
+            let caller = environment.calls.iter().find(|(_, next)| *next == call);
+            ActionId::Call(caller.expect("a client makes the call").0)
+        }
+    }
+}
+
 impl Graph {
     fn new(space: &mut Space<'_>, property: usize) -> Self {
         let mut graph = Self::default();
@@ -74,19 +93,24 @@ impl Graph {
         );
         numbers.insert(fingerprint, 0);
 
-        let mut at = 0;
+        let (mut at, mut successors) = (0, Successors::default());
         while at < graph.vectors.len() {
             let number = short(at);
-            let mut successors = Successors {
-                actions: Some(Vec::new()),
-                ..Successors::default()
-            };
-            space.expand(graph.vectors.get(at).0, &mut successors);
-            let vectors = successors.build_all(space, graph.vectors.get(at).0);
-            let actions = successors.actions.unwrap_or_default();
-            for place in 0..vectors.len() {
-                let (_, action) =
-                    actions[actions.partition_point(|(first, _)| *first <= place) - 1];
+            successors.vectors.clear();
+            let source = graph.vectors.get(at).0.to_vec();
+            space.expand([&*source], &mut successors);
+            let vectors = &successors.vectors;
+            let actions = vectors.steps.iter();
+            let actions = actions.map(|step| action(space, source[space.node_count], *step));
+            let mut edges: Vec<(usize, ActionId)> = actions.enumerate().collect();
+            // In the order in which a world offers them, which decides between lassos of one length.
+            edges.sort_by_key(|(_, action)| match action {
+                ActionId::Deliver(_) => (0, 0),
+                ActionId::Fire(..) | ActionId::Restart(..) => (1, 0),
+                ActionId::Call(client) => (2, *client),
+                ActionId::Heal | ActionId::Fault => (3, 0),
+            });
+            for (place, action) in edges {
                 let (vector, fingerprint) = vectors.get(place);
                 let known = numbers.get(&fingerprint).copied();
                 let next = known.unwrap_or_else(|| {
@@ -118,7 +142,7 @@ impl Graph {
         parent: Option<(u32, ActionId)>,
         misses: bool,
     ) {
-        self.vectors.push(vector, fingerprint);
+        self.vectors.push(vector, fingerprint, NONE);
         self.levels.push(level);
         self.parents.push(parent);
         self.misses.push(misses);

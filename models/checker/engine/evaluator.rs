@@ -7,7 +7,7 @@
 use super::interned::Interned;
 use super::memo::Cache;
 use super::numbers::{ENVELOPE, NODE, NONE, StateVector, bits, hash_all, low, mix, short};
-use super::recovery::{Recoveries, Recovering};
+use super::recovery::{Recoveries, Recovering, Start};
 use super::space::Space;
 use super::symmetry::Symmetry;
 use crate::property::{Condition, Kind, Pairs, Property, Scope};
@@ -172,8 +172,13 @@ impl<'w> Evaluator<'w> {
                     }
                     sorting => sorting,
                 };
-                recovering.import(space, symmetry, permutation, vector);
-                !recoveries.succeed(recovering)
+                let mut start = Start {
+                    searched: space,
+                    symmetry,
+                    permutation,
+                    vector,
+                };
+                !recoveries.succeed(recovering, &mut start)
             };
             let core = &vector[..=space.node_count];
             let fails = (is_new_core || plan.when.is_some()) && fails(core)
@@ -211,7 +216,7 @@ impl<'w> PairSets<'w> {
             let known = &mut self.of_parts[kind];
             while known.len() < space.count(kind) {
                 let pairs = space
-                    .interner()
+                    .interner
                     .pairs(self.pairs, kind, short(known.len()))
                     .into_iter();
                 known.push(pairs.fold(0, |set, pair| {

@@ -29,8 +29,6 @@ enum Definition {
         sent: Vec<u32>,
         observation: u32,
     },
-    /// The crash of a node.
-    Crash { before: u32, after: u32 },
     /// Messages that a Byzantine node forges after it received others.
     Forged {
         byzantine: u32,
@@ -43,17 +41,10 @@ enum Definition {
         observation: u32,
         after: u32,
     },
-    /// The environment after a client's call.
-    AfterCall {
+    /// The environment after a call or a crash.
+    AfterAction {
         environment: u32,
-        client: u32,
-        place: u32,
-        after: u32,
-    },
-    /// The environment after a crash.
-    AfterCrash {
-        environment: u32,
-        place: u32,
+        action: u32,
         after: u32,
     },
     /// The environments after each possible cut, or after the cut heals.
@@ -120,17 +111,12 @@ impl Encoder {
         let definition = match space.origin(kind, part) {
             Origin::Initial => unreachable!("the initial state is defined first"),
             Origin::Step(step) => return self.step(space, step),
-            Origin::Crash(before) => {
-                self.part(space, NODE, before);
-                Definition::Crash { before, after }
-            }
             Origin::Forged(forgeries) => {
                 let forgeries = space.forgeries.get(forgeries);
                 for envelope in &forgeries.received {
                     self.part(space, ENVELOPE, *envelope);
                 }
-                let forged = forgeries.forged.iter();
-                let forged: Vec<u32> = forged.map(|(_, envelope)| *envelope).collect();
+                let forged = forgeries.forged.to_vec();
                 for envelope in &forged {
                     self.parts[ENVELOPE].insert(*envelope);
                 }
@@ -152,20 +138,11 @@ impl Encoder {
                     after,
                 }
             }
-            Origin::AfterCall(environment, client, place) => {
+            Origin::AfterAction(environment, action) => {
                 self.part(space, ENVIRONMENT, environment);
-                Definition::AfterCall {
+                Definition::AfterAction {
                     environment,
-                    client,
-                    place,
-                    after,
-                }
-            }
-            Origin::AfterCrash(environment, place) => {
-                self.part(space, ENVIRONMENT, environment);
-                Definition::AfterCrash {
-                    environment,
-                    place,
+                    action,
                     after,
                 }
             }
@@ -189,7 +166,7 @@ impl Encoder {
         if let Input::Message(envelope) = input {
             self.part(space, ENVELOPE, envelope);
         }
-        let stepped = space.stepped(step);
+        let stepped = *space.stepped(step);
         let sent: Vec<u32> = space.sent(step).to_vec();
         self.parts[NODE].insert(stepped.after);
         for envelope in &sent {
@@ -241,11 +218,11 @@ impl Decoder {
             } => {
                 let input = match input {
                     Input::Message(envelope) => Input::Message(self.ours(ENVELOPE, *envelope)?),
-                    Input::Call(_) | Input::Timer(_) | Input::Boot(_) => *input,
+                    Input::Call(_) | Input::Timer(_) | Input::Boot(_) | Input::Crash => *input,
                 };
                 let before = self.ours(NODE, *before)?;
                 let step = space.step(before, input).ok_or(Mismatch)?;
-                let stepped = space.stepped(step);
+                let stepped = *space.stepped(step);
                 put(&mut self.parts[NODE], *after, stepped.after);
                 let ours: Vec<u32> = space.sent(step).to_vec();
                 self.put_all(ENVELOPE, sent, &ours)?;
@@ -255,11 +232,6 @@ impl Decoder {
                 if *observation != NONE {
                     put(&mut self.observations, *observation, stepped.observation);
                 }
-            }
-            Definition::Crash { before, after } => {
-                let before = self.ours(NODE, *before)?;
-                let crashed = space.crashed(before).ok_or(Mismatch)?;
-                put(&mut self.parts[NODE], *after, crashed);
             }
             Definition::Forged {
                 byzantine,
@@ -272,9 +244,7 @@ impl Decoder {
                 let received: Vec<u32> = received.collect::<Result<_, _>>()?;
 
                 let forgeries = space.forgeries(*byzantine as usize, &received);
-                let ours = space.forgeries.get(forgeries).forged.iter();
-                let ours: Vec<u32> = ours.map(|(_, envelope)| *envelope).collect();
-                self.put_all(ENVELOPE, forged, &ours)?;
+                self.put_all(ENVELOPE, forged, &space.forgeries.get(forgeries).forged)?;
             }
             Definition::AfterObservation {
                 environment,
@@ -286,24 +256,13 @@ impl Decoder {
                 let ours = space.after_observation(environment, observation.ok_or(Mismatch)?);
                 put(&mut self.parts[ENVIRONMENT], *after, ours);
             }
-            Definition::AfterCall {
+            Definition::AfterAction {
                 environment,
-                client,
-                place,
+                action,
                 after,
             } => {
-                let environment = self.ours(ENVIRONMENT, *environment)?;
-                let ours = space.after_call(environment, *client, *place as usize);
+                let ours = space.after_action(self.ours(ENVIRONMENT, *environment)?, *action);
                 put(&mut self.parts[ENVIRONMENT], *after, ours);
-            }
-            Definition::AfterCrash {
-                environment,
-                place,
-                after,
-            } => {
-                let ours =
-                    space.after_crash(self.ours(ENVIRONMENT, *environment)?, *place as usize);
-                put(&mut self.parts[ENVIRONMENT], *after, ours.ok_or(Mismatch)?);
             }
             Definition::AfterCut { environment, after } => {
                 let ours = space.cuts(self.ours(ENVIRONMENT, *environment)?);

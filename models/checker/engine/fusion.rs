@@ -13,140 +13,36 @@
 
 use std::ops::Range;
 
-use quorate_machine::NodeId;
-
-use super::expand::Source;
 use super::interner::NodeStatus;
 use super::memo::WordMap;
-use super::numbers::{Input, NONE, short};
-use super::space::{Reach, Space, Stepped};
-use super::successors::Successors;
-
-/// The cause of a visible change of a node.
-#[derive(Clone, Copy)]
-enum Cause {
-    /// A message, a timer or a restart.
-    Own,
-    Crash,
-    Call(u32),
-}
-
-impl Cause {
-    fn key(self) -> u32 {
-        match self {
-            Self::Own => u32::MAX,
-            Self::Crash => u32::MAX - 1,
-            Self::Call(call) => call,
-        }
-    }
-}
+use super::numbers::{Input, NONE, StateVector, places, short};
+use super::space::{Reach, Space};
 
 impl Space<'_> {
-    /// Passes every successor of a state to `sink` in fused steps, and returns their number.
-    pub(super) fn expand_fused(&mut self, source: Source<'_>, sink: &mut Successors) -> usize {
-        let (nodes, environment, _) = self.parts(source.vector);
-        let inboxes = self.collect_inboxes(source);
-        let mut count = 0;
-        for (place, inbox) in inboxes.iter().enumerate() {
-            let reach = self.reach(nodes[place], inbox);
-            count += self.expand_reach(source, place, reach, sink);
-            for at in 0..self.environments.get(environment).calls.len() {
-                let (client, call) = self.environments.get(environment).calls[at];
-                let contacts = self.rules.contacts[client as usize];
-                let steps = self.outcomes(reach, Cause::Call(call));
-                if steps.is_empty() || !contacts.contains(NodeId(place as u64)) {
-                    continue;
-                }
-                let called = self.after_call(environment, client, place);
-                for at in steps {
-                    let step = self.lists[at];
-                    count += self.apply(source, place, step, called, sink);
-                }
-            }
-            let can_crash = self.rules.can_crash.contains(NodeId(place as u64));
-            if can_crash && self.environments.get(environment).adversary.crashes > 0 {
-                for at in self.outcomes(reach, Cause::Crash) {
-                    let crashed = self.lists[at];
-                    count += self.crash(source, place, crashed, sink);
-                }
-            }
+    /// The index of the reach of the node at `place`, and the list of its fused steps, without calls and crashes.
+    pub(super) fn reach(&mut self, vector: &StateVector, place: usize) -> (u32, u32) {
+        let (nodes, environment, envelopes) = self.parts(vector);
+        let cut = self.environments.get(environment).adversary.cut;
+        let mut inbox = envelopes.to_vec();
+        for byzantine in places(self.rules.byzantine, nodes.len()) {
+            let forgeries = self.forgeries(byzantine, self.inbox(envelopes, byzantine));
+            inbox.extend(&self.forgeries.get(forgeries).forged);
         }
-        self.fusion.scratch = inboxes;
-        count + self.expand_cuts(source, sink)
+        inbox.retain(|envelope| {
+            let (from, to) = self.ends(*envelope);
+            to == place && !self.blocks(cut, from, to)
+        });
+        self.interner.sort(&mut inbox);
+        inbox.dedup();
+        let (node, list) = (nodes[place], self.lists.put(&inbox));
+        let reach = self.fusion.known.get(node, list).unwrap_or_else(|| {
+            let reach = self.find_reach(node, &inbox);
+            self.fusion.known.insert(node, list, reach)
+        });
+        (reach, self.fusion.reaches[reach as usize].steps)
     }
 
-    /// Expands the fused steps of one node, without calls and crashes.
-    pub(super) fn expand_fused_at(
-        &mut self,
-        source: Source<'_>,
-        place: usize,
-        inbox: &[u32],
-        sink: &mut Successors,
-    ) -> usize {
-        let reach = self.reach(source.vector[place], inbox);
-        self.expand_reach(source, place, reach, sink)
-    }
-
-    fn expand_reach(
-        &mut self,
-        source: Source<'_>,
-        place: usize,
-        reach: u32,
-        sink: &mut Successors,
-    ) -> usize {
-        let (_, environment, _) = self.parts(source.vector);
-        let mut count = 0;
-        for at in self.outcomes(reach, Cause::Own) {
-            let step = self.lists[at];
-            count += self.apply(source, place, step, environment, sink);
-        }
-        count
-    }
-
-    /// The messages that each node can receive: those in the network, and those that Byzantine nodes can
-    /// forge.
-    fn collect_inboxes(&mut self, source: Source<'_>) -> Vec<Vec<u32>> {
-        let (_, _, envelopes) = self.parts(source.vector);
-        let mut inboxes = std::mem::take(&mut self.fusion.scratch);
-        inboxes.resize_with(self.node_count, Vec::new);
-        inboxes.iter_mut().for_each(Vec::clear);
-        for envelope in envelopes {
-            let sent = *self.envelopes.get(*envelope);
-            if !self.blocks(source.cut, sent.from, sent.to) {
-                inboxes[sent.to].push(*envelope);
-            }
-        }
-        for byzantine in self.rules.byzantine {
-            let me = usize::try_from(byzantine.0).unwrap_or(usize::MAX);
-            let forgeries = self.forgeries(me, self.inbox(envelopes, me));
-            for (to, envelope) in &self.forgeries.get(forgeries).forged {
-                if !self.blocks(source.cut, me, *to) {
-                    inboxes[*to].push(*envelope);
-                }
-            }
-        }
-        if !self.rules.byzantine.is_empty() {
-            for inbox in &mut inboxes {
-                self.interner().sort(inbox);
-                inbox.dedup();
-            }
-        }
-        inboxes
-    }
-
-    /// The index of the reach of a node with this inbox.
-    fn reach(&mut self, node: u32, inbox: &[u32]) -> u32 {
-        let list = self.lists.put(inbox);
-        if let Some(known) = self.fusion.known.get(node, list) {
-            return known;
-        }
-        let found = self.find_reach(node, inbox);
-        let reach = short(self.fusion.reaches.len());
-        self.fusion.reaches.push(found);
-        self.fusion.known.insert(node, list, reach)
-    }
-
-    fn find_reach(&mut self, node: u32, inbox: &[u32]) -> Reach {
+    fn find_reach(&mut self, node: u32, inbox: &[u32]) -> u32 {
         let (mut nodes, mut distances) = (vec![node], vec![0]);
         let mut places: WordMap<u32> = WordMap::default();
         places.insert(u64::from(node), 0);
@@ -156,11 +52,11 @@ impl Space<'_> {
             let before = nodes[at];
             let mut possible: Vec<u32> = inbox
                 .iter()
-                .filter_map(|envelope| self.effective_delivery(before, *envelope))
+                .filter_map(|envelope| self.effective_step(before, Input::Message(*envelope)))
                 .collect();
-            possible.extend(self.own_steps(before).map(|at| self.lists[at]));
+            let own = self.own_steps(before);
+            possible.extend(&self.lists[own]);
             for step in possible {
-                self.count_forgery(step);
                 if self.is_visible(step) {
                     steps.push((short(at), step));
                     continue;
@@ -178,68 +74,53 @@ impl Space<'_> {
             }
             at += 1;
         }
-        Reach {
+        let reach = short(self.fusion.reaches.len());
+        self.fusion.reaches.push(Reach {
             nodes: nodes.into(),
+            steps: NONE,
             edges: edges.into(),
-            steps: steps.into(),
-        }
-    }
-
-    /// Counts a step that accepts a forged message.
-    fn count_forgery(&mut self, step: u32) {
-        if let (_, Input::Message(envelope)) = self.cause(step) {
-            let from = NodeId(self.envelopes.get(envelope).from as u64);
-            self.faults[3] += u64::from(self.rules.byzantine.contains(from));
-        }
+        });
+        let steps = self.needed_steps(reach, &steps);
+        self.fusion.reaches[reach as usize].steps = self.lists.put(&steps);
+        reach
     }
 
     fn is_visible(&self, step: u32) -> bool {
-        let Stepped {
-            sends, observation, ..
-        } = self.stepped(step);
-        sends != NONE || observation != NONE
+        !self.sent(step).is_empty() || self.stepped(step).observation != NONE
     }
 
-    /// The indices in `lists` of the distinct outcomes of a reach and a cause: steps, or nodes after a crash.
-    fn outcomes(&mut self, reach: u32, cause: Cause) -> Range<usize> {
-        if let Some(known) = self.fusion.outcomes.get(reach, cause.key()) {
-            return self.lists.indices(known);
-        }
-        let found = match cause {
-            Cause::Own => {
-                let steps = self.fusion.reaches[reach as usize].steps.clone();
-                self.needed_steps(reach, &steps)
-            }
-            Cause::Call(call) => {
-                let nodes = self.fusion.reaches[reach as usize].nodes.clone();
-                let mut steps = Vec::new();
-                for (at, node) in (0..).zip(&nodes) {
-                    if self.is_up(*node) {
-                        let step = self.step(*node, Input::Call(call));
-                        steps.extend(step.map(|step| (at, step)));
-                    }
-                }
-                self.needed_steps(reach, &steps)
-            }
-            Cause::Crash => {
-                let nodes = self.fusion.reaches[reach as usize].nodes.clone();
-                let mut left: Vec<u32> = nodes.iter().filter_map(|n| self.crashed(*n)).collect();
-                left.sort_unstable();
-                left.dedup();
-                left
-            }
-        };
-        let list = self.lists.put(&found);
-        self.fusion.outcomes.insert(reach, cause.key(), list);
-        self.lists.indices(list)
+    /// True if two steps send the same messages and emit the same events.
+    fn look_alike(&self, one: u32, other: u32) -> bool {
+        let covers = |one, other| (self.sent(other).iter()).all(|it| self.sent(one).contains(it));
+        self.stepped(one).observation == self.stepped(other).observation
+            && covers(one, other)
+            && covers(other, one)
+    }
+
+    /// The indices in `lists` of the fused steps of a reach on a call or a crash.
+    pub(super) fn outcomes(&mut self, reach: u32, input: Input) -> Range<usize> {
+        let known = self.fusion.outcomes.get(reach, input.key());
+        let steps = known.unwrap_or_else(|| {
+            let nodes = self.fusion.reaches[reach as usize].nodes.clone();
+            let steps = (0..)
+                .zip(nodes)
+                .filter_map(|(at, node)| Some((at, self.step(node, input)?)));
+            let steps: Vec<(u32, u32)> = steps.collect();
+            let steps = self.needed_steps(reach, &steps);
+            let steps = self.lists.put(&steps);
+            self.fusion.outcomes.insert(reach, input.key(), steps)
+        });
+        self.lists.indices(steps)
     }
 
     /// Of these steps, keeps those that need every invisible step before them, and one of each effect.
     fn needed_steps(&mut self, reach: u32, steps: &[(u32, u32)]) -> Vec<u32> {
         let mut kept: Vec<u32> = Vec::new();
         for (at, step) in steps {
-            let effect = self.stepped(*step);
-            let is_known = kept.iter().any(|other| self.stepped(*other) == effect);
+            let is_known = kept.iter().any(|other| {
+                self.stepped(*other).after == self.stepped(*step).after
+                    && self.look_alike(*other, *step)
+            });
             if !is_known && !self.could_follow(reach, *at, *step) {
                 kept.push(*step);
             }
@@ -250,11 +131,7 @@ impl Space<'_> {
     /// True if the last invisible step before `step` can as well follow it: then the same step is taken
     /// without it.
     fn could_follow(&mut self, reach: u32, at: u32, step: u32) -> bool {
-        let Stepped {
-            after,
-            sends,
-            observation,
-        } = self.stepped(step);
+        let after = self.stepped(step).after;
         let (node, input) = self.cause(step);
         let edges = &self.fusion.reaches[reach as usize].edges;
         let edges = edges.iter().filter(|(_, to, _)| *to == at);
@@ -264,10 +141,10 @@ impl Space<'_> {
             let Some(earlier) = self.step_like(node, input, before) else {
                 return false;
             };
-            let earlier = self.stepped(earlier);
-            if (earlier.sends, earlier.observation) != (sends, observation) {
+            if !self.look_alike(earlier, step) {
                 return false;
             }
+            let earlier = *self.stepped(earlier);
             if earlier.after == after {
                 return true;
             }
@@ -289,7 +166,7 @@ impl Space<'_> {
                 Input::Timer(short(at))
             }
             (Input::Boot(lost), (_, NodeStatus::Down(most))) if lost <= *most => input,
-            (Input::Timer(_) | Input::Boot(_), _) => return None,
+            (Input::Timer(_) | Input::Boot(_) | Input::Crash, _) => return None,
         };
         self.step(other, input)
     }

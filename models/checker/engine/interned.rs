@@ -106,10 +106,10 @@ impl Lists {
     }
 }
 
-impl Index<usize> for Lists {
-    type Output = u32;
+impl Index<Range<usize>> for Lists {
+    type Output = [u32];
 
-    fn index(&self, at: usize) -> &u32 {
-        &self.numbers[at]
+    fn index(&self, indices: Range<usize>) -> &[u32] {
+        &self.numbers[indices]
     }
 }

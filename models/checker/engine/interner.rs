@@ -279,7 +279,7 @@ impl<'w> Interner<'w> {
             byzantine: faults.byzantine,
 
             properties: self.world.properties.clone(),
-            drops_obsolete: self.world.obsolete.is_some(),
+            drops_obsolete: self.world.obsolete.is_some() && !self.world.is_recovering,
             steps: self.world.steps,
             in_persistent_sets: self.world.may_send.is_some(),
             has_boundary: self.world.boundary.is_some(),
@@ -299,9 +299,18 @@ impl<'w> Interner<'w> {
         }
     }
 
-    pub(super) fn node_facts(&mut self, node: u32) -> NodeFacts {
+    /// The content hash of a part.
+    pub(super) fn fingerprint(&self, kind: usize, part: u32) -> u64 {
+        match kind {
+            NODE => self.nodes.fingerprint(part),
+            ENVELOPE => self.envelopes.fingerprint(part),
+            _ => self.environments.fingerprint(part),
+        }
+    }
+
+    pub(super) fn status(&mut self, node: u32) -> NodeStatus {
         let content = self.nodes.get(node).content.clone();
-        let status = match content.status() {
+        match content.status() {
             Status::Up => {
                 let timers = content.timers().into_iter().map(|timer| SetTimer {
                     may_fire: self.world.may_fire(&timer),
@@ -313,26 +322,18 @@ impl<'w> Interner<'w> {
                 NodeStatus::Down(u32::try_from(unflushed).expect("few writes since a boot"))
             }
             Status::Byzantine => NodeStatus::Byzantine,
-        };
-        NodeFacts {
-            fingerprint: self.nodes.fingerprint(node),
-            status,
         }
     }
 
-    pub(super) fn envelope_facts(&self, envelope: u32) -> EnvelopeFacts {
+    /// The places of the sender and the receiver of a message.
+    pub(super) fn ends(&self, envelope: u32) -> [usize; 2] {
         let Sent { from, to, .. } = self.envelopes.get(envelope);
-        EnvelopeFacts {
-            fingerprint: self.envelopes.fingerprint(envelope),
-            from: *from,
-            to: *to,
-        }
+        [*from, *to]
     }
 
     pub(super) fn environment_facts(&self, number: u32) -> EnvironmentFacts {
         let environment = self.environment_content(number);
         EnvironmentFacts {
-            fingerprint: self.environments.fingerprint(number),
             clients: environment.clients.clone(),
             adversary: environment.adversary,
             has_failed: environment.failure.is_some(),
@@ -361,6 +362,14 @@ impl<'w> Interner<'w> {
             Input::Boot(lost) => NodeInput::Boot {
                 lost: lost as usize,
             },
+            Input::Crash => {
+                return Some(Effects {
+                    after: self.number_node(place, &content.crashed()?),
+                    sent: Vec::new(),
+                    timers: Vec::new(),
+                    observation: NONE,
+                });
+            }
         };
         let disk = self.world.faults.disk;
         let effect = self.world.machines[place].step(disk, me, content, &input)?;
@@ -380,11 +389,8 @@ impl<'w> Interner<'w> {
         })
     }
 
-    /// The node after a crash, if it was up.
-    pub(super) fn crashed(&mut self, node: u32) -> Option<u32> {
-        let Placed { place, content } = self.nodes.get(node);
-        let (place, down) = (*place, content.crashed()?);
-        Some(self.number_node(place, &down))
+    pub(super) fn place(&self, node: u32) -> usize {
+        self.nodes.get(node).place
     }
 
     pub(super) fn is_failure(&self, observation: u32) -> bool {
@@ -407,11 +413,11 @@ impl<'w> Interner<'w> {
         self.number_environment(next)
     }
 
-    /// The environment after a crash, if the budget allows one.
-    pub(super) fn after_crash(&mut self, environment: u32, place: usize) -> Option<u32> {
+    /// The environment after a crash that the budget allows.
+    pub(super) fn after_crash(&mut self, environment: u32, place: usize) -> u32 {
         let mut next = self.environment_content(environment).clone();
-        self.world.on_crash(&mut next, NodeId(place as u64))?;
-        Some(self.number_environment(next))
+        self.world.on_crash(&mut next, NodeId(place as u64));
+        self.number_environment(next)
     }
 
     /// The environments after each possible cut, or after the cut heals.
@@ -676,6 +682,7 @@ impl<'w> Interner<'w> {
             Input::Timer(timer) => named("fire", self.timers.get(timer)),
             Input::Boot(0) => "restart".to_owned(),
             Input::Boot(_) => "restart, writes lost".to_owned(),
+            Input::Crash => "crash".to_owned(),
         }
     }
 
@@ -711,11 +718,6 @@ pub(super) struct StateRef<'a> {
     pub(super) envelopes: &'a [u32],
 }
 
-pub(super) struct NodeFacts {
-    pub(super) fingerprint: u64,
-    pub(super) status: NodeStatus,
-}
-
 pub(super) enum NodeStatus {
     /// Up, with these timers set, in the order of their content.
     Up(Box<[SetTimer]>),
@@ -732,15 +734,8 @@ pub(super) struct SetTimer {
     pub(super) may_fire: bool,
 }
 
-pub(super) struct EnvelopeFacts {
-    pub(super) fingerprint: u64,
-    pub(super) from: usize,
-    pub(super) to: usize,
-}
-
 /// The facts about an environment: clients, adversary and history.
 pub(super) struct EnvironmentFacts {
-    pub(super) fingerprint: u64,
     pub(super) clients: Box<[Client]>,
     pub(super) adversary: Adversary,
     /// True after a failure. Nothing happens then.

@@ -5,7 +5,7 @@ use std::hint::select_unpredictable;
 
 use hashbrown::HashMap;
 
-use super::numbers::{low, mix};
+use super::numbers::{ODD, low, mix};
 
 /// Hashes a word by one multiplication.
 #[derive(Default)]
@@ -37,6 +37,11 @@ pub(super) fn scale(hash: u64, len: usize) -> usize {
     low((u128::from(hash) * len as u128) >> 64) as usize
 }
 
+/// Tells the compiler that a branch is rare.
+#[cold]
+#[inline]
+fn rarely() {}
+
 /// Keys with their values, the newest first. Zero stands for no key.
 #[derive(Clone, Copy)]
 struct Bucket<V, const WAYS: usize>([u64; WAYS], [V; WAYS]);
@@ -50,7 +55,8 @@ impl<V: Copy + Default, const WAYS: usize> Bucket<V, WAYS> {
     #[inline]
     fn get(&self, key: u64) -> Option<V> {
         let found = |found, at| select_unpredictable(self.0[at] == key, at, found);
-        self.1.get((0..WAYS).fold(WAYS, found)).copied()
+        let at = (1..WAYS).fold(0, found);
+        (self.0[at] == key).then_some(self.1[at])
     }
 
     /// Adds an entry. A full bucket forgets its oldest one.
@@ -92,14 +98,23 @@ impl Default for Memo {
 
 impl Memo {
     #[inline]
+    fn home(&self, key: u64) -> usize {
+        scale(key.wrapping_mul(ODD), self.lines.len())
+    }
+
+    #[inline]
     pub(super) fn get(&self, a: u32, b: u32) -> Option<u32> {
         let key = !pair(a, b);
-        let mut at = scale(mix(0, key), self.lines.len());
+        let mut at = self.home(key);
         loop {
             let Line(bucket) = &self.lines[at];
             let found = bucket.get(key);
-            if found.is_some() || !bucket.is_full() {
+            if found.is_some() {
                 return found;
+            }
+            rarely();
+            if !bucket.is_full() {
+                return None;
             }
             at = (at + 1) & (self.lines.len() - 1);
         }
@@ -119,7 +134,7 @@ impl Memo {
     }
 
     fn put(&mut self, key: u64, value: u32) {
-        let mut at = scale(mix(0, key), self.lines.len());
+        let mut at = self.home(key);
         while self.lines[at].0.is_full() {
             at = (at + 1) & (self.lines.len() - 1);
         }
@@ -130,73 +145,75 @@ impl Memo {
 /// A map from pairs of numbers to truth values. It has two bits for each pair, as far as the second number is small.
 #[derive(Default)]
 pub(super) struct Relation {
-    bits: Vec<u8>,
-    /// Pairs in a row of `bits`.
+    words: Vec<u64>,
+    /// Words in a row.
     width: usize,
     rest: Memo,
 }
 
 impl Relation {
-    const WIDTH_MAX: usize = 1 << 13;
+    const WIDTH_MAX: usize = 256;
 
     #[inline]
     pub(super) fn get(&self, a: u32, b: u32) -> Option<bool> {
-        if self.width <= b as usize {
-            return self.get_rest(a, b);
+        let column = b as usize / 32;
+        if self.width <= column {
+            rarely();
+            return self.rest.get(a, b).map(|value| value != 0);
         }
-        let bits = self.bits.get((a as usize * self.width + b as usize) / 4)? >> (b % 4 * 2);
-        (bits & 1 != 0).then_some(bits & 2 != 0)
-    }
-
-    #[cold]
-    fn get_rest(&self, a: u32, b: u32) -> Option<bool> {
-        self.rest.get(a, b).map(|value| value != 0)
+        let bits = self.words.get(a as usize * self.width + column)? >> (b % 32 * 2);
+        (bits & 2 != 0).then_some(bits & 1 != 0)
     }
 
     /// Adds a new pair, and returns the value.
     pub(super) fn insert(&mut self, a: u32, b: u32, value: bool) -> bool {
-        let width = (b as usize + 1).next_power_of_two().max(64);
-        if Self::WIDTH_MAX < width {
+        let column = b as usize / 32;
+        if Self::WIDTH_MAX <= column {
             return self.rest.insert(a, b, value.into()) != 0;
         }
-        if self.width < width {
-            for row in std::mem::take(&mut self.bits).chunks((self.width / 4).max(1)) {
-                self.bits.extend(row);
-                self.bits
-                    .resize(self.bits.len().next_multiple_of(width / 4), 0);
+        if self.width <= column {
+            let width = (column + 1).next_power_of_two();
+            for row in std::mem::take(&mut self.words).chunks(self.width.max(1)) {
+                self.words.extend(row);
+                (self.words).resize(self.words.len().next_multiple_of(width), 0);
             }
             self.width = width;
         }
-        let at = (a as usize * self.width + b as usize) / 4;
-        self.bits.resize(self.bits.len().max(at + 1), 0);
-        self.bits[at] |= (1 + 2 * u8::from(value)) << (b % 4 * 2);
+        let at = a as usize * self.width + column;
+        self.words.resize(self.words.len().max(at + 1), 0);
+        self.words[at] |= (2 + u64::from(value)) << (b % 32 * 2);
         value
     }
 }
 
 const WAYS: usize = 4;
-/// The size of a cache at most, in bytes.
-const CACHE_MAX: usize = 1 << 27;
 
 /// A map by hashes that forgets its oldest entries: it bounds the memory, and changes no result.
 pub(super) struct Cache<V = ()> {
     buckets: Vec<Bucket<V, WAYS>>,
     /// Insertions since it last grew.
     inserted: usize,
+    bytes_max: usize,
 }
 
 impl<V: Copy + Default> Default for Cache<V> {
     fn default() -> Self {
-        Self::new(256)
+        Self::new(256, 1 << 27)
     }
 }
 
 impl<V: Copy + Default> Cache<V> {
-    fn new(buckets: usize) -> Self {
+    fn new(buckets: usize, bytes_max: usize) -> Self {
         Self {
             buckets: vec![Bucket::new(); buckets],
             inserted: 0,
+            bytes_max,
         }
+    }
+
+    /// A cache that stays in that of the processor, for results that cost little more than a miss there.
+    pub(super) fn small() -> Self {
+        Self::new(256, 1 << 18)
     }
 
     #[inline]
@@ -214,9 +231,10 @@ impl<V: Copy + Default> Cache<V> {
 
     pub(super) fn insert(&mut self, hash: u64, value: V) -> V {
         self.inserted += 1;
-        if self.buckets.len() * WAYS < self.inserted && size_of_val(&*self.buckets) * 2 <= CACHE_MAX
+        if self.buckets.len() * WAYS < self.inserted
+            && size_of_val(&*self.buckets) * 2 <= self.bytes_max
         {
-            let old = std::mem::replace(self, Self::new(self.buckets.len() * 2));
+            let old = std::mem::replace(self, Self::new(self.buckets.len() * 2, self.bytes_max));
             for (hash, value) in old.buckets.into_iter().flat_map(Bucket::entries) {
                 self.put(hash, value);
             }

@@ -1,5 +1,6 @@
 //! Inputs, actions and kinds of parts, in the numbers of the engine.
 
+use quorate_machine::NodeSet;
 use serde::{Deserialize, Serialize};
 
 /// A state: the numbers of the nodes in order, of the environment, and of the messages in the order of their content.
@@ -8,7 +9,7 @@ pub(super) type StateVector = [u32];
 /// The sum of the fingerprints of the parts of a state.
 pub(super) type Fingerprint = u128;
 
-const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
+pub(super) const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[expect(clippy::cast_possible_truncation, reason = "the lower half")]
 pub(super) fn low(fingerprint: Fingerprint) -> u64 {
@@ -34,6 +35,13 @@ pub(super) fn bits(mut set: u64) -> impl Iterator<Item = usize> {
         set &= set.checked_sub(1)?;
         Some(at)
     })
+}
+
+/// The places of these nodes, in a world of `count`.
+#[inline]
+pub(super) fn places(nodes: NodeSet, count: usize) -> impl Iterator<Item = usize> {
+    let ids = nodes.intersection(NodeSet::first(count)).iter();
+    ids.filter_map(|id| usize::try_from(id.0).ok())
 }
 
 /// The hash of a list of numbers.
@@ -71,6 +79,8 @@ pub(super) enum Input {
     Timer(u32),
     /// The node restarts, and this number of the last writes is lost.
     Boot(u32),
+    /// The node crashes.
+    Crash,
 }
 
 impl Input {
@@ -80,6 +90,7 @@ impl Input {
             Self::Call(call) => 1 << 30 | call,
             Self::Timer(timer) => 2 << 30 | timer,
             Self::Boot(lost) => 3 << 30 | lost,
+            Self::Crash => u32::MAX,
         }
     }
 }

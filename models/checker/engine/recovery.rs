@@ -15,7 +15,7 @@ use quorate_machine::{NodeId, NodeSet};
 use super::interner::NodeStatus;
 use super::memo::{Cache, pair};
 use super::numbers::{
-    ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, low, mix, short,
+    ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, low, mix, places, short,
 };
 use super::space::Space;
 use super::symmetry::Symmetry;
@@ -24,12 +24,23 @@ use crate::recovery::{Attempts, DELIVERIES_MAX};
 use crate::state::{Client, Parts};
 use crate::world::AnyWorld;
 
-/// The space of recoveries, which leave the bounds of the world, and the state from which the next ones start.
+/// The space of recoveries, which leave the bounds of the world.
 pub(super) struct Recovering<'w> {
     space: Space<'w>,
     /// The numbers of the parts of the searched space, by permutation and kind, or [`NONE`].
     imported: Vec<[Vec<u32>; KINDS]>,
+    /// Buffers: a start, the messages to one node, and the fingerprint of each node with those to it.
     start: Vec<u32>,
+    inbox: Vec<u32>,
+    keys: Vec<u64>,
+}
+
+/// The start of a recovery: a permutation of a searched state.
+pub(super) struct Start<'a, 'w> {
+    pub(super) searched: &'a Space<'w>,
+    pub(super) symmetry: &'a mut Symmetry,
+    pub(super) permutation: u32,
+    pub(super) vector: &'a StateVector,
 }
 
 impl<'w> Recovering<'w> {
@@ -38,56 +49,73 @@ impl<'w> Recovering<'w> {
             space: Space::new(world.recovering()),
             imported: Vec::new(),
             start: Vec::new(),
+            inbox: Vec::new(),
+            keys: vec![0; world.len()],
         }
     }
 
-    /// Makes a permutation of a searched state the start.
-    pub(super) fn import(
+    /// The number of the image of a part of the searched space.
+    #[inline]
+    fn import(&mut self, start: &mut Start<'_, '_>, kind: usize, part: u32) -> u32 {
+        let known = self.imported.get(start.permutation as usize);
+        match known.and_then(|known| known[kind].get(part as usize)) {
+            Some(&number) if number != NONE => number,
+            Some(_) | None => self.first_import(start, kind, part),
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn first_import(&mut self, start: &mut Start<'_, '_>, kind: usize, part: u32) -> u32 {
+        let (searched, index) = (start.searched, start.permutation);
+        let hash =
+            (kind == NODE).then(|| low(start.symmetry.image_of(searched, index, NODE, &[part])));
+        let permutation = start.symmetry.permutation(index);
+        let number = self
+            .space
+            .import(searched, kind, part, permutation, hash.unwrap_or(0));
+        let len = self.imported.len().max(index as usize + 1);
+        self.imported.resize_with(len, Default::default);
+        let known = &mut self.imported[index as usize][kind];
+        known.resize(searched.count(kind), NONE);
+        known[part as usize] = number;
+        number
+    }
+
+    /// Passes on the steps that the messages of a start cause at the node that is at `place` in the searched state, unless
+    /// they have no effect. Returns the node, which has crashed if all do.
+    fn arrive(
         &mut self,
-        searched: &Space<'_>,
-        symmetry: &mut Symmetry,
-        index: u32,
-        vector: &StateVector,
-    ) {
-        if self.imported.len() <= index as usize {
-            self.imported
-                .resize_with(index as usize + 1, Default::default);
-        }
-        let (nodes, environment, envelopes) = searched.parts(vector);
-        self.start.clear();
-        for (kind, parts) in [
-            (NODE, nodes),
-            (ENVIRONMENT, &[environment]),
-            (ENVELOPE, envelopes),
-        ] {
-            let known = &mut self.imported[index as usize][kind];
-            if known.len() < searched.count(kind) {
-                known.resize(searched.count(kind), NONE);
+        start: &mut Start<'_, '_>,
+        place: usize,
+        plan: &Plan,
+        mut take: impl FnMut(u32),
+    ) -> u32 {
+        self.inbox.clear();
+        for envelope in start.searched.parts(start.vector).2 {
+            if start.searched.receiver(*envelope) == place {
+                let image = self.import(start, ENVELOPE, *envelope);
+                self.inbox.push(image);
             }
-            self.start.extend(parts.iter().map(|part| {
-                let number = &mut known[*part as usize];
-                if *number == NONE {
-                    let hash = if kind == NODE {
-                        low(symmetry.image_of(searched, index, NODE, &[*part]))
-                    } else {
-                        0
-                    };
-                    *number =
-                        self.space
-                            .import(searched, kind, *part, symmetry.permutation(index), hash);
+        }
+        let mut node = self.import(start, NODE, start.vector[place]);
+        let space = &mut self.space;
+        if plan.restarts
+            && let Some(crash) = space.step(node, Input::Crash)
+        {
+            node = space.stepped(crash).after;
+        }
+        if !self.inbox.is_empty() {
+            space.interner.sort(&mut self.inbox);
+            let mut now = restart(space, node).map_or(node, |step| space.stepped(step).after);
+            for envelope in &self.inbox {
+                if let Some(step) = space.busy_delivery(now, *envelope) {
+                    now = space.stepped(step).after;
+                    take(step);
                 }
-                *number
-            }));
-        }
-        if let Some(permutation) = symmetry.permutation(index) {
-            for (id, node) in (0..).map(NodeId).zip(nodes) {
-                let place = usize::try_from(permutation.node(id).0).expect("a node of this world");
-                self.start[place] = self.imported[index as usize][NODE][*node as usize];
             }
-            self.space
-                .interner()
-                .sort(&mut self.start[nodes.len() + 1..]);
         }
+        node
     }
 }
 
@@ -104,8 +132,10 @@ pub(super) struct Recoveries<'w> {
     schedule: Schedule<'w>,
     /// The places that the recovery has passed, with the cost up to each.
     path: Vec<(u64, u64)>,
-    /// The steps that the messages of the start cause, each with its node.
-    arrivals: Vec<(usize, u32)>,
+    /// The steps that the messages of the start cause.
+    arrivals: Vec<u32>,
+    /// The hash of a node and of those steps, by the fingerprint of a searched node, the messages to it and the permutation.
+    arrivals_of: Cache<u64>,
 }
 
 /// The part of the environment that the goal looks at.
@@ -159,51 +189,89 @@ impl<'w> Recoveries<'w> {
             schedule,
             path: Vec::new(),
             arrivals: Vec::new(),
+            arrivals_of: Cache::small(),
         }
     }
 
     /// True if the recovery in which the messages of the start arrive succeeds; if there are none, that with each
     /// further failure, too.
-    pub(super) fn succeed(&mut self, recovering: &mut Recovering<'_>) -> bool {
-        let Recovering { space, start, .. } = recovering;
-        let (_, environment, envelopes) = space.parts(start);
-        if space.has_failed(environment) {
+    pub(super) fn succeed(
+        &mut self,
+        recovering: &mut Recovering<'_>,
+        start: &mut Start<'_, '_>,
+    ) -> bool {
+        let (searched, plan) = (start.searched, &self.property.plan);
+        let (nodes, environment, envelopes) = searched.parts(start.vector);
+        if searched.has_failed(environment) {
             return false;
         }
-        self.schedule.reset(space, start);
-        let mut hash = self.schedule.hash();
+        let environment = recovering.import(start, ENVIRONMENT, environment);
+        let history = if plan.has_history {
+            environment
+        } else {
+            recovering.space.clients_of(environment)
+        };
+        let keys = &mut recovering.keys[..nodes.len()];
+        for (key, node) in keys.iter_mut().zip(nodes) {
+            *key = mix(
+                low(searched.nodes.fingerprint(*node)),
+                start.permutation.into(),
+            );
+        }
+        for envelope in envelopes {
+            let key = &mut keys[searched.receiver(*envelope)];
+            *key = key.wrapping_add(low(searched.envelopes.get(*envelope).fingerprint));
+        }
+        let mut hash = mix(0, history.into());
+        for (place, node) in nodes.iter().enumerate() {
+            let key = recovering.keys[place];
+            hash = hash.wrapping_add(self.arrivals_of.get(key).unwrap_or_else(|| {
+                let mut steps = mix(0, searched.is_up(*node).into());
+                let node =
+                    recovering.arrive(start, place, plan, |step| steps = mix(steps, step.into()));
+                self.arrivals_of
+                    .insert(key, mix(mix(steps, node.into()), 0))
+            }));
+        }
+        self.remembering(hash, |this| this.run(recovering, start, environment))
+    }
+
+    /// The same, of a start that is not remembered.
+    #[inline(never)]
+    fn run(
+        &mut self,
+        recovering: &mut Recovering<'_>,
+        start: &mut Start<'_, '_>,
+        environment: u32,
+    ) -> bool {
+        let (count, plan) = (start.searched.node_count, &self.property.plan);
         self.arrivals.clear();
-        if !envelopes.is_empty() {
-            // Messages without effect are left out.
-            let nodes = &mut self.schedule.nodes;
-            for node in nodes.iter_mut() {
-                *node = restart(space, *node).map_or(*node, |step| space.stepped(step).after);
-            }
-            for envelope in envelopes {
-                let to = space.receiver(*envelope);
-                if let Some(step) = space.busy_delivery(nodes[to], *envelope) {
-                    nodes[to] = space.stepped(step).after;
-                    hash = mix(hash, step.into());
-                    self.arrivals.push((to, step));
-                }
+        recovering.start.resize(count + 1, 0);
+        recovering.start[count] = environment;
+        for place in 0..count {
+            let node = recovering.import(start, NODE, start.vector[place]);
+            recovering.start[recovering.space.interner.place(node)] = node;
+            if count + 1 < start.vector.len() {
+                recovering.arrive(start, place, plan, |step| self.arrivals.push(step));
             }
         }
+        let Recovering { space, start, .. } = recovering;
+        self.arrivals.sort_by_key(|step| space.stepped(*step).place);
         let failures = if self.arrivals.is_empty() {
-            &self.property.plan.failures[..]
+            &plan.failures[..]
         } else {
             &[]
         };
-        self.remembering(hash, |this| {
-            [NodeSet::EMPTY].iter().chain(failures).all(|failed| {
-                this.schedule.reset(space, start);
-                this.schedule.crash(space, *failed);
-                this.schedule.begin(space, *failed);
-                for (place, step) in &this.arrivals {
-                    this.schedule.apply(space, *place, *step);
-                }
-                this.path.clear();
-                this.follow(space)
-            })
+        [NodeSet::EMPTY].iter().chain(failures).all(|failed| {
+            self.schedule.reset(space, start);
+            self.schedule.crash(space, *failed);
+            self.schedule.begin(space, *failed);
+            for step in &self.arrivals {
+                self.schedule
+                    .apply(space, space.stepped(*step).place as usize, *step);
+            }
+            self.path.clear();
+            self.follow(space)
         })
     }
 
@@ -266,7 +334,7 @@ impl<'w> Recoveries<'w> {
         self.remembering(self.schedule.hash(), |this| {
             let (schedule, call) = (&mut this.schedule, space.probe_number(probe));
             schedule.begin(space, NodeSet::first(schedule.nodes.len()));
-            for place in places(probe.contacts) {
+            for place in places(probe.contacts, space.node_count) {
                 if schedule.history == WAITING {
                     schedule.step(space, place, Input::Call(call));
                     if !schedule.settle(space) {
@@ -277,10 +345,6 @@ impl<'w> Recoveries<'w> {
             this.follow(space)
         })
     }
-}
-
-fn places(nodes: NodeSet) -> impl Iterator<Item = usize> {
-    nodes.iter().filter_map(|node| usize::try_from(node.0).ok())
 }
 
 /// The step in which a node restarts, if it is down.
@@ -309,11 +373,11 @@ impl Schedule<'_> {
 
     /// Lets those of the `failing` nodes crash that run.
     fn crash(&mut self, space: &mut Space<'_>, failing: NodeSet) {
-        for place in places(failing) {
-            let Some(crashed) = space.crashed(self.nodes[place]) else {
+        for place in places(failing, space.node_count) {
+            let Some(crash) = space.step(self.nodes[place], Input::Crash) else {
                 continue;
             };
-            self.nodes[place] = crashed;
+            self.nodes[place] = space.stepped(crash).after;
             match &mut self.history {
                 History::Clients(clients) => *clients = space.clients_after_crash(*clients, place),
                 History::Environment(environment) => {
@@ -332,7 +396,7 @@ impl Schedule<'_> {
         for place in 0..self.nodes.len() {
             for timer in space.timers(self.nodes[place]) {
                 self.due.push((
-                    space.interner().delay(place, timer.number),
+                    space.interner.delay(place, timer.number),
                     short(place),
                     timer.number,
                 ));
@@ -361,7 +425,7 @@ impl Schedule<'_> {
 
     fn reaches(&mut self, space: &Space<'_>, goal: &Condition) -> bool {
         let (interner, until) = (
-            space.interner(),
+            &space.interner,
             self.plan
                 .probe
                 .as_ref()
@@ -409,11 +473,11 @@ impl Schedule<'_> {
 
     /// Applies a step. All its messages are sent, even those that were sent before.
     fn apply(&mut self, space: &mut Space<'_>, place: usize, step: u32) {
-        let stepped = space.stepped(step);
+        let stepped = *space.stepped(step);
         self.nodes[place] = stepped.after;
         let observation = stepped.observation;
         if observation != NONE {
-            self.failed |= space.interner().is_failure(observation);
+            self.failed |= space.interner.is_failure(observation);
             match &mut self.history {
                 History::Clients(clients) => {
                     *clients = space.clients_after_observation(*clients, observation);
@@ -422,7 +486,7 @@ impl Schedule<'_> {
                     *environment = space.after_observation(*environment, observation);
                 }
                 History::Probe { is_served } => {
-                    let mut events = space.interner().events(observation).iter();
+                    let mut events = space.interner.events(observation).iter();
                     *is_served |=
                         (self.plan.probe.as_ref()).is_some_and(|probe| events.any(&*probe.serves));
                 }
@@ -442,7 +506,7 @@ impl Schedule<'_> {
         }
         for timer in set {
             self.due
-                .push((space.interner().delay(place, *timer), short(place), *timer));
+                .push((space.interner.delay(place, *timer), short(place), *timer));
         }
     }
 
@@ -477,13 +541,8 @@ impl Schedule<'_> {
         let mut idle = (space.clients(clients).iter().enumerate())
             .filter(|(client, at)| at.waiting.is_none() && at.next < space.rules.scripts[*client]);
         let (client, call, place) = idle.find_map(|(client, at)| {
-            let runs = |place: &usize| {
-                self.nodes
-                    .get(*place)
-                    .is_some_and(|node| space.is_up(*node))
-            };
-            let contacts = places(space.rules.contacts[client])
-                .filter(runs)
+            let contacts = places(space.rules.contacts[client], space.node_count)
+                .filter(|place| space.is_up(self.nodes[*place]))
                 .map(|at| NodeId(at as u64));
             let node = self.attempts.choose(client, *at, contacts.collect())?;
             Some((
@@ -493,7 +552,9 @@ impl Schedule<'_> {
             ))
         })?;
         self.history = if let History::Environment(environment) = self.history {
-            History::Environment(space.after_call(environment, u32::try_from(client).ok()?, place))
+            History::Environment(
+                space.after_action(environment, Space::action(Some(short(client)), place)),
+            )
         } else {
             History::Clients(space.clients_after_call(clients, client, place))
         };

@@ -1,10 +1,10 @@
 //! Shortest traces, found backwards through the levels.
 //!
-//! Of the states that decide a property, and of the predecessors of each state, the one with the least key is
-//! taken. So a trace depends on the world alone, not on the order in which states were visited.
+//! Of the states that decide a property, and of the predecessors of each state, the one with the least canonical
+//! fingerprint is taken. So a trace depends on the world alone, not on the order in which states were visited.
 
 use super::level::Level;
-use super::numbers::{StateVector, low};
+use super::numbers::{Fingerprint, StateVector, low};
 use super::search::Search;
 
 use super::successors::Successors;
@@ -71,6 +71,12 @@ impl Search<'_> {
         Ok(Some(path))
     }
 
+    /// The canonical fingerprint of a state.
+    fn key(&mut self, vector: &StateVector) -> Fingerprint {
+        let fingerprint = self.space.fingerprint(vector);
+        self.symmetry.canonical(&self.space, vector, fingerprint).0
+    }
+
     fn predecessor(
         &mut self,
         level: &Level,
@@ -89,10 +95,11 @@ impl Search<'_> {
                 .count()
                 <= 1
         };
+        let mut batch = Successors::default();
         self.least(level, is_near, |this, vector| {
-            let mut batch = Successors::default();
-            this.space.expand(vector, &mut batch);
-            let vectors = batch.build_all(&this.space, vector);
+            batch.vectors.clear();
+            this.space.expand([vector], &mut batch);
+            let vectors = &batch.vectors;
             (0..vectors.len()).any(|at| this.key(vectors.get(at).0) == key)
         })
     }
@@ -102,7 +109,7 @@ impl Search<'_> {
         &mut self,
         level: &Level,
         cheap: impl Fn(&Self, &StateVector) -> bool,
-        costly: impl Fn(&mut Self, &StateVector) -> bool,
+        mut costly: impl FnMut(&mut Self, &StateVector) -> bool,
     ) -> Result<Option<Vec<u32>>, String> {
         let mut least: Option<(u64, Vec<u32>)> = None;
         for chunk in level.chunks() {

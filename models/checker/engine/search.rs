@@ -6,8 +6,8 @@ use hashbrown::HashTable;
 
 use super::evaluator::Evaluator;
 use super::level::{Chunk, Level};
-use super::memo::{Cache, scale};
-use super::numbers::{Fingerprint, StateVector, bits, low, short};
+use super::memo::Cache;
+use super::numbers::{NONE, bits, low, short};
 use super::outcome::{Options, Tally};
 use super::space::Space;
 use super::state_vectors::StateVectors;
@@ -16,23 +16,18 @@ use super::symmetry::Symmetry;
 use super::table::Table;
 use crate::world::AnyWorld;
 
-const RECENT: usize = 1 << 14;
-
 pub(super) struct Search<'w> {
     pub(super) space: Space<'w>,
     pub(super) symmetry: Symmetry,
     pub(super) evaluator: Evaluator<'w>,
-    /// The keys of visited states. The key of a state is its canonical fingerprint.
+    /// The keys of visited states. All permutations of a state have the same.
     pub(super) table: Arc<Table>,
     /// The visited states themselves instead, and the index of each by its key.
     pub(super) exact: Option<(StateVectors, HashTable<u32>)>,
     /// Whether states are within the boundary.
     within: Cache<bool>,
-    successors: Successors,
-    /// Recent fingerprints: the lower half of each, at a place by the upper half. Empty if every successor counts.
-    recent: Vec<u64>,
     /// Successors that wait to be looked up.
-    pub(super) batch: StateVectors,
+    pub(super) batch: Successors,
     pub(super) level: Level,
     pub(super) next: Level,
     /// The expanded states, level by level, if they are kept for a trace.
@@ -42,27 +37,30 @@ pub(super) struct Search<'w> {
     pub(super) tally: Tally,
 }
 
+/// An empty batch. States that are cut off are counted each time.
+fn batch(is_exact: bool, space: &Space<'_>) -> Successors {
+    if is_exact || space.rules.has_boundary {
+        Successors::default()
+    } else {
+        Successors::without_recent()
+    }
+}
+
 impl<'w> Search<'w> {
     /// A search without states, by one of so many threads.
     pub(super) fn new(world: &'w AnyWorld, options: Options, threads: usize) -> Self {
-        let space = Space::new(world);
+        let mut space = Space::new(world);
+        space.is_exact = options.exact;
+        let mut symmetry = Symmetry::new(world.len(), &world.symmetric);
+        space.orbits = symmetry.orbits();
         let room = options.memory.unwrap_or(256_000_000) / threads / 2;
         Self {
-            symmetry: Symmetry::new(world.len(), &world.symmetric),
+            symmetry,
             evaluator: Evaluator::new(world, options.exact),
             table: Arc::default(),
             exact: options.exact.then(Default::default),
             within: Cache::default(),
-            successors: Successors::default(),
-            recent: vec![
-                0;
-                if options.exact || space.rules.has_boundary {
-                    0
-                } else {
-                    RECENT
-                }
-            ],
-            batch: StateVectors::default(),
+            batch: batch(options.exact, &space),
             level: Level::new(room),
             next: Level::new(room),
             expanded: None,
@@ -76,73 +74,38 @@ impl<'w> Search<'w> {
     pub(super) fn begin(&mut self) {
         let (vector, fingerprint) = self.space.initial();
         self.tally.generated = 1;
-        self.batch.push(&vector, fingerprint);
+        self.batch.vectors.push(&vector, fingerprint, NONE);
         self.identify();
     }
 
     /// Makes the successors of these states the batch.
     pub(super) fn expand(&mut self, chunk: &Chunk) {
-        let sources: Vec<&StateVector> = chunk.vectors().collect();
-        self.successors.clear();
-        for (at, vector) in (0..).zip(&sources) {
-            self.successors.source = at;
-            self.tally.generated += self.space.expand(vector, &mut self.successors);
-        }
-        // Without a branch on what is read, so that cache misses overlap.
-        for (first, fingerprints) in (0..)
-            .step_by(64)
-            .zip(self.successors.fingerprints.chunks(64))
-        {
-            let mut fresh = 0_u64;
-            for (at, fingerprint) in fingerprints.iter().enumerate() {
-                let slot = self.recent.get_mut(scale(low(fingerprint >> 64), RECENT));
-                fresh |= u64::from(slot.is_none_or(|slot| {
-                    std::mem::replace(slot, low(*fingerprint)) != low(*fingerprint)
-                })) << at;
-            }
-            bits(fresh).for_each(|at| {
-                self.successors
-                    .build(&self.space, &sources, first + at, &mut self.batch);
-            });
-        }
+        self.tally.generated += self.space.expand(chunk.vectors(), &mut self.batch);
         if let Some([.., last]) = self.expanded.as_deref_mut() {
             chunk.vectors().for_each(|vector| last.push(vector));
         }
         self.identify();
     }
 
-    pub(super) fn key(&mut self, vector: &StateVector) -> Fingerprint {
-        self.symmetry
-            .canonical(&self.space, vector, self.space.fingerprint(vector))
-            .0
-    }
-
     /// Replaces the fingerprints of the batch by keys, and cuts off the states outside the boundary.
     fn identify(&mut self) {
-        let vectors = &mut self.batch;
-        if !self.symmetry.is_trivial() {
-            for at in 0..vectors.len() {
-                let (vector, fingerprint) = vectors.get(at);
-                vectors.fingerprints[at] =
-                    self.symmetry.canonical(&self.space, vector, fingerprint).0;
-            }
-        }
+        let vectors = &mut self.batch.vectors;
+        self.symmetry.identify(&self.space, vectors);
         if self.space.rules.has_boundary {
-            vectors.retain(|vector, key| {
+            let outside = vectors.extract(|vector, key| {
                 let known = self.within.get(low(key)).filter(|_| self.exact.is_none());
-                let is_within = known.unwrap_or_else(|| {
+                !known.unwrap_or_else(|| {
                     self.within
                         .insert(low(key), self.space.is_within_boundary(vector))
-                });
-                self.tally.cut_off += usize::from(!is_within);
-                is_within
+                })
             });
+            self.tally.cut_off += outside.len();
         }
     }
 
     /// Looks the batch up, keeps its new states, and empties it.
     pub(super) fn visit(&mut self) {
-        let mut vectors = std::mem::take(&mut self.batch);
+        let mut vectors = std::mem::take(&mut self.batch.vectors);
         let new = match &mut self.exact {
             None => self.table.insert(&vectors.fingerprints),
             Some((visited, numbers)) => (0..vectors.len())
@@ -156,7 +119,7 @@ impl<'w> Search<'w> {
                         numbers.insert_unique(low(key), short(visited.len()), |at| {
                             low(visited.fingerprints[*at as usize])
                         });
-                        visited.push(&image, key);
+                        visited.push(&image, key, NONE);
                     }
                     is_new
                 })
@@ -164,7 +127,7 @@ impl<'w> Search<'w> {
         };
         self.keep(&vectors, &new);
         vectors.clear();
-        self.batch = vectors;
+        self.batch.vectors = vectors;
     }
 
     /// Evaluates the properties in the states at these indices, and adds them to the next level.
@@ -210,7 +173,7 @@ impl<'w> Search<'w> {
         self.space.take_single_steps();
         self.evaluator.ask(0);
         (self.table, self.exact, self.expanded) = (Arc::default(), None, Some(Vec::new()));
-        self.recent.fill(0);
+        self.batch = batch(false, &self.space);
         self.tally.depth = 0;
         self.begin();
         self.visit();

@@ -20,11 +20,12 @@ use super::interned::{Interned, Lists};
 use super::interner::{
     Effects, EnvironmentFacts, Interner, NodeStatus, Rules, SetTimer, StateNumbers, StateRef, Steps,
 };
-use super::memo::{Memo, Relation};
+use super::memo::{Memo, Relation, WordMap};
 use super::numbers::{
-    ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, StateVector, hash_all, short,
-    widen,
+    ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, StateVector, hash_all, low,
+    short, widen,
 };
+use super::orbits::Orbits;
 
 use crate::permutation::Permutation;
 use crate::property::Probe;
@@ -51,28 +52,28 @@ pub(super) fn each_part(
 }
 
 /// Marks a step that changes nothing: neither the node, nor messages, nor events.
-pub(super) const STUTTERS: u32 = 1 << 31;
+const STUTTERS: u32 = 1 << 31;
 
 /// Marks such a step if it sets no timer either.
 const IDLE: u32 = 1 << 30;
 
+/// Marks a message that is obsolete for its sender as soon as it is sent.
+pub(super) const DONE_WITH: u32 = 1 << 31;
+
 /// A node, with memos that are empty until they are needed.
 pub(super) struct NodeEntry {
     pub(super) status: NodeStatus,
-    /// The node after a crash, or [`NONE`].
-    pub(super) crashed: u32,
-    /// The list of its steps that need no message and no call, or [`NONE`].
-    pub(super) own_steps: u32,
     /// The nodes to which it may yet send something new.
     may_send: Option<NodeSet>,
 }
 
-/// The ends of a message.
+/// The facts about a message that expansions read.
 #[derive(Clone, Copy)]
 pub(super) struct EnvelopeEntry {
-    pub(super) from: usize,
-    pub(super) to: usize,
-    /// The count of expansions when it was last in the network of the expanded state.
+    pub(super) fingerprint: Fingerprint,
+    from: u32,
+    to: u32,
+    /// The clock when a state that has it was last expanded.
     pub(super) seen: u64,
 }
 
@@ -83,36 +84,29 @@ pub(super) enum Origin {
     Initial,
     /// A step.
     Step(u32),
-    /// The crash of a node.
-    Crash(u32),
     /// Forged messages.
     Forged(u32),
     /// The previous environment, and the step whose events it observed.
     AfterObservation(u32, u32),
-    /// The previous environment, a client, and the node that it called.
-    AfterCall(u32, u32, u32),
-    /// The previous environment, and the node that crashed.
-    AfterCrash(u32, u32),
+    /// The previous environment, and the key of a call or a crash.
+    AfterAction(u32, u32),
     /// The environment before a cut began or healed.
     AfterCut(u32),
 }
 
-/// The result of a step.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stepped {
+/// The facts about a step that searches and recoveries read often.
+#[derive(Clone, Copy)]
+#[repr(align(32))]
+pub(super) struct StepEntry {
     /// The node after the step.
     pub(super) after: u32,
-    /// The sorted list of the messages that it sends, or [`NONE`].
-    pub(super) sends: u32,
     /// The number of its observation, or [`NONE`].
     pub(super) observation: u32,
-}
-
-/// The facts about a step that searches and recoveries read often.
-pub(super) struct StepEntry {
-    pub(super) stepped: Stepped,
+    /// The list of the messages that it may add to a state, some marked with [`DONE_WITH`].
+    pub(super) outgoing: u32,
     /// The list of [`Space::effects`]: the lengths of the first two, then all three.
     effects: u32,
+    pub(super) place: u32,
     /// The number of its transitions that changed the state.
     pub(super) fired: u64,
 }
@@ -126,6 +120,8 @@ pub(super) struct EnvironmentEntry {
     is_excluded: bool,
     /// The calls that are possible next: the client, and the number of the call.
     pub(super) calls: Box<[(u32, u32)]>,
+    /// The fingerprint of those calls and of the faults, as far as the moves of nodes depend on them.
+    pub(super) offers: u64,
     /// The properties of the environment alone that it decides: a bit for the index of each.
     decides: u64,
     /// The environments after each cut, or after healing, once they are needed.
@@ -135,7 +131,7 @@ pub(super) struct EnvironmentEntry {
 /// The known parts of one kind, by number.
 pub(super) struct Entries<T> {
     values: Vec<T>,
-    fingerprints: Vec<u64>,
+    fingerprints: Vec<Fingerprint>,
     origin: Vec<Origin>,
 }
 
@@ -156,7 +152,7 @@ impl<T> Entries<T> {
 
     fn push(&mut self, fingerprint: u64, value: T, origin: Origin) {
         self.values.push(value);
-        self.fingerprints.push(fingerprint);
+        self.fingerprints.push(widen(fingerprint));
         self.origin.push(origin);
     }
 
@@ -173,13 +169,13 @@ impl<T> Entries<T> {
     /// The fingerprint of a part.
     #[inline]
     pub(super) fn fingerprint(&self, number: u32) -> Fingerprint {
-        widen(self.fingerprints[number as usize])
+        self.fingerprints[number as usize]
     }
 }
 
 /// A world, as far as it was explored.
 pub(super) struct Space<'w> {
-    interner: Interner<'w>,
+    pub(super) interner: Interner<'w>,
     pub(super) rules: Rules,
     /// The number of nodes. In a state vector the environment follows them, then the messages.
     pub(super) node_count: usize,
@@ -189,6 +185,8 @@ pub(super) struct Space<'w> {
     clients: Interned<Box<[Client]>>,
     /// Lists of messages, timers and steps.
     pub(super) lists: Lists,
+    /// The list of the steps of each node that need no message and no call, or [`NONE`].
+    pub(super) own_steps: Vec<u32>,
     /// The step that first made each observation.
     observations: Vec<u32>,
     /// The number of the first call of each script.
@@ -196,36 +194,35 @@ pub(super) struct Space<'w> {
     /// The step of a node on an input, perhaps marked with [`STUTTERS`], or [`NONE`] if it is impossible.
     steps: Memo,
     /// Whether a node calls a message obsolete.
-    obsolete: Relation,
+    pub(super) obsolete: Relation,
     pub(super) stepped: Vec<StepEntry>,
     /// The node before each step, and its input.
     pub(super) causes: Vec<(u32, Input)>,
-    after_call: Memo,
-    after_observation: Memo,
+    pub(super) after_action: Memo,
+    pub(super) after_observation: Memo,
     client_observations: Memo,
-    after_crash: Memo,
     /// The list of the steps of a node on a set of forged messages.
     pub(super) deceptions: Memo,
     /// Messages that Byzantine nodes can forge.
     pub(super) forgeries: Interned<Forgeries>,
-    /// The number of crashes, cuts, healings and accepted forged messages.
-    pub(super) faults: [u64; 4],
+    forgeries_by_view: WordMap<u32>,
+    /// True if no sets of messages are told apart by fingerprints.
+    pub(super) is_exact: bool,
+    pub(super) cuts_and_healings: [u64; 2],
     pub(super) fusion: Fusion,
-    pub(super) scratch: Scratch,
+    /// The images of all parts, if a search has few permutations.
+    pub(super) orbits: Option<Orbits>,
+    /// Advances with each state that is expanded.
+    pub(super) clock: u64,
 }
 
-/// The notes of the expansion that is under way.
-#[derive(Default)]
-pub(super) struct Scratch {
-    pub(super) expansions: u64,
-    /// For the first 64 messages and each node, then for the next 64: a bit for those that only this node keeps from being obsolete.
-    pub(super) kept: Vec<u64>,
-}
-
+/// The messages that a Byzantine node can forge after it received some.
 pub(super) struct Forgeries {
     pub(super) byzantine: usize,
     pub(super) received: Box<[u32]>,
-    pub(super) forged: Box<[(usize, u32)]>,
+    pub(super) forged: Box<[u32]>,
+    /// The fingerprint of those to each node.
+    pub(super) inboxes: Box<[u64]>,
 }
 
 /// Numbers of distinct parts of the states of a world, and of distinct steps.
@@ -273,21 +270,24 @@ impl<'w> Space<'w> {
             environments: Entries::default(),
             clients: Interned::default(),
             lists: Lists::default(),
+            own_steps: Vec::new(),
             observations: Vec::new(),
             script_starts,
             steps: Memo::default(),
             stepped: Vec::new(),
             causes: Vec::new(),
             obsolete: Relation::default(),
-            after_call: Memo::default(),
+            after_action: Memo::default(),
             after_observation: Memo::default(),
             client_observations: Memo::default(),
-            after_crash: Memo::default(),
             deceptions: Memo::default(),
             forgeries: Interned::default(),
-            faults: [0; 4],
+            forgeries_by_view: WordMap::default(),
+            is_exact: false,
+            cuts_and_healings: [0; 2],
             fusion: Fusion::default(),
-            scratch: Scratch::default(),
+            orbits: None,
+            clock: 0,
         }
     }
 
@@ -304,30 +304,32 @@ impl<'w> Space<'w> {
 
     /// Registers the parts that are new, with their origin.
     fn register(&mut self, origin: Origin) {
+        if let Some(orbits) = &mut self.orbits {
+            orbits.learn(&self.interner);
+        }
         for node in short(self.nodes.len())..short(self.interner.count(NODE)) {
-            let facts = self.interner.node_facts(node);
             let entry = NodeEntry {
-                status: facts.status,
-                crashed: NONE,
-                own_steps: NONE,
+                status: self.interner.status(node),
                 may_send: None,
             };
-            self.nodes.push(facts.fingerprint, entry, origin);
+            self.own_steps.push(NONE);
+            (self.nodes).push(self.interner.fingerprint(NODE, node), entry, origin);
         }
         for envelope in short(self.envelopes.len())..short(self.interner.count(ENVELOPE)) {
-            let facts = self.interner.envelope_facts(envelope);
-            let (from, to) = (facts.from, facts.to);
-            self.envelopes.push(
-                facts.fingerprint,
-                EnvelopeEntry { from, to, seen: 0 },
-                origin,
-            );
+            let [from, to] = self.interner.ends(envelope).map(short);
+            let fingerprint = self.interner.fingerprint(ENVELOPE, envelope);
+            let entry = EnvelopeEntry {
+                fingerprint: widen(fingerprint),
+                from,
+                to,
+                seen: 0,
+            };
+            self.envelopes.push(fingerprint, entry, origin);
         }
         for environment in short(self.environments.len())..short(self.interner.count(ENVIRONMENT)) {
-            let facts = self.interner.environment_facts(environment);
-            let fingerprint = facts.fingerprint;
-            let environment = self.environment_entry(facts);
-            self.environments.push(fingerprint, environment, origin);
+            let entry = self.environment_entry(self.interner.environment_facts(environment));
+            let fingerprint = self.interner.fingerprint(ENVIRONMENT, environment);
+            self.environments.push(fingerprint, entry, origin);
         }
     }
 
@@ -339,12 +341,11 @@ impl<'w> Space<'w> {
             let call = self.call_number(client, *at);
             Some((u32::try_from(client).ok()?, call))
         });
+        let calls: Box<[_]> = numbered.collect();
+        let Adversary { crashes, cuts, cut } = facts.adversary;
         EnvironmentEntry {
-            calls: if facts.has_failed {
-                Box::default()
-            } else {
-                numbered.collect()
-            },
+            offers: fingerprint(&(&calls, crashes > 0, cuts > 0, cut)),
+            calls,
             clients: self.clients.put(fingerprint(&facts.clients), facts.clients),
             adversary: facts.adversary,
             has_failed: facts.has_failed,
@@ -461,10 +462,6 @@ impl<'w> Space<'w> {
         }
     }
 
-    pub(super) fn interner(&self) -> &Interner<'w> {
-        &self.interner
-    }
-
     /// The number of the image of a part.
     pub(super) fn image(&mut self, kind: usize, part: u32, permutation: &Permutation) -> u32 {
         let image = self.interner.image(kind, part, permutation);
@@ -484,8 +481,15 @@ impl<'w> Space<'w> {
         self.interner.parts(self.state(vector))
     }
 
+    /// The places of the sender and the receiver of a message.
+    #[inline]
+    pub(super) fn ends(&self, envelope: u32) -> (usize, usize) {
+        let EnvelopeEntry { from, to, .. } = *self.envelopes.get(envelope);
+        (from as usize, to as usize)
+    }
+
     pub(super) fn receiver(&self, envelope: u32) -> usize {
-        self.envelopes.get(envelope).to
+        self.ends(envelope).1
     }
 
     /// True if the world assumes that this environment is unreachable.
@@ -525,12 +529,6 @@ impl<'w> Space<'w> {
         (step & STUTTERS == 0).then_some(step)
     }
 
-    /// The step of a node on a message, if it changes anything.
-    #[inline]
-    pub(super) fn effective_delivery(&mut self, node: u32, envelope: u32) -> Option<u32> {
-        self.effective_step(node, Input::Message(envelope))
-    }
-
     /// The step of a node on a message, if it changes anything or sets a timer again.
     #[inline]
     pub(super) fn busy_delivery(&mut self, node: u32, envelope: u32) -> Option<u32> {
@@ -540,7 +538,7 @@ impl<'w> Space<'w> {
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost loop")]
-    pub(super) fn marked_step(&mut self, node: u32, input: Input) -> u32 {
+    fn marked_step(&mut self, node: u32, input: Input) -> u32 {
         self.steps
             .get(node, input.key())
             .unwrap_or_else(|| self.first_step(node, input))
@@ -550,14 +548,13 @@ impl<'w> Space<'w> {
     #[inline(never)]
     fn first_step(&mut self, node: u32, input: Input) -> u32 {
         let step = self.interner.step(node, input).map_or(NONE, |effects| {
-            let stutters =
-                effects.after == node && effects.sent.is_empty() && effects.observation == NONE;
-            let marks = if effects.timers.is_empty() {
-                STUTTERS | IDLE
-            } else {
-                STUTTERS
+            let is_silent = effects.after == node && effects.observation == NONE;
+            let marks = match (is_silent && effects.sent.is_empty(), &*effects.timers) {
+                (true, []) => STUTTERS | IDLE,
+                (true, _) => STUTTERS,
+                (false, _) => 0,
             };
-            self.add_step(node, input, effects) | if stutters { marks } else { 0 }
+            self.add_step(node, input, effects) | marks
         });
         self.steps.insert(node, input.key(), step)
     }
@@ -577,7 +574,9 @@ impl<'w> Space<'w> {
         let mut unique = sent.clone();
         unique.sort_unstable();
         unique.dedup();
-        let sends = (!unique.is_empty()).then(|| self.lists.put(&unique));
+        if self.rules.drops_obsolete {
+            unique.retain_mut(|envelope| self.may_be_added(after, envelope));
+        }
         if observation as usize == self.observations.len() {
             self.observations.push(step);
         }
@@ -589,11 +588,10 @@ impl<'w> Space<'w> {
         });
         effects.extend(sent.into_iter().chain(timers).chain(ended));
         self.stepped.push(StepEntry {
-            stepped: Stepped {
-                after,
-                sends: sends.unwrap_or(NONE),
-                observation,
-            },
+            after,
+            observation,
+            place: short(self.interner.place(before)),
+            outgoing: self.lists.put(&unique),
             effects: self.lists.put(&effects),
             fired: 0,
         });
@@ -601,13 +599,25 @@ impl<'w> Space<'w> {
         step
     }
 
+    /// False if a message is obsolete at both ends whenever this node has just sent it. Marks it if it is so for the sender.
+    fn may_be_added(&mut self, sender: u32, marked: &mut u32) -> bool {
+        let (envelope, (from, to)) = (*marked, self.ends(*marked));
+        if !self.is_obsolete_for(sender, envelope) {
+            return true;
+        }
+        *marked |= DONE_WITH;
+        // A Byzantine node never changes, and the first nodes have their places as numbers.
+        let is_byzantine = self.rules.byzantine.contains(NodeId(to as u64));
+        from != to && !(is_byzantine && self.is_obsolete_for(short(to), envelope))
+    }
+
     /// The node before a step, and its input.
     pub(super) fn cause(&self, step: u32) -> (u32, Input) {
         self.causes[step as usize]
     }
 
-    pub(super) fn stepped(&self, step: u32) -> Stepped {
-        self.stepped[step as usize].stepped
+    pub(super) fn stepped(&self, step: u32) -> &StepEntry {
+        &self.stepped[step as usize]
     }
 
     /// The messages of a step in the order of sending, the timers that it sets, and those that it ends.
@@ -702,31 +712,24 @@ impl<'w> Space<'w> {
             .insert(environment, observation, after)
     }
 
-    /// The environment after a client called a node.
-    pub(super) fn after_call(&mut self, environment: u32, client: u32, place: usize) -> u32 {
-        let key = client << 8 | short(place);
-        if let Some(known) = self.after_call.get(environment, key) {
-            return known;
-        }
-        let after = self
-            .interner
-            .after_call(environment, client as usize, place);
-        self.register(Origin::AfterCall(environment, client, short(place)));
-        self.after_call.insert(environment, key, after);
-        after
+    /// The key of the call of a client to a node, or else of the crash of the node.
+    pub(super) fn action(client: Option<u32>, place: usize) -> u32 {
+        client.map_or(0, |client| client + 1) << 8 | short(place)
     }
 
-    /// The environment after a crash, if the budget allows one.
-    pub(super) fn after_crash(&mut self, environment: u32, place: usize) -> Option<u32> {
-        let key = short(place);
-        if let Some(known) = self.after_crash.get(environment, key) {
-            return (known != NONE).then_some(known);
-        }
-        let after = self.interner.after_crash(environment, place);
-        self.register(Origin::AfterCrash(environment, short(place)));
-        self.after_crash
-            .insert(environment, key, after.unwrap_or(NONE));
-        after
+    /// The environment after such a call, or after such a crash that the budget allows.
+    pub(super) fn after_action(&mut self, environment: u32, action: u32) -> u32 {
+        self.after_action
+            .get(environment, action)
+            .unwrap_or_else(|| {
+                let place = action as usize % 256;
+                let after = match (action as usize >> 8).checked_sub(1) {
+                    Some(client) => self.interner.after_call(environment, client, place),
+                    None => self.interner.after_crash(environment, place),
+                };
+                self.register(Origin::AfterAction(environment, action));
+                self.after_action.insert(environment, action, after)
+            })
     }
 
     /// The environment after a crash that no budget counts.
@@ -763,18 +766,7 @@ impl<'w> Space<'w> {
         next
     }
 
-    // Crashes, forged messages and obsolete ones.
-
-    pub(super) fn crashed(&mut self, node: u32) -> Option<u32> {
-        let known = self.nodes.get(node).crashed;
-        if known != NONE {
-            return Some(known);
-        }
-        let down = self.interner.crashed(node)?;
-        self.register(Origin::Crash(node));
-        self.nodes.get_mut(node).crashed = down;
-        Some(down)
-    }
+    // Persistent sets and forged messages.
 
     /// The nodes to which a node may yet send something new.
     pub(super) fn may_send(&mut self, node: u32) -> NodeSet {
@@ -786,7 +778,43 @@ impl<'w> Space<'w> {
         to
     }
 
-    /// The number of the messages that a Byzantine node can forge after it received these.
+    /// True if a node calls a message obsolete, as its sender, its receiver, or both.
+    #[inline]
+    pub(super) fn is_obsolete_for(&mut self, node: u32, envelope: u32) -> bool {
+        (self.obsolete.get(node, envelope)).unwrap_or_else(|| self.learn_obsolete(node, envelope))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn learn_obsolete(&mut self, node: u32, envelope: u32) -> bool {
+        let is_obsolete = self.interner.is_obsolete_for(node, envelope);
+        self.obsolete.insert(node, envelope, is_obsolete)
+    }
+
+    /// True if this is a message from a Byzantine node.
+    pub(super) fn is_forged(&self, input: Input) -> bool {
+        let sender = |envelope| NodeId(self.ends(envelope).0 as u64);
+        matches!(input, Input::Message(envelope) if self.rules.byzantine.contains(sender(envelope)))
+    }
+
+    /// The number of the messages that a Byzantine node can forge in a state. `view` is the fingerprint of its view.
+    #[inline]
+    pub(super) fn forgeries_in(
+        &mut self,
+        vector: &StateVector,
+        byzantine: usize,
+        view: u64,
+    ) -> u32 {
+        let known = self.forgeries_by_view.get(&view).copied();
+        known.filter(|_| !self.is_exact).unwrap_or_else(|| {
+            let received = self.inbox(self.parts(vector).2, byzantine);
+            let forgeries = self.forgeries(byzantine, received);
+            self.forgeries_by_view.insert(view, forgeries);
+            forgeries
+        })
+    }
+
+    /// The same after it received these.
     pub(super) fn forgeries(&mut self, byzantine: usize, received: &[u32]) -> u32 {
         let fingerprint = hash_all(byzantine as u64, received);
         let is =
@@ -798,35 +826,18 @@ impl<'w> Space<'w> {
         let number =
             u32::try_from(self.forgeries.len()).expect("fewer than 2^32 sets of forged messages");
         self.register(Origin::Forged(number));
-        let forged = forged.into_iter();
-        let forged = forged
-            .map(|envelope| (self.receiver(envelope), envelope))
-            .collect();
-        let received = received.into();
+        let mut inboxes = vec![0; self.node_count];
+        for envelope in &forged {
+            let sum: &mut u64 = &mut inboxes[self.receiver(*envelope)];
+            *sum = sum.wrapping_add(low(self.envelopes.fingerprint(*envelope)));
+        }
         let forgeries = Forgeries {
             byzantine,
-            received,
-            forged,
+            received: received.into(),
+            forged: forged.into(),
+            inboxes: inboxes.into(),
         };
         self.forgeries.add(fingerprint, forgeries)
-    }
-
-    /// True if a node calls a message obsolete, as its sender, its receiver, or both.
-    #[inline]
-    pub(super) fn is_obsolete_for(&mut self, node: u32, envelope: u32) -> bool {
-        self.obsolete
-            .get(node, envelope)
-            .unwrap_or_else(|| self.learn_obsolete(node, envelope))
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn learn_obsolete(&mut self, node: u32, envelope: u32) -> bool {
-        self.obsolete.insert(
-            node,
-            envelope,
-            self.interner.is_obsolete_for(node, envelope),
-        )
     }
 }
 
@@ -836,18 +847,16 @@ pub(super) struct Fusion {
     /// The index of the reach of a node and the list of the messages that it can receive.
     pub(super) known: Memo,
     pub(super) reaches: Vec<Reach>,
-    /// The list of the outcomes of a reach and a cause.
+    /// The list of the fused steps of a reach on a call or a crash.
     pub(super) outcomes: Memo,
-    /// The inbox of each node, reused between states.
-    pub(super) scratch: Vec<Vec<u32>>,
 }
 
 /// The states that a node reaches by invisible steps, given its inbox.
 pub(super) struct Reach {
     /// The node as it is, followed by those it may become, nearest first.
     pub(super) nodes: Box<[u32]>,
+    /// The list of the fused steps on messages, timers and restarts.
+    pub(super) steps: u32,
     /// Invisible steps that lead further away: indices of the node before and after, and the step.
     pub(super) edges: Box<[(u32, u32, u32)]>,
-    /// Visible steps: the index of the node before, and the step.
-    pub(super) steps: Box<[(u32, u32)]>,
 }

@@ -9,6 +9,8 @@ pub(super) struct StateVectors {
     /// The start of each vector in `numbers`. The last one may still be changed.
     starts: Vec<usize>,
     pub(super) fingerprints: Vec<Fingerprint>,
+    /// The step that led to each, or [`NONE`](super::numbers::NONE) for a cut, its healing, or none.
+    pub(super) steps: Vec<u32>,
 }
 
 impl StateVectors {
@@ -18,22 +20,29 @@ impl StateVectors {
 
     /// Allocated bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.numbers.capacity() * 4 + self.starts.capacity() * 24
+        self.numbers.capacity() * 4 + self.starts.capacity() * 28
     }
 
     /// Removes all vectors, and keeps the allocation.
     pub(super) fn clear(&mut self) {
         self.numbers.clear();
         self.starts.clear();
+        self.steps.clear();
         self.fingerprints.clear();
     }
 
     /// Appends a vector, and returns its start.
     #[inline]
-    pub(super) fn push(&mut self, vector: &StateVector, fingerprint: Fingerprint) -> usize {
+    pub(super) fn push(
+        &mut self,
+        vector: &StateVector,
+        fingerprint: Fingerprint,
+        step: u32,
+    ) -> usize {
         let start = self.numbers.len();
         self.numbers.extend_from_slice(vector);
         self.starts.push(start);
+        self.steps.push(step);
         self.fingerprints.push(fingerprint);
         start
     }
@@ -48,13 +57,30 @@ impl StateVectors {
         (&self.numbers[self.starts[at]..end], self.fingerprints[at])
     }
 
-    /// Removes the vectors that are not to be kept.
-    pub(super) fn retain(&mut self, mut keeps: impl FnMut(&StateVector, Fingerprint) -> bool) {
-        let all = std::mem::take(self);
-        for (vector, fingerprint) in (0..all.len()).map(|at| all.get(at)) {
-            if keeps(vector, fingerprint) {
-                self.push(vector, fingerprint);
-            }
+    /// Replaces the fingerprint of each vector.
+    #[inline]
+    pub(super) fn rekey(&mut self, mut key: impl FnMut(&StateVector, Fingerprint) -> Fingerprint) {
+        for at in 0..self.len() {
+            let (vector, fingerprint) = self.get(at);
+            self.fingerprints[at] = key(vector, fingerprint);
         }
+    }
+
+    /// Takes some vectors out.
+    pub(super) fn extract(
+        &mut self,
+        mut takes: impl FnMut(&StateVector, Fingerprint) -> bool,
+    ) -> Self {
+        let (all, mut taken) = (std::mem::take(self), Self::default());
+        for (at, step) in all.steps.iter().enumerate() {
+            let (vector, fingerprint) = all.get(at);
+            let into = if takes(vector, fingerprint) {
+                &mut taken
+            } else {
+                &mut *self
+            };
+            into.push(vector, fingerprint, *step);
+        }
+        taken
     }
 }

@@ -1,99 +1,125 @@
-//! Successors as differences from their states. Most are known by their fingerprints, and are never built.
+//! The successors of some states: first as differences from them. Only those that are wanted are built.
 
-use super::numbers::{ActionId, Fingerprint, StateVector};
+use super::memo::scale;
+use super::moves::Moves;
+use super::numbers::{Fingerprint, StateVector, bits, low};
 use super::space::Space;
 use super::state_vectors::StateVectors;
 
-/// The difference of a successor from its state.
-pub(super) struct Successor {
-    /// The index of the state among those that were expanded.
-    pub(super) source: u32,
-    /// The node that changes, and its new number.
-    pub(super) place: u32,
-    pub(super) node: u32,
-    pub(super) environment: u32,
-    /// The bounds in `Successors::envelopes` of the messages that are dropped, in the order of the state, and of those that are added.
-    pub(super) bounds: [u32; 3],
+const RECENT: usize = 1 << 14;
+
+/// The notes on the state that is being expanded.
+#[derive(Default)]
+pub(super) struct Source {
+    /// Its index among those that are being expanded.
+    pub(super) index: u32,
+    /// The fingerprint of its nodes and messages.
+    pub(super) fingerprint: Fingerprint,
+    /// For each node the fingerprint of its view, and the bounds of its moves.
+    pub(super) views: Vec<u64>,
+    pub(super) moves: Vec<[u32; 2]>,
+    /// For each message the place that alone keeps it from being obsolete, or one that no node has.
+    pub(super) keepers: Vec<u8>,
 }
 
-/// The successors of some states.
+/// The difference of a successor from its state.
+#[derive(Clone, Copy)]
+pub(super) struct Difference {
+    pub(super) fingerprint: Fingerprint,
+    /// The index of the state among those that are being expanded, and that of the move in [`Moves::list`].
+    pub(super) source: u32,
+    pub(super) made: u32,
+    pub(super) environment: u32,
+    /// The end in [`Successors::added`] of the messages that it adds.
+    pub(super) end: u32,
+}
+
+/// The successors of some states of one space, as long as its reductions stay the same.
 #[derive(Default)]
 pub(super) struct Successors {
-    pub(super) list: Vec<Successor>,
-    pub(super) fingerprints: Vec<Fingerprint>,
-    pub(super) envelopes: Vec<u32>,
-    /// The index of the state that is being expanded.
-    pub(super) source: u32,
-    /// Each action and the index of its first successor, if they are wanted.
-    pub(super) actions: Option<Vec<(usize, ActionId)>>,
+    pub(super) vectors: StateVectors,
+    /// Recent fingerprints: the lower half of each, at a place by the upper half.
+    pub(super) recent: Option<Box<[u64; RECENT]>>,
+    pub(super) differences: Vec<Difference>,
+    pub(super) added: Vec<u32>,
+    pub(super) notes: (Source, Moves),
 }
 
 impl Successors {
-    pub(super) fn clear(&mut self) {
-        self.list.clear();
-        self.fingerprints.clear();
-        self.envelopes.clear();
-    }
-
-    /// Sets the action that leads to the next successors.
-    #[inline]
-    pub(super) fn action(&mut self, action: ActionId) {
-        if let Some(actions) = &mut self.actions {
-            actions.push((self.list.len(), action));
+    /// Leaves out successors that were seen a moment ago: steps that commute lead to half of them twice.
+    pub(super) fn without_recent() -> Self {
+        Self {
+            recent: vec![0; RECENT].try_into().ok(),
+            ..Self::default()
         }
     }
 
-    /// Builds all successors of the only state.
-    pub(super) fn build_all(&self, space: &Space<'_>, source: &StateVector) -> StateVectors {
-        let mut all = StateVectors::default();
-        (0..self.list.len()).for_each(|at| self.build(space, &[source], at, &mut all));
-        all
-    }
-
-    /// Appends the vector of one successor.
-    #[inline]
-    pub(super) fn build(
-        &self,
-        space: &Space<'_>,
-        sources: &[&StateVector],
-        at: usize,
-        into: &mut StateVectors,
-    ) {
-        let Successor {
-            source,
-            place,
-            node,
-            environment,
-            bounds,
-        } = self.list[at];
-        let (source, [first, middle, last]) =
-            (sources[source as usize], bounds.map(|bound| bound as usize));
-        let (start, head) = (
-            into.push(source, self.fingerprints[at]),
-            space.node_count + 1,
-        );
-        let (numbers, ranks) = (&mut into.numbers, &space.interner().ranks[..]);
-        numbers[start + place as usize] = node;
-        numbers[start + head - 1] = environment;
-        if first < middle {
-            let (mut end, mut next) = (start + head, first);
-            for envelope in &source[head..] {
-                let is_dropped = *envelope == self.envelopes[next.min(middle - 1)];
-                numbers[end] = *envelope;
-                end += usize::from(!is_dropped);
-                next += usize::from(is_dropped);
+    /// Counts the differences from these states for the coverage, and turns them into vectors.
+    #[inline(never)]
+    pub(super) fn build(&mut self, space: &mut Space<'_>, moves: &Moves, sources: &[&StateVector]) {
+        for Difference { made, .. } in &self.differences {
+            space.stepped[moves.list[*made as usize].step as usize].fired += 1;
+        }
+        let (ranks, head) = (&space.interner.ranks[..], space.node_count + 1);
+        for (first, some) in (0..).step_by(64).zip(self.differences.chunks(64)) {
+            // Without a branch on what is read, so that cache misses overlap.
+            let mut fresh = u64::MAX >> (64 - some.len());
+            if let Some(recent) = &mut self.recent {
+                for (at, Difference { fingerprint, .. }) in some.iter().enumerate() {
+                    let slot = &mut recent[scale(low(fingerprint >> 64), RECENT)];
+                    fresh ^=
+                        u64::from(std::mem::replace(slot, low(*fingerprint)) == low(*fingerprint))
+                            << at;
+                }
             }
-            numbers.truncate(end);
-        }
-        for envelope in &self.envelopes[middle..last] {
-            numbers.push(*envelope);
-            let (sorted, rank) = (&mut numbers[start + head..], ranks[*envelope as usize]);
-            let mut at = sorted.len() - 1;
-            while 0 < at && rank < ranks[sorted[at - 1] as usize] {
-                sorted[at] = sorted[at - 1];
-                at -= 1;
+            for at in bits(fresh) {
+                let (difference, before) =
+                    (some[at], self.differences.get((first + at).wrapping_sub(1)));
+                let (made, source) = (
+                    &moves.list[difference.made as usize],
+                    sources[difference.source as usize],
+                );
+                let start = self.vectors.push(source, difference.fingerprint, made.step);
+                let numbers = &mut self.vectors.numbers;
+                numbers[start + usize::from(made.place)] = made.after;
+                numbers[start + head - 1] = difference.environment;
+                remove(numbers, start + head, moves.dropped(made));
+                for envelope in
+                    &self.added[before.map_or(0, |it| it.end as usize)..difference.end as usize]
+                {
+                    insert(numbers, start + head, *envelope, ranks);
+                }
             }
-            sorted[at] = *envelope;
+        }
+        self.differences.clear();
+        self.added.clear();
+    }
+}
+
+/// Removes some of the messages from `start` on, which are given in their order.
+#[inline]
+fn remove(numbers: &mut Vec<u32>, start: usize, dropped: &[u32]) {
+    for envelope in dropped {
+        // From the back, each takes the place of the one before.
+        let mut carried = numbers.pop().expect("the message is there");
+        for number in numbers[start..].iter_mut().rev() {
+            if carried == *envelope {
+                break;
+            }
+            carried = std::mem::replace(number, carried);
         }
     }
+}
+
+/// Adds a message to those from `start` on, in the order of their ranks.
+#[inline]
+fn insert(numbers: &mut Vec<u32>, start: usize, envelope: u32, ranks: &[u32]) {
+    numbers.push(envelope);
+    let (sorted, rank) = (&mut numbers[start..], ranks[envelope as usize]);
+    let mut at = sorted.len() - 1;
+    while 0 < at && rank < ranks[sorted[at - 1] as usize] {
+        sorted[at] = sorted[at - 1];
+        at -= 1;
+    }
+    sorted[at] = envelope;
 }

@@ -8,6 +8,9 @@
 //! canonical.
 //!
 //! Weak signatures cost time but never lose a state, since images are compared in the end.
+//!
+//! With few permutations the set of visited states has [other keys](super::orbits), which cost less. Properties, recoveries
+//! and traces always go by the canonical image.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -17,7 +20,9 @@ use super::memo::WordMap;
 use super::numbers::{
     self, ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, StateVector, low, widen,
 };
+use super::orbits::{IMAGES, Orbits};
 use super::space::{Space, each_part};
+use super::state_vectors::StateVectors;
 use crate::permutation::Permutation;
 use crate::signature::Signature;
 
@@ -61,22 +66,6 @@ struct Images {
     fingerprints: [Vec<u64>; KINDS],
 }
 
-impl Images {
-    #[cold]
-    #[inline(never)]
-    fn learn(&mut self, space: &Space<'_>, index: u32, kind: usize, part: u32) -> u64 {
-        let image = match (index, kind) {
-            (IDENTITY, NODE) => low(space.nodes.fingerprint(part)),
-            _ => space
-                .interner()
-                .image_fingerprint(kind, part, &self.permutation),
-        };
-        self.fingerprints[kind].resize(space.count(kind), 0);
-        self.fingerprints[kind][part as usize] = image;
-        image
-    }
-}
-
 impl Symmetry {
     pub(super) fn new(count: usize, symmetric: &[NodeSet]) -> Self {
         let mut new = Self {
@@ -102,6 +91,24 @@ impl Symmetry {
         new
     }
 
+    /// Numbers all permutations, if they are few, for the images of all parts.
+    pub(super) fn orbits(&mut self) -> Option<Orbits> {
+        let size = self.symmetric.iter().flat_map(|class| 1..=class.len());
+        (2..=IMAGES)
+            .contains(&size.fold(1, usize::saturating_mul))
+            .then(|| {
+                let classes = [0]
+                    .into_iter()
+                    .chain(self.ends.clone())
+                    .zip(self.ends.clone());
+                let classes: Vec<_> = classes.filter(|(start, end)| start < end).collect();
+                self.order = (0..self.members.len()).collect();
+                self.permute(&classes, 0, &mut |_, _| {});
+                let group = self.permutations.iter().map(|it| it.permutation.clone());
+                Orbits::new(group.collect(), self.count)
+            })
+    }
+
     /// True if no two nodes are symmetric.
     pub(super) fn is_trivial(&self) -> bool {
         self.pairs.is_empty()
@@ -121,6 +128,15 @@ impl Symmetry {
             .iter()
             .flat_map(|of| of[NODE][node as usize])
             .fold(0, u64::wrapping_add)
+    }
+
+    /// Replaces the fingerprints of states by keys that all their images share.
+    pub(super) fn identify(&mut self, space: &Space<'_>, vectors: &mut StateVectors) {
+        if let Some(orbits) = &space.orbits {
+            vectors.rekey(|vector, _| orbits.key(space.parts(vector)));
+        } else if !self.is_trivial() {
+            vectors.rekey(|vector, fingerprint| self.canonical(space, vector, fingerprint).0);
+        }
     }
 
     /// The canonical fingerprint of a state whose own is `fingerprint`, and a permutation that leads to it.
@@ -246,7 +262,7 @@ impl Symmetry {
             for (kind, known) in signatures.iter_mut().enumerate() {
                 for part in numbers::short(known.len())..numbers::short(space.count(kind)) {
                     let sign = |member: &usize| {
-                        space.interner().signature(
+                        space.interner.signature(
                             kind,
                             part,
                             &Signature {
@@ -368,16 +384,29 @@ impl Symmetry {
         kind: usize,
         parts: &[u32],
     ) -> Fingerprint {
-        let images = &mut self.permutations[permutation as usize];
         parts.iter().fold(0, |sum: Fingerprint, part| {
-            let known = images.fingerprints[kind]
+            let known = self.permutations[permutation as usize].fingerprints[kind]
                 .get(*part as usize)
                 .filter(|known| **known != 0)
                 .copied();
             sum.wrapping_add(widen(
-                known.unwrap_or_else(|| images.learn(space, permutation, kind, *part)),
+                known.unwrap_or_else(|| self.learn(space, permutation, kind, *part)),
             ))
         })
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn learn(&mut self, space: &Space<'_>, index: u32, kind: usize, part: u32) -> u64 {
+        let images = &mut self.permutations[index as usize];
+        let image = match &space.orbits {
+            _ if index == IDENTITY => space.interner.fingerprint(kind, part),
+            Some(orbits) => orbits.image(kind, part, index as usize),
+            None => (space.interner).image_fingerprint(kind, part, &images.permutation),
+        };
+        images.fingerprints[kind].resize(space.count(kind), 0);
+        images.fingerprints[kind][part as usize] = image;
+        image
     }
 
     fn image_vector(
@@ -401,7 +430,7 @@ impl Symmetry {
             };
             image[to] = *number;
         }
-        space.interner().sort(&mut image[node_count + 1..]);
+        space.interner.sort(&mut image[node_count + 1..]);
         image
     }
 }

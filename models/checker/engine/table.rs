@@ -1,5 +1,6 @@
 //! The set of visited states: 72 bits of each fingerprint in a slot of eight bytes.
 
+use std::hint::black_box;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
@@ -56,10 +57,17 @@ impl Table {
     /// Adds fingerprints, and returns the indices of those that were not there.
     pub fn insert(&self, fingerprints: &[Fingerprint]) -> Vec<usize> {
         let (mut new, mut parts) = (Vec::with_capacity(fingerprints.len()), self.parts());
-        // Reading all lines first overlaps their cache misses.
-        std::hint::black_box(fingerprints.iter().fold(0, |sum, key| {
-            let Part(lines) = &parts[part_of(*key)];
-            sum ^ lines[scale(low(*key), lines.len())].0[0].load(Relaxed)
+        // Reading all lines first overlaps their cache misses; then the next one of each that is full.
+        let homes: Vec<_> = (fingerprints.iter())
+            .map(|key| {
+                let Part(lines) = &parts[part_of(*key)];
+                &lines[scale(low(*key), lines.len())..]
+            })
+            .collect();
+        black_box((homes.iter()).fold(0, |sum, lines| sum ^ lines[0].0[0].load(Relaxed)));
+        black_box(homes.iter().fold(0, |sum, lines| {
+            let is_full = (lines[0].0[SLOTS - 1].load(Relaxed) != 0) & (lines.len() > 1);
+            sum ^ lines[usize::from(is_full)].0[0].load(Relaxed)
         }));
         let mut at = 0;
         while let Some(key) = fingerprints.get(at) {
@@ -109,22 +117,20 @@ impl Part {
         let (mut at, mut left) = (scale(word, self.0.len()), self.0.len());
         while left > 0 {
             let Line(slots) = &self.0[at];
-            let (mut is_there, mut empty) = (false, 0_u32);
-            for (place, slot) in slots.iter().enumerate() {
-                let found = slot.load(Relaxed);
-                is_there |= found == word;
-                empty |= u32::from(found == 0) << place;
-            }
-            if is_there {
-                return Some(false);
-            }
-            match slots.get(empty.trailing_zeros() as usize) {
-                Some(slot) if slot.compare_exchange(0, word, Relaxed, Relaxed).is_ok() => {
-                    return Some(true);
+            for slot in slots {
+                let mut found = slot.load(Relaxed);
+                if found == 0 {
+                    // Another thread may take the slot first, perhaps for the same word.
+                    match slot.compare_exchange(0, word, Relaxed, Relaxed) {
+                        Ok(_) => return Some(true),
+                        Err(other) => found = other,
+                    }
                 }
-                Some(_) => {} // Another thread took the slot, perhaps for the same word.
-                None => (at, left) = (if at + 1 == self.0.len() { 0 } else { at + 1 }, left - 1),
+                if found == word {
+                    return Some(false);
+                }
             }
+            (at, left) = (if at + 1 == self.0.len() { 0 } else { at + 1 }, left - 1);
         }
         None
     }

@@ -274,7 +274,7 @@ impl Worker<'_, '_> {
         if all.depth == 0 {
             self.save()?;
         }
-        let properties = self.search.space.interner().world.properties();
+        let properties = self.search.space.interner.world.properties();
         while all.waiting > 0
             && !all.is_halted
             && (options.stop == Stop::Never || all.violation(properties).is_none())
@@ -346,14 +346,9 @@ impl Worker<'_, '_> {
     fn visit(&mut self) -> Result<(), String> {
         let (threads, processes) = (self.team.inboxes.len(), self.team.sockets.len());
         for owner in (0..processes).filter(|owner| *owner != self.team.first / threads) {
-            let (to, mut theirs) = (owner * threads + self.me % threads, StateVectors::default());
-            self.search.batch.retain(|vector, key| {
-                let is_theirs = scale(low(key >> 64), processes) == owner;
-                if is_theirs {
-                    theirs.push(vector, key);
-                }
-                !is_theirs
-            });
+            let to = owner * threads + self.me % threads;
+            let is_theirs = |_: &_, key: Fingerprint| scale(low(key >> 64), processes) == owner;
+            let theirs = self.search.batch.vectors.extract(is_theirs);
             self.team
                 .send(self.me, to, Message::Query(theirs.fingerprints.clone()));
             self.peers[to].queried.push_back(theirs);
