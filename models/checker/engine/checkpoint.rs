@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::exchange::{Decoder, Encoder, Parcel};
 use super::frame;
 use super::interner::Interner;
-use super::numbers::{Fingerprint, NONE};
+use super::numbers::Fingerprint;
 use super::outcome::Tally;
 use super::search::Search;
 use super::state_vectors::StateVectors;
@@ -150,7 +150,7 @@ impl Checkpoint {
                 let chunk = chunk.map_err(io::Error::other)?;
                 let mut vectors = StateVectors::default();
                 for vector in chunk.vectors() {
-                    vectors.push(vector, search.space.fingerprint(vector), NONE);
+                    vectors.push(vector, search.space.fingerprint(vector));
                 }
                 search.symmetry.identify(&search.space, &mut vectors);
                 let of_chunk = (vectors.fingerprints.iter())

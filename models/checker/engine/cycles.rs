@@ -66,7 +66,7 @@ fn action(space: &Space<'_>, environment: u32, step: u32) -> ActionId {
     if step == NONE {
         return (environment.adversary.cut).map_or(ActionId::Fault, |_| ActionId::Heal);
     }
-    let ((node, input), place) = (space.cause(step), space.stepped[step as usize].place);
+    let ((node, input), place) = (space.cause(step), space.stepped(step).place);
     match input {
         Input::Message(envelope) if !space.is_forged(input) => ActionId::Deliver(envelope),
         Input::Message(_) | Input::Crash => ActionId::Fault,
@@ -97,10 +97,10 @@ impl Graph {
         while at < graph.vectors.len() {
             let number = short(at);
             successors.vectors.clear();
-            let source = graph.vectors.get(at).0.to_vec();
-            space.expand([&*source], &mut successors);
+            let source = graph.vectors.get(at).0;
+            space.expand([source], &mut successors);
             let vectors = &successors.vectors;
-            let actions = vectors.steps.iter();
+            let actions = successors.steps.iter();
             let actions = actions.map(|step| action(space, source[space.node_count], *step));
             let mut edges: Vec<(usize, ActionId)> = actions.enumerate().collect();
             // In the order in which a world offers them, which decides between lassos of one length.
@@ -142,7 +142,7 @@ impl Graph {
         parent: Option<(u32, ActionId)>,
         misses: bool,
     ) {
-        self.vectors.push(vector, fingerprint, NONE);
+        self.vectors.push(vector, fingerprint);
         self.levels.push(level);
         self.parents.push(parent);
         self.misses.push(misses);

@@ -29,6 +29,7 @@ impl Space<'_> {
     ) -> usize {
         let (mut source, mut moves) = std::mem::take(&mut sink.notes);
         let (mut vectors, mut cuts) = (Vec::with_capacity(128), 0);
+        sink.steps.clear();
         moves.make_room(self.nodes.len().max(self.node_count));
         source.views.resize(self.node_count, 0);
         source.moves.resize(self.node_count, [0; 2]);
@@ -198,7 +199,8 @@ impl Space<'_> {
         for next in &next {
             let fingerprint =
                 (source.fingerprint).wrapping_add(self.environments.fingerprint(*next));
-            let start = sink.vectors.push(vector, fingerprint, NONE);
+            let start = sink.vectors.push(vector, fingerprint);
+            sink.steps.push(NONE);
             sink.vectors.numbers[start + self.node_count] = *next;
         }
         next.len()

@@ -11,8 +11,6 @@
 //!
 //! Nothing is deferred while the network may still be cut, since a cut could come in between.
 
-use std::ops::Range;
-
 use super::interner::NodeStatus;
 use super::memo::WordMap;
 use super::numbers::{Input, NONE, StateVector, places, short};
@@ -55,7 +53,7 @@ impl Space<'_> {
                 .filter_map(|envelope| self.effective_step(before, Input::Message(*envelope)))
                 .collect();
             let own = self.own_steps(before);
-            possible.extend(&self.lists[own]);
+            possible.extend(self.lists.get(own));
             for step in possible {
                 if self.is_visible(step) {
                     steps.push((short(at), step));
@@ -97,10 +95,10 @@ impl Space<'_> {
             && covers(other, one)
     }
 
-    /// The indices in `lists` of the fused steps of a reach on a call or a crash.
-    pub(super) fn outcomes(&mut self, reach: u32, input: Input) -> Range<usize> {
+    /// The list of the fused steps of a reach on a call or a crash.
+    pub(super) fn outcomes(&mut self, reach: u32, input: Input) -> u32 {
         let known = self.fusion.outcomes.get(reach, input.key());
-        let steps = known.unwrap_or_else(|| {
+        known.unwrap_or_else(|| {
             let nodes = self.fusion.reaches[reach as usize].nodes.clone();
             let steps = (0..)
                 .zip(nodes)
@@ -109,8 +107,7 @@ impl Space<'_> {
             let steps = self.needed_steps(reach, &steps);
             let steps = self.lists.put(&steps);
             self.fusion.outcomes.insert(reach, input.key(), steps)
-        });
-        self.lists.indices(steps)
+        })
     }
 
     /// Of these steps, keeps those that need every invisible step before them, and one of each effect.

@@ -1,7 +1,5 @@
 //! Interning: small numbers for distinct values.
 
-use std::ops::{Index, Range};
-
 use hashbrown::HashTable;
 
 use super::numbers::{hash_all, short};
@@ -95,21 +93,7 @@ impl Lists {
 
     #[inline]
     pub(super) fn get(&self, start: u32) -> &[u32] {
-        &self.numbers[self.indices(start)]
-    }
-
-    /// The indices of the numbers of a list, to read them while lists are added.
-    #[inline]
-    pub(super) fn indices(&self, start: u32) -> Range<usize> {
         let first = start as usize + 1;
-        first..first + self.numbers[start as usize] as usize
-    }
-}
-
-impl Index<Range<usize>> for Lists {
-    type Output = [u32];
-
-    fn index(&self, indices: Range<usize>) -> &[u32] {
-        &self.numbers[indices]
+        &self.numbers[first..first + self.numbers[start as usize] as usize]
     }
 }

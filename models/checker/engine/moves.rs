@@ -4,8 +4,6 @@
 //! being obsolete, and the calls and faults that are on offer. States that are expanded one after the other share most of
 //! their views, so the moves of recent ones are kept.
 
-use std::ops::Range;
-
 use quorate_machine::{NodeId, NodeSet};
 use smallvec::SmallVec;
 
@@ -75,7 +73,7 @@ impl Moves {
         &self.messages[made.start as usize..made.start as usize + usize::from(made.lens[0])]
     }
 
-    /// The messages that a move drops, in the order of the state.
+    /// The messages that a move drops.
     #[inline]
     pub(super) fn dropped(&self, made: &Move) -> &[u32] {
         let start = made.start as usize + usize::from(made.lens[0]);
@@ -180,12 +178,12 @@ impl Space<'_> {
                 }
             }
             let own = self.own_steps(node);
-            add(&self.lists[own], NONE);
+            add(self.lists.get(own), NONE);
             for byzantine in places(self.rules.byzantine, nodes.len()) {
                 if place != byzantine && !self.blocks(cut, byzantine, place) {
                     let forgeries = self.forgeries(byzantine, self.inbox(envelopes, byzantine));
                     let forged = self.deceptions(node, place, forgeries);
-                    add(&self.lists[forged], NONE);
+                    add(self.lists.get(forged), NONE);
                 }
             }
         }
@@ -193,7 +191,7 @@ impl Space<'_> {
             None => add(this.step(node, input).as_slice(), action),
             Some(reach) => {
                 let fused = this.outcomes(reach, input);
-                add(&this.lists[fused], action);
+                add(this.lists.get(fused), action);
             }
         };
         for at in 0..self.environments.get(environment).calls.len() {
@@ -237,13 +235,13 @@ impl Space<'_> {
             .collect()
     }
 
-    /// The indices in `lists` of the steps that need no message and no call: timers that fire, and restarts.
+    /// The list of the steps that need no message and no call: timers that fire, and restarts.
     #[inline]
-    pub(super) fn own_steps(&mut self, node: u32) -> Range<usize> {
-        if self.own_steps[node as usize] == NONE {
+    pub(super) fn own_steps(&mut self, node: u32) -> u32 {
+        if self.nodes.get(node).own_steps == NONE {
             self.find_own_steps(node);
         }
-        self.lists.indices(self.own_steps[node as usize])
+        self.nodes.get(node).own_steps
     }
 
     #[cold]
@@ -256,18 +254,17 @@ impl Space<'_> {
             NodeStatus::Down(unflushed) => (0..=*unflushed).map(Input::Boot).collect(),
             NodeStatus::Byzantine => Vec::new(),
         };
-        self.own_steps[node as usize] = self.list_steps(node, inputs);
+        self.nodes.get_mut(node).own_steps = self.list_steps(node, inputs);
     }
 
-    /// The indices in `lists` of the steps of the node at `place` on a set of forged messages.
-    fn deceptions(&mut self, node: u32, place: usize, forgeries: u32) -> Range<usize> {
-        let steps = self.deceptions.get(node, forgeries).unwrap_or_else(|| {
+    /// The list of the steps of the node at `place` on a set of forged messages.
+    fn deceptions(&mut self, node: u32, place: usize, forgeries: u32) -> u32 {
+        self.deceptions.get(node, forgeries).unwrap_or_else(|| {
             let forged = self.forgeries.get(forgeries).forged.iter();
             let forged = forged.filter(|envelope| self.receiver(**envelope) == place);
             let steps = self.list_steps(node, forged.copied().map(Input::Message).collect());
             self.deceptions.insert(node, forgeries, steps)
-        });
-        self.lists.indices(steps)
+        })
     }
 
     /// The list of the steps on these inputs that change something.

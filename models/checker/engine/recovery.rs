@@ -92,11 +92,10 @@ impl<'w> Recovering<'w> {
         mut take: impl FnMut(u32),
     ) -> u32 {
         self.inbox.clear();
-        for envelope in start.searched.parts(start.vector).2 {
-            if start.searched.receiver(*envelope) == place {
-                let image = self.import(start, ENVELOPE, *envelope);
-                self.inbox.push(image);
-            }
+        let (searched, vector) = (start.searched, start.vector);
+        for envelope in searched.inbox(searched.parts(vector).2, place) {
+            let image = self.import(start, ENVELOPE, *envelope);
+            self.inbox.push(image);
         }
         let mut node = self.import(start, NODE, start.vector[place]);
         let space = &mut self.space;
@@ -267,8 +266,7 @@ impl<'w> Recoveries<'w> {
             self.schedule.crash(space, *failed);
             self.schedule.begin(space, *failed);
             for step in &self.arrivals {
-                self.schedule
-                    .apply(space, space.stepped(*step).place as usize, *step);
+                self.schedule.apply(space, *step);
             }
             self.path.clear();
             self.follow(space)
@@ -404,7 +402,7 @@ impl Schedule<'_> {
             if !stay_down.contains(NodeId(place as u64))
                 && let Some(step) = restart(space, self.nodes[place])
             {
-                self.apply(space, place, step);
+                self.apply(space, step);
             }
             self.down |= u64::from(
                 stay_down.contains(NodeId(place as u64)) && !space.is_up(self.nodes[place]),
@@ -467,13 +465,14 @@ impl Schedule<'_> {
     /// Gives an input to a node, if it can happen there.
     fn step(&mut self, space: &mut Space<'_>, place: usize, input: Input) {
         if let Some(step) = space.step(self.nodes[place], input) {
-            self.apply(space, place, step);
+            self.apply(space, step);
         }
     }
 
     /// Applies a step. All its messages are sent, even those that were sent before.
-    fn apply(&mut self, space: &mut Space<'_>, place: usize, step: u32) {
+    fn apply(&mut self, space: &mut Space<'_>, step: u32) {
         let stepped = *space.stepped(step);
+        let place = stepped.place as usize;
         self.nodes[place] = stepped.after;
         let observation = stepped.observation;
         if observation != NONE {
@@ -521,7 +520,7 @@ impl Schedule<'_> {
                 delivered += 1;
                 let to = space.receiver(envelope);
                 if let Some(step) = space.busy_delivery(self.nodes[to], envelope) {
-                    self.apply(space, to, step);
+                    self.apply(space, step);
                 }
             } else if !self.plan.has_calls || self.call(space).is_none() {
                 self.in_flight.clear();

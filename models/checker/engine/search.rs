@@ -7,7 +7,7 @@ use hashbrown::HashTable;
 use super::evaluator::Evaluator;
 use super::level::{Chunk, Level};
 use super::memo::Cache;
-use super::numbers::{NONE, bits, low, short};
+use super::numbers::{bits, low, short};
 use super::outcome::{Options, Tally};
 use super::space::Space;
 use super::state_vectors::StateVectors;
@@ -74,7 +74,7 @@ impl<'w> Search<'w> {
     pub(super) fn begin(&mut self) {
         let (vector, fingerprint) = self.space.initial();
         self.tally.generated = 1;
-        self.batch.vectors.push(&vector, fingerprint, NONE);
+        self.batch.vectors.push(&vector, fingerprint);
         self.identify();
     }
 
@@ -119,7 +119,7 @@ impl<'w> Search<'w> {
                         numbers.insert_unique(low(key), short(visited.len()), |at| {
                             low(visited.fingerprints[*at as usize])
                         });
-                        visited.push(&image, key, NONE);
+                        visited.push(&image, key);
                     }
                     is_new
                 })

@@ -63,6 +63,8 @@ pub(super) const DONE_WITH: u32 = 1 << 31;
 /// A node, with memos that are empty until they are needed.
 pub(super) struct NodeEntry {
     pub(super) status: NodeStatus,
+    /// The list of its steps that need no message and no call, or [`NONE`].
+    pub(super) own_steps: u32,
     /// The nodes to which it may yet send something new.
     may_send: Option<NodeSet>,
 }
@@ -185,8 +187,6 @@ pub(super) struct Space<'w> {
     clients: Interned<Box<[Client]>>,
     /// Lists of messages, timers and steps.
     pub(super) lists: Lists,
-    /// The list of the steps of each node that need no message and no call, or [`NONE`].
-    pub(super) own_steps: Vec<u32>,
     /// The step that first made each observation.
     observations: Vec<u32>,
     /// The number of the first call of each script.
@@ -270,7 +270,6 @@ impl<'w> Space<'w> {
             environments: Entries::default(),
             clients: Interned::default(),
             lists: Lists::default(),
-            own_steps: Vec::new(),
             observations: Vec::new(),
             script_starts,
             steps: Memo::default(),
@@ -310,9 +309,9 @@ impl<'w> Space<'w> {
         for node in short(self.nodes.len())..short(self.interner.count(NODE)) {
             let entry = NodeEntry {
                 status: self.interner.status(node),
+                own_steps: NONE,
                 may_send: None,
             };
-            self.own_steps.push(NONE);
             (self.nodes).push(self.interner.fingerprint(NODE, node), entry, origin);
         }
         for envelope in short(self.envelopes.len())..short(self.interner.count(ENVELOPE)) {
@@ -548,13 +547,14 @@ impl<'w> Space<'w> {
     #[inline(never)]
     fn first_step(&mut self, node: u32, input: Input) -> u32 {
         let step = self.interner.step(node, input).map_or(NONE, |effects| {
-            let is_silent = effects.after == node && effects.observation == NONE;
-            let marks = match (is_silent && effects.sent.is_empty(), &*effects.timers) {
-                (true, []) => STUTTERS | IDLE,
-                (true, _) => STUTTERS,
-                (false, _) => 0,
+            let stutters =
+                effects.after == node && effects.sent.is_empty() && effects.observation == NONE;
+            let marks = if effects.timers.is_empty() {
+                STUTTERS | IDLE
+            } else {
+                STUTTERS
             };
-            self.add_step(node, input, effects) | marks
+            self.add_step(node, input, effects) | if stutters { marks } else { 0 }
         });
         self.steps.insert(node, input.key(), step)
     }
@@ -766,7 +766,7 @@ impl<'w> Space<'w> {
         next
     }
 
-    // Persistent sets and forged messages.
+    // Persistent sets, obsolete messages and forged ones.
 
     /// The nodes to which a node may yet send something new.
     pub(super) fn may_send(&mut self, node: u32) -> NodeSet {

@@ -9,8 +9,6 @@ pub(super) struct StateVectors {
     /// The start of each vector in `numbers`. The last one may still be changed.
     starts: Vec<usize>,
     pub(super) fingerprints: Vec<Fingerprint>,
-    /// The step that led to each, or [`NONE`](super::numbers::NONE) for a cut, its healing, or none.
-    pub(super) steps: Vec<u32>,
 }
 
 impl StateVectors {
@@ -20,29 +18,22 @@ impl StateVectors {
 
     /// Allocated bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.numbers.capacity() * 4 + self.starts.capacity() * 28
+        self.numbers.capacity() * 4 + self.starts.capacity() * 24
     }
 
     /// Removes all vectors, and keeps the allocation.
     pub(super) fn clear(&mut self) {
         self.numbers.clear();
         self.starts.clear();
-        self.steps.clear();
         self.fingerprints.clear();
     }
 
     /// Appends a vector, and returns its start.
     #[inline]
-    pub(super) fn push(
-        &mut self,
-        vector: &StateVector,
-        fingerprint: Fingerprint,
-        step: u32,
-    ) -> usize {
+    pub(super) fn push(&mut self, vector: &StateVector, fingerprint: Fingerprint) -> usize {
         let start = self.numbers.len();
         self.numbers.extend_from_slice(vector);
         self.starts.push(start);
-        self.steps.push(step);
         self.fingerprints.push(fingerprint);
         start
     }
@@ -72,14 +63,13 @@ impl StateVectors {
         mut takes: impl FnMut(&StateVector, Fingerprint) -> bool,
     ) -> Self {
         let (all, mut taken) = (std::mem::take(self), Self::default());
-        for (at, step) in all.steps.iter().enumerate() {
-            let (vector, fingerprint) = all.get(at);
+        for (vector, fingerprint) in (0..all.len()).map(|at| all.get(at)) {
             let into = if takes(vector, fingerprint) {
                 &mut taken
             } else {
                 &mut *self
             };
-            into.push(vector, fingerprint, *step);
+            into.push(vector, fingerprint);
         }
         taken
     }

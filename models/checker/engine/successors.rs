@@ -38,8 +38,10 @@ pub(super) struct Difference {
 #[derive(Default)]
 pub(super) struct Successors {
     pub(super) vectors: StateVectors,
+    /// The step to each vector of the last expansion; [`NONE`](super::numbers::NONE) for a cut or its healing.
+    pub(super) steps: Vec<u32>,
     /// Recent fingerprints: the lower half of each, at a place by the upper half.
-    pub(super) recent: Option<Box<[u64; RECENT]>>,
+    recent: Option<Box<[u64; RECENT]>>,
     pub(super) differences: Vec<Difference>,
     pub(super) added: Vec<u32>,
     pub(super) notes: (Source, Moves),
@@ -79,7 +81,8 @@ impl Successors {
                     &moves.list[difference.made as usize],
                     sources[difference.source as usize],
                 );
-                let start = self.vectors.push(source, difference.fingerprint, made.step);
+                let start = self.vectors.push(source, difference.fingerprint);
+                self.steps.push(made.step);
                 let numbers = &mut self.vectors.numbers;
                 numbers[start + usize::from(made.place)] = made.after;
                 numbers[start + head - 1] = difference.environment;
@@ -96,18 +99,12 @@ impl Successors {
     }
 }
 
-/// Removes some of the messages from `start` on, which are given in their order.
+/// Removes some of the messages from `start` on.
 #[inline]
 fn remove(numbers: &mut Vec<u32>, start: usize, dropped: &[u32]) {
     for envelope in dropped {
-        // From the back, each takes the place of the one before.
-        let mut carried = numbers.pop().expect("the message is there");
-        for number in numbers[start..].iter_mut().rev() {
-            if carried == *envelope {
-                break;
-            }
-            carried = std::mem::replace(number, carried);
-        }
+        let at = numbers[start..].iter().position(|it| it == envelope);
+        numbers.remove(start + at.expect("the message is there"));
     }
 }
 

@@ -489,6 +489,14 @@ fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
         .eventually(FAIR_RUNS, properties::a_leader_committed)
 }
 
+fn three_terms(crashes: u32) -> Cluster {
+    Cluster {
+        terms: 3,
+        crashes,
+        ..THREE
+    }
+}
+
 /// Worlds that take minutes.
 fn deep_worlds() -> Vec<Check> {
     let worlds = vec![
@@ -505,30 +513,15 @@ fn deep_worlds() -> Vec<Check> {
                 .describe("three members, two terms, four crashes of any; three commands")
         }),
         Check::holds(97_498_000, 563_035_306, || {
-            let cluster = Cluster {
-                terms: 3,
-                crashes: 1,
-                ..THREE
-            };
-            correct("three-terms-crash", cluster, &["ABC"])
+            correct("three-terms-crash", three_terms(1), &["ABC"])
                 .describe("three members, three terms, one crash of any; three commands")
         }),
         Check::holds(308_884_740, 2_012_037_749, || {
-            let cluster = Cluster {
-                terms: 3,
-                crashes: 2,
-                ..THREE
-            };
-            correct("three-terms-two-crashes", cluster, &["ABC"])
+            correct("three-terms-two-crashes", three_terms(2), &["ABC"])
                 .describe("three members, three terms, two crashes of any; three commands")
         }),
         Check::holds(1_357_642_592, 10_374_640_874, || {
-            let cluster = Cluster {
-                terms: 3,
-                crashes: 5,
-                ..THREE
-            };
-            correct("three-terms-five-crashes", cluster, &["ABC"])
+            correct("three-terms-five-crashes", three_terms(5), &["ABC"])
                 .describe("three members, three terms, five crashes of any; three commands")
         }),
         Check::holds(44_743_341, 309_149_944, || {
