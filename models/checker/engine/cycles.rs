@@ -103,7 +103,7 @@ impl Graph {
             let actions = successors.steps.iter();
             let actions = actions.map(|step| action(space, source[space.node_count], *step));
             let mut edges: Vec<(usize, ActionId)> = actions.enumerate().collect();
-            // In the order in which a world offers them, which decides between lassos of one length.
+            // The order of edges decides between lassos.
             edges.sort_by_key(|(_, action)| match action {
                 ActionId::Deliver(_) => (0, 0),
                 ActionId::Fire(..) | ActionId::Restart(..) => (1, 0),
@@ -252,13 +252,24 @@ impl Graph {
         steps
     }
 
+    /// The order in which a cycle serves actions. Messages and timers go by their first edge, since their numbers depend on
+    /// the order in which the engine computed steps.
+    fn rank(&self, action: ActionId) -> (ActionId, Option<usize>) {
+        let kind = match action {
+            ActionId::Deliver(_) => ActionId::Deliver(0),
+            ActionId::Fire(place, _) => ActionId::Fire(place, 0),
+            ActionId::Call(_) | ActionId::Restart(..) | ActionId::Heal | ActionId::Fault => action,
+        };
+        (kind, self.edges.iter().position(|(it, _)| *it == action))
+    }
+
     /// A cycle through `entry` in a fair component that neglects no action that requires fairness.
     fn fair_cycle(&self, entry: u32, component: &[u32]) -> Vec<(ActionId, u32)> {
         let members: BTreeSet<u32> = component.iter().copied().collect();
         let mut postponed = self.enabled(entry);
         let mut steps = Vec::new();
         let mut at = entry;
-        while let Some(action) = postponed.first().copied() {
+        while let Some(action) = postponed.iter().copied().min_by_key(|it| self.rank(*it)) {
             let segment = self.segment(at, &members, |state, last| {
                 last == Some(action) || !self.enabled(state).contains(&action)
             });
