@@ -3,8 +3,8 @@
 //! - A world must be exhausted with every property kept, in exactly the expected number of states.
 //! - A mutant must violate its property in exactly the expected number of steps, and the trace must be the file in
 //!   `traces/`. With `BLESS=1` in the environment the file is written instead; read it before you commit it.
-//! - The reductions that the worlds use must discharge their obligations, and small worlds are counted again by brute force and
-//!   by stateright.
+//! - The reductions that the worlds use must discharge their obligations, and pass an audit in each world. Small worlds are
+//!   counted again by brute force and by stateright.
 //! - A world must recover, also after one more failure, or `models/README.md` must say why not.
 //! - The tables of the READMEs must be those of the registry; `BLESS=1` writes them, too.
 //!
@@ -70,6 +70,16 @@ fn trials_of(registry: &Arc<Vec<Protocol>>, at: usize) -> Vec<Trial> {
     let protocol = &registry[at];
     let mut trials = Vec::new();
     for (place, check) in protocol.checks().enumerate() {
+        let world = check.world();
+        if place < protocol.worlds.len() && (world.drops_obsolete() || world.is_symmetric()) {
+            let name = format!("{}::{} audited", protocol.name, check.name());
+            let shared = Arc::clone(registry);
+            trials.push(Trial::test(name, move || {
+                let states = if is_set("DEEP") { 3_000_000 } else { 20_000 };
+                shared[at].worlds[place].audit(states)?;
+                Ok(())
+            }));
+        }
         if check.depth == Depth::Deep && !is_set("DEEP") {
             continue;
         }

@@ -9,8 +9,8 @@ use stateright::{Checker as _, Model as _};
 use crate::action::Action;
 use crate::counterexample::Counterexample;
 use crate::engine::{
-    Options, Outcome, Stop, TransitionCount, Verdict, Watch, Workers, collision, ignore_progress,
-    search, search_with,
+    Options, Outcome, Stop, TransitionCount, Verdict, Watch, Workers, check_dropped, collision,
+    ignore_progress, search, search_with,
 };
 use crate::property::Kind;
 use crate::random_walk::{Walked, Walks, walk};
@@ -112,26 +112,28 @@ pub struct Settings {
 
 impl Check {
     /// Expects every property to hold, in so many states and transitions.
-    pub fn holds<W: Into<AnyWorld>>(
+    pub fn holds<W: Into<AnyWorld> + 'static>(
         unique: usize,
         generated: usize,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
-        Self::new(Expected::Holds { unique, generated }, make)
+        Self::new(Expected::Holds { unique, generated }, Box::new(make))
     }
 
     /// Expects `property` to be violated, in no fewer than so many steps.
-    pub fn violates<W: Into<AnyWorld>>(
+    pub fn violates<W: Into<AnyWorld> + 'static>(
         property: &'static str,
         steps: usize,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
-        Self::new(Expected::Violates { property, steps }, make)
+        Self::new(Expected::Violates { property, steps }, Box::new(make))
     }
 
     /// Expects every property to hold, in any number of states: for a world that is being written.
-    pub fn unpinned<W: Into<AnyWorld>>(make: impl Fn() -> W + Send + Sync + 'static) -> Self {
-        Self::new(Expected::Unpinned, make)
+    pub fn unpinned<W: Into<AnyWorld> + 'static>(
+        make: impl Fn() -> W + Send + Sync + 'static,
+    ) -> Self {
+        Self::new(Expected::Unpinned, Box::new(make))
     }
 
     /// The same check, too large for every test run.
@@ -152,9 +154,10 @@ impl Check {
         }
     }
 
-    fn new<W: Into<AnyWorld>>(
+    /// Compiled once for each type of world, not for each check.
+    fn new<W: Into<AnyWorld> + 'static>(
         expected: Expected,
-        make: impl Fn() -> W + Send + Sync + 'static,
+        make: Box<dyn Fn() -> W + Send + Sync>,
     ) -> Self {
         Self {
             make: Box::new(move || make().into()),
@@ -382,6 +385,33 @@ impl Check {
         }
     }
 
+    /// Checks that this very world may drop what it drops, in up to `states_max` states, and that it is as symmetric as it says,
+    /// in a hundredth as many. Returns how far that went.
+    ///
+    /// # Errors
+    ///
+    /// The obligation that fails, and a state in which it does.
+    pub fn audit(&self, states_max: usize) -> Result<String, String> {
+        let (world, mut done) = (self.world(), Vec::new());
+        if let Some(obsolete) = &world.obsolete {
+            done.push(if !obsolete.are_inert {
+                "dropped messages: not audited, since the world uses `drop_redundant`"
+            } else if check_dropped(&world, states_max)? {
+                "obsolete messages: in every state"
+            } else {
+                "obsolete messages: in the first states and on random walks"
+            });
+        }
+        if world.is_symmetric() {
+            symmetry::check_on_walks(&world, states_max.div_ceil(100))?;
+            done.push("symmetry: on random walks");
+        }
+        if done.is_empty() {
+            done.push("nothing to audit");
+        }
+        Ok(done.join("; "))
+    }
+
     /// Compares the expected counts with those of brute force, and the engine without reductions with stateright.
     ///
     /// # Errors
@@ -527,7 +557,7 @@ pub struct Obligation {
 /// The reason why an obligation does not hold.
 enum Failure {
     Refuted(String),
-    /// Nothing was refuted, and nothing proven.
+    /// Nothing was proven, or two ways to prove it disagree.
     Vacuous(String),
 }
 
@@ -554,13 +584,20 @@ impl Obligation {
         Self { name, discharge }
     }
 
-    /// [`obsolete::obligations`].
+    /// [`obsolete::obligations`]. The [audit](Check::audit), which large worlds rest on, must come to the same verdict.
     pub fn obsolete<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         Self::of(name, move || {
-            let done = obsolete::obligations(&make)?;
+            let done = obsolete::obligations(&make);
+            let audited = check_dropped(&make().into(), usize::MAX);
+            if done.is_ok() != audited.is_ok() {
+                return Err(Failure::Vacuous(format!(
+                    "brute force finds {done:?}, the audit {audited:?}"
+                )));
+            }
+            let done = done?;
             let is_proven = 0 < done.inert && 0 < done.stays && done.reduced < done.states;
             proven(is_proven, &done)
         })
@@ -605,9 +642,8 @@ impl Obligation {
     pub fn refuted(self) -> Self {
         let Self { name, discharge } = self;
         Self::new(name, move || match discharge() {
-            Ok(()) | Err(Failure::Vacuous(_)) => {
-                Err("the wrong reduction was not refuted".to_owned())
-            }
+            Ok(()) => Err("the wrong reduction was not refuted".to_owned()),
+            Err(Failure::Vacuous(reason)) => Err(reason),
             Err(Failure::Refuted(_)) => Ok(()),
         })
     }

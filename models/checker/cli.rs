@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
+use clap::builder::RangedU64ValueParser;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 
 use signal_hook::consts::{SIGINT, SIGPIPE};
@@ -112,6 +113,17 @@ enum Command {
         /// The output format.
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
+    },
+    /// Check that each world may drop the messages that it drops, and is as symmetric as it says.
+    Audit {
+        /// The protocols [default: all]
+        protocols: Vec<String>,
+        /// Check this world only.
+        #[arg(long, requires = "protocols")]
+        world: Option<String>,
+        /// Go on with random walks after this many states, which take some 400 bytes each.
+        #[arg(long, default_value_t = 200_000, value_parser = RangedU64ValueParser::<usize>::from(100..))]
+        states: usize,
     },
 }
 
@@ -326,6 +338,11 @@ fn run(registry: &[Protocol], command: Command, atlas: Atlas) -> Result<ExitCode
             states,
             format,
         } => reductions(&chosen(registry, &protocols)?, states, format),
+        Command::Audit {
+            protocols,
+            world,
+            states,
+        } => audit(&chosen(registry, &protocols)?, world.as_deref(), states),
     }
 }
 
@@ -827,6 +844,32 @@ fn reductions(
         println!("{}", json(&all));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn audit(
+    protocols: &[&Protocol],
+    only: Option<&str>,
+    states_max: usize,
+) -> Result<ExitCode, String> {
+    let mut code = ExitCode::SUCCESS;
+    for protocol in protocols {
+        let checks = match only {
+            Some(name) => vec![find_check(protocol, name)?],
+            None => protocol.worlds.iter().collect(),
+        };
+        for check in checks {
+            check.world().validate()?;
+            let done = check.audit(states_max).unwrap_or_else(|refutation| {
+                code = ExitCode::FAILURE;
+                format!("REFUTED: {refutation}")
+            });
+            println!(
+                "{:44} {done}",
+                format!("{}/{}", protocol.name, check.name())
+            );
+        }
+    }
+    Ok(code)
 }
 
 /// A count as a multiple of another.

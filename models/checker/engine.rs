@@ -31,6 +31,7 @@
 mod checkpoint;
 mod coverage;
 mod cycles;
+mod dropped;
 mod evaluator;
 mod exchange;
 mod expand;
@@ -64,6 +65,7 @@ use crate::property::Kind;
 pub use crate::value::variant;
 use crate::world::AnyWorld;
 pub use coverage::TransitionCount;
+pub use dropped::check_dropped;
 pub use outcome::{Finding, Options, Outcome, Progress, Stop, Verdict, Watch, collision};
 pub use processes::Processes;
 use search::Search;

@@ -6,7 +6,7 @@
 //! list where it means a set; the obligations find that out.
 
 use quorate_machine::{NodeId, NodeSet, Value};
-use serde_content::{Data, Deserializer, Number, Serializer};
+use serde_content::{Data, Number, Serializer};
 
 pub(crate) type Content = serde_content::Value<'static>;
 
@@ -57,13 +57,18 @@ impl Permutation {
     ///
     /// If the value does not survive its own encoding.
     pub fn value<T: Value>(&self, value: &T) -> T {
-        let mut content = content(value);
-        if self.permute(&mut content) {
-            let permuted = Deserializer::new(content).deserialize();
-            permuted.expect("a value has an encoding that gives it back")
-        } else {
-            value.clone()
+        match self.encode(content(value)) {
+            Some(bytes) => {
+                postcard::from_bytes(&bytes).expect("a value has an encoding that gives it back")
+            }
+            None => value.clone(),
         }
+    }
+
+    /// The image in bytes, unless nothing changes. To decode the tree itself would take a fifth more code for all models.
+    fn encode(&self, mut content: Content) -> Option<Vec<u8>> {
+        let changed = self.permute(&mut content);
+        changed.then(|| postcard::to_stdvec(&content).expect("a value has an encoding"))
     }
 
     /// Permutes every node in `content`. False if that changes nothing.

@@ -43,6 +43,9 @@ pub struct Walked {
     pub violated: Option<(&'static str, Vec<Action>)>,
 }
 
+/// The mean length of a walk that checks a reduction, unless nothing more can happen before.
+pub(crate) const WALK: usize = 100;
+
 /// One state in so many is asked about recovery, and the last of a walk.
 const RECOVERY: usize = 16;
 

@@ -9,12 +9,15 @@
 
 use std::collections::HashSet;
 
+use fastrand::Rng;
+
 use crate::action::Action;
-use crate::brute_force::visit;
+use crate::brute_force::{successors, visit};
 use crate::engine::{Options, ignore_progress, search};
 use crate::images::{Images, class, swaps};
 pub use crate::permutation::Permutation;
 use crate::property::Kind;
+use crate::random_walk::WALK;
 use crate::state::WorldState;
 use crate::world::AnyWorld;
 
@@ -35,7 +38,7 @@ pub struct Discharged {
 /// reduction: swapping two symmetric nodes commutes with every action, and changes the value of no property. Swaps of
 /// neighbours are enough, since all permutations are made of them.
 ///
-/// `recovers` is left out: the recovery of an image is the image of the recovery.
+/// A forgery may have another one with the same effect in place of its image. `recovers` is left out: the recovery of an image is the image of the recovery.
 ///
 /// # Errors
 ///
@@ -48,12 +51,7 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
     let swaps = swaps(world.len(), &reduced.symmetric);
     let mut images = Images::all(world, &swaps);
     let mut done = Discharged::default();
-    for image in &mut images {
-        let initial = world.initial();
-        if image.state(&initial) != initial {
-            return Err("the initial state is not its own image".to_owned());
-        }
-    }
+    begins_alike(world, &mut images)?;
     let seen = visit(world, |state, successors| {
         for image in &mut images {
             commutes(image, state, successors, &mut done)?;
@@ -77,6 +75,32 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
             done.reduced
         ))
     }
+}
+
+/// Checks the same obligations in so many states of random walks, in a world of any size.
+pub(crate) fn check_on_walks(world: &AnyWorld, states: usize) -> Result<(), String> {
+    let swaps = swaps(world.len(), &world.symmetric);
+    let mut images = Images::all(world, &swaps);
+    begins_alike(world, &mut images)?;
+    let (mut rng, mut state) = (Rng::with_seed(1), world.initial());
+    for _ in 0..states {
+        let mut next = successors(world, &state);
+        for image in &mut images {
+            commutes(image, &state, &next, &mut Discharged::default())?;
+        }
+        next.retain(|(_, next)| world.is_within_boundary(next));
+        let next = rng.choice(next).filter(|_| rng.usize(..WALK) != 0);
+        state = next.map_or_else(|| world.initial(), |(_, next)| next);
+    }
+    Ok(())
+}
+
+fn begins_alike(world: &AnyWorld, images: &mut [Images<'_>]) -> Result<(), String> {
+    let initial = world.initial();
+    let is_alike = (images.iter_mut()).all(|image| image.state(&initial) == initial);
+    is_alike
+        .then_some(())
+        .ok_or_else(|| "the initial state is not its own image".to_owned())
 }
 
 /// Checks that the images of the actions possible in a state are possible in its image, with the images of their effects.
@@ -103,7 +127,9 @@ fn commutes(
     }
     for (action, next) in successors {
         let expected = (images.action(action), images.state(next));
-        if !found.contains(&expected) {
+        // Of forgeries with one effect a Byzantine node may offer any one, so there the state alone counts.
+        let is_forged = matches!(action, Action::Forge(_));
+        if !(found.iter()).any(|it| it.1 == expected.1 && (is_forged || it.0 == expected.0)) {
             return Err(format!(
                 "{action:?} in {state:?} has no image that ends in that of {next:?}"
             ));
@@ -144,7 +170,7 @@ pub(crate) fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) 
         let end =
             (path.iter()).try_fold(world.initial(), |state, action| world.apply(&state, action));
         if end.is_some_and(|end| !world.satisfies(recovery, &end)) {
-            return path;
+            return as_offered(world, path);
         }
         if seen.insert(path.clone()) {
             waiting.extend(
@@ -155,4 +181,22 @@ pub(crate) fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) 
         }
     }
     path.to_vec()
+}
+
+/// The same path with the forgeries that the world offers: the image of one may be another with the same effect.
+fn as_offered(world: &AnyWorld, mut path: Vec<Action>) -> Vec<Action> {
+    let mut state = world.initial();
+    for action in &mut path {
+        let next = world
+            .apply(&state, action)
+            .expect("the path can be replayed");
+        if !world.actions(&state).contains(action) {
+            let alike = successors(world, &state)
+                .into_iter()
+                .find(|it| it.1 == next);
+            *action = alike.map_or_else(|| action.clone(), |(offered, _)| offered);
+        }
+        state = next;
+    }
+    path
 }

@@ -44,7 +44,8 @@ use crate::value::{AnyValue, Shared};
 /// others signed, never alter it; that is for the implementation.
 pub trait Byzantine<M: Machine>: Send + Sync {
     /// Every message that `me` could send next, to anyone, having received `seen`. Must be finite, and must
-    /// depend on nothing else. Messages that change nothing are not offered.
+    /// depend on nothing else. Messages that change nothing are not offered. Fused steps and the audit of dropped messages
+    /// assume that a node which has received more can still bring about all that it could before.
     fn forge(
         &self,
         me: NodeId,
@@ -81,6 +82,8 @@ pub(crate) struct Assumption {
 pub(crate) struct Obsolete {
     pub(crate) sender: IsObsolete,
     pub(crate) receiver: IsObsolete,
+    /// False if their delivery may have an effect: see [`World::drop_redundant`].
+    pub(crate) are_inert: bool,
 }
 
 /// The granularity of steps: see [`World::fuse_invisible_steps`].
@@ -165,7 +168,8 @@ impl Clone for AnyWorld {
 
 /// Nodes, clients, faults, a ghost and the properties asked of them.
 pub struct World<M: Machine, G: Ghost<M>> {
-    any: AnyWorld,
+    /// In a box, since each of thousands of calls of a builder moves it.
+    any: Box<AnyWorld>,
     types: PhantomData<fn(M, G)>,
 }
 
@@ -184,7 +188,7 @@ impl<M: Machine, G: Ghost<M>> Deref for World<M, G> {
 
 impl<M: Machine, G: Ghost<M>> From<World<M, G>> for AnyWorld {
     fn from(world: World<M, G>) -> Self {
-        world.any
+        *world.any
     }
 }
 
@@ -192,14 +196,17 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// A world without clients and without faults but those of the network. Node *i* is `NodeId(i)`.
     pub fn new(name: &str, machines: Vec<M>, ghost: G) -> Self {
         Self {
-            any: AnyWorld::new(name, erase(machines), AnyGhost::new::<M, G>(ghost)),
+            any: Box::new(AnyWorld::new(
+                name,
+                erase(machines),
+                AnyGhost::new::<M, G>(ghost),
+            )),
             types: PhantomData,
         }
     }
 
     pub(crate) fn with(mut self, change: impl FnOnce(&mut AnyWorld)) -> Self {
-        change(&mut self.any);
-        self.any.recovering.take();
+        change(self.any.changing());
         self
     }
 
@@ -385,8 +392,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// sends others that are obsolete. A message is obsolete when it is so at both ends: `sender` is asked of the
     /// message and the node that sent it, `receiver` of the message and the node that receives it.
     ///
-    /// A reduction, as sound as the two conditions: [`crate::obsolete::obligations`] checks them in every state of the
-    /// same world without it.
+    /// A reduction, as sound as the two conditions. The command `audit` checks them in this world, and
+    /// [`crate::obsolete::obligations`] in every state of the same world without the reduction, if that is small.
+    /// Properties and boundaries see only the messages that are kept.
     #[must_use]
     pub fn drop_obsolete(
         self,
@@ -397,7 +405,25 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             world.obsolete = Some(Obsolete {
                 sender: Arc::new(move |sent, node| sender(&sent.typed(), node.typed())),
                 receiver: Arc::new(move |sent, node| receiver(&sent.typed(), node.typed())),
+                are_inert: true,
             });
+        })
+    }
+
+    /// As [`World::drop_obsolete`], for messages that do have an effect, which another message has as well. No audit
+    /// can check that: the protocol needs an obligation of its own.
+    #[must_use]
+    pub fn drop_redundant(
+        self,
+        sender: impl Fn(&Envelope<'_, M::Message>, &Node<M>) -> bool + Send + Sync + 'static,
+        receiver: impl Fn(&Envelope<'_, M::Message>, &Node<M>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let world = self.drop_obsolete(sender, receiver);
+        world.with(|world| {
+            world
+                .obsolete
+                .iter_mut()
+                .for_each(|it| it.are_inert = false)
         })
     }
 
@@ -655,7 +681,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// If a name is none of a property.
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
-        self.any = self.any.only(names);
+        *self.any = self.any.only(names);
         self
     }
 
@@ -750,6 +776,12 @@ impl AnyWorld {
         let breaks = without(|bug| *bug == Bug::Invariant);
         world.add_property(INVARIANTS, Kind::Always, breaks);
         world
+    }
+
+    /// Forgets what was derived from this world, which is about to change.
+    fn changing(&mut self) -> &mut Self {
+        self.recovering.take();
+        self
     }
 
     fn add_client(&mut self, contacts: Option<NodeSet>, calls: Vec<AnyValue>) {

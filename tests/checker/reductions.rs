@@ -3,16 +3,19 @@
 use std::collections::HashSet;
 
 use proptest::prelude::*;
+use proptest::strategy::ValueTree as _;
+use proptest::test_runner::TestRunner;
 use quorate_checker::action::{Action, Cut};
-use quorate_checker::engine::{Options, Outcome, example, ignore_progress, search};
-use quorate_checker::state::{AnyEnvelope, WorldState};
+use quorate_checker::check::Check;
+use quorate_checker::engine::{Options, Outcome, check_dropped, example, ignore_progress, search};
+use quorate_checker::state::{AnyEnvelope, Envelope, WorldState};
 use quorate_checker::trace::replay;
-use quorate_checker::value::Shared;
+use quorate_checker::value::{Shared, fingerprint};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_checker::{fusion, obsolete, persistent_sets, symmetry};
 use quorate_machine::NodeSet;
 use quorate_models::reference_models::paxos::{
-    AGREEMENT, CHOSEN, Chosen, Paxos, Proposers, is_obsolete, may_send, paxos,
+    AGREEMENT, CHOSEN, Chosen, Message, Paxos, Proposers, is_obsolete, may_send, paxos,
 };
 
 use crate::random_worlds::{Plan, plan};
@@ -58,6 +61,44 @@ proptest! {
             prop_assert_eq!(replay(&fused(), &path).len(), path.len() + 1);
         }
     }
+}
+
+/// Random conditions are seldom sound and of effect at once, so both verdicts are counted.
+#[test]
+fn the_audit_refutes_what_brute_force_refutes() {
+    let (mut runner, mut verdicts) = (TestRunner::deterministic(), [0; 2]);
+    for _ in 0..4_000 {
+        let plan = plan().new_tree(&mut runner).unwrap().current();
+        let few = Options {
+            states_max: Some(300),
+            ..Options::default()
+        };
+        if plan.has_assumption || search(&plan.observed(), few, &mut ignore_progress).waiting > 0 {
+            continue;
+        }
+        let is_chosen = move |sent: &Envelope<'_, u64>, _: &_| {
+            fingerprint(&(plan.seed, sent.from, sent.to, sent.message)).is_multiple_of(3)
+        };
+        let world = || {
+            plan.observed()
+                .drop_obsolete(is_chosen, |_, node| !fingerprint(node).is_multiple_of(4))
+        };
+        let (oracle, audit) = (
+            obsolete::obligations(world),
+            check_dropped(&world(), usize::MAX),
+        );
+        // The audit is stricter in one case: it objects to a lost forgery even if that has no effect.
+        let is_strict = (audit.as_ref()).is_err_and(|it| it.contains("cannot be forged"));
+        assert!(
+            is_strict || oracle.is_ok() == audit.is_ok(),
+            "{plan:?}: {oracle:?}, {audit:?}"
+        );
+        match oracle {
+            Ok(done) => verdicts[0] += usize::from(0 < done.inert),
+            Err(_) => verdicts[1] += 1,
+        }
+    }
+    assert!(20 < verdicts[0] && 20 < verdicts[1], "{verdicts:?}");
 }
 
 /// A regression: an event is visible even where it leaves the ghost unchanged.
@@ -124,6 +165,32 @@ fn every_reduction_of_paxos_is_sound() {
     assert_eq!((ordered.states, ordered.reduced), (3_646, 2_460));
     assert!(0 < dropped.inert && 0 < permuted.permuted);
     assert!(0 < fused.deferred && 0 < ordered.commuted);
+}
+
+#[test]
+fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
+    let audit = |states, make: fn() -> PaxosWorld| Check::unpinned(make).audit(states);
+    let sound = || with_symmetry(relevant(Proposers::Correct));
+    assert!(audit(3_646, sound).unwrap().contains("in every state"));
+    assert!(audit(3_645, sound).unwrap().contains("in the first states"));
+    let unlike = || paxos(2, 3, Proposers::Correct).symmetric(NodeSet::first(5));
+    assert!(audit(1_000, unlike).is_err());
+    let at_boot = || paxos(2, 3, Proposers::Correct).drop_obsolete(|_, _| true, |_, _| true);
+    assert!(audit(1, at_boot).unwrap_err().contains("has an effect"));
+    let in_prefix = || {
+        let is_promise =
+            |sent: &Envelope<'_, Message>, _: &_| matches!(sent.message, Message::Promise(_));
+        let world = paxos(2, 3, Proposers::Correct).drop_obsolete(|_, _| true, is_promise);
+        world.begins_after(&["n2 receives from n0"])
+    };
+    assert!(audit(1, in_prefix).unwrap_err().contains("has an effect"));
+    // The first states have no such message: only a walk comes upon one.
+    let late = || {
+        let is_late =
+            |sent: &Envelope<'_, Message>, _: &_| matches!(sent.message, Message::Accepted);
+        paxos(2, 3, Proposers::Correct).drop_obsolete(|_, _| true, is_late)
+    };
+    assert!(audit(100, late).unwrap_err().contains("has an effect"));
 }
 
 #[test]

@@ -11,12 +11,26 @@
 //!
 //! Nothing is deferred while the network may still be cut, since a cut could come in between.
 
-use super::interner::NodeStatus;
+use super::interner::{NodeStatus, Steps};
 use super::memo::WordMap;
 use super::numbers::{Input, NONE, StateVector, places, short};
 use super::space::{Reach, Space};
 
 impl Space<'_> {
+    /// True if invisible steps are deferred in this state.
+    #[inline]
+    pub(super) fn is_fused(&self, vector: &StateVector) -> bool {
+        let cuts = self
+            .environments
+            .get(vector[self.node_count])
+            .adversary
+            .cuts;
+        matches!(
+            (self.rules.steps, cuts),
+            (Steps::Fused, 0) | (Steps::FusedDespiteCuts, _)
+        )
+    }
+
     /// The index of the reach of the node at `place`, and the list of its fused steps, without calls and crashes.
     pub(super) fn reach(&mut self, vector: &StateVector, place: usize) -> (u32, u32) {
         let (nodes, environment, envelopes) = self.parts(vector);
@@ -72,6 +86,7 @@ impl Space<'_> {
             }
             at += 1;
         }
+        edges.sort_by_key(|(_, to, _)| *to);
         let reach = short(self.fusion.reaches.len());
         self.fusion.reaches.push(Reach {
             nodes: nodes.into(),
@@ -131,7 +146,8 @@ impl Space<'_> {
         let after = self.stepped(step).after;
         let (node, input) = self.cause(step);
         let edges = &self.fusion.reaches[reach as usize].edges;
-        let edges = edges.iter().filter(|(_, to, _)| *to == at);
+        let edges = edges[edges.partition_point(|(_, to, _)| *to < at)..].iter();
+        let edges = edges.take_while(|(_, to, _)| *to == at);
         let last: Vec<u32> = edges.map(|(.., step)| *step).collect();
         last.into_iter().any(|last| {
             let (before, last_input) = self.cause(last);

@@ -117,7 +117,7 @@ impl<'w> Interner<'w> {
     }
 
     /// The number of a message, if its receiver is a node of this world.
-    fn number_envelope(&mut self, content: Shared<AnyEnvelope>) -> Option<u32> {
+    pub(super) fn number_envelope(&mut self, content: Shared<AnyEnvelope>) -> Option<u32> {
         let fingerprint = placed(content.fingerprint(), ENVELOPES);
         let is = |other: &Sent| other.content == content;
         if let Some(found) = self.envelopes.find(fingerprint, is) {
@@ -198,13 +198,16 @@ impl<'w> Interner<'w> {
 
     /// A state as the properties see it.
     pub(super) fn parts(&self, state: StateRef<'_>) -> Parts<'_> {
-        let messages =
-            (state.envelopes.iter()).map(|envelope| &self.envelopes.get(*envelope).content);
+        let messages = state.envelopes.iter().map(|it| self.envelope_content(*it));
         Parts::new(
             self.node_contents(state.nodes),
             messages,
             self.environment_content(state.environment),
         )
+    }
+
+    pub(super) fn envelope_content(&self, envelope: u32) -> &Shared<AnyEnvelope> {
+        &self.envelopes.get(envelope).content
     }
 
     pub(super) fn node_contents(&self, nodes: &[u32]) -> Vec<&AnyNode> {

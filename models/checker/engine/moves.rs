@@ -7,7 +7,7 @@
 use quorate_machine::{NodeId, NodeSet};
 use smallvec::SmallVec;
 
-use super::interner::{NodeStatus, Steps};
+use super::interner::NodeStatus;
 use super::memo::scale;
 use super::numbers::{Fingerprint, Input, NONE, StateVector, places, short};
 use super::space::Space;
@@ -156,13 +156,18 @@ impl Space<'_> {
 
     /// Finds the steps of the node at `place`, each with its action: on messages, timers, restarts, calls and a crash.
     #[inline]
-    fn find_steps(&mut self, vector: &StateVector, place: usize, steps: &mut Vec<(u32, u32)>) {
+    pub(super) fn find_steps(
+        &mut self,
+        vector: &StateVector,
+        place: usize,
+        steps: &mut Vec<(u32, u32)>,
+    ) {
         let ((nodes, environment, envelopes), id) = (self.parts(vector), NodeId(place as u64));
-        let Adversary { crashes, cuts, cut } = self.environments.get(environment).adversary;
+        let Adversary { crashes, cut, .. } = self.environments.get(environment).adversary;
         let (node, mut reach) = (nodes[place], None);
         let mut add =
             |list: &[u32], action| list.iter().for_each(|step| steps.push((*step, action)));
-        if let (Steps::Fused, 0) | (Steps::FusedDespiteCuts, _) = (self.rules.steps, cuts) {
+        if self.is_fused(vector) {
             let (index, fused) = self.reach(vector, place);
             add(self.lists.get(fused), NONE);
             reach = Some(index);

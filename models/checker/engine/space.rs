@@ -302,7 +302,7 @@ impl<'w> Space<'w> {
     // Parts.
 
     /// Registers the parts that are new, with their origin.
-    fn register(&mut self, origin: Origin) {
+    pub(super) fn register(&mut self, origin: Origin) {
         if let Some(orbits) = &mut self.orbits {
             orbits.learn(&self.interner);
         }
@@ -857,6 +857,6 @@ pub(super) struct Reach {
     pub(super) nodes: Box<[u32]>,
     /// The list of the fused steps on messages, timers and restarts.
     pub(super) steps: u32,
-    /// Invisible steps that lead further away: indices of the node before and after, and the step.
+    /// Invisible steps that lead further away: indices of the node before and after, and the step. Sorted by the second.
     pub(super) edges: Box<[(u32, u32, u32)]>,
 }

@@ -63,9 +63,12 @@ impl<'a> Replica<'a> {
             | Message::Compare { .. }
             | Message::Children { .. }
             | Message::Entries { .. }
-            | Message::Fence { .. }
             | Message::Fenced { .. }
             | Message::Swept { .. } => true,
+            // A replica that has swept answers so, which ends the collection of the sender.
+            Message::Fence { group, upto } => self
+                .durable
+                .is_none_or(|disk| has_swept(disk, *group, *upto)),
         }
     }
 
@@ -119,9 +122,7 @@ impl<'a> Replica<'a> {
             | Message::Children { .. } => false,
             Message::Fence { group, upto }
             | Message::Fenced { group, upto, .. }
-            | Message::Swept { group, upto } => {
-                Some(*upto) <= disk.fences.get(group).and_then(|fence| fence.swept)
-            }
+            | Message::Swept { group, upto } => has_swept(disk, *group, *upto),
         }
     }
 
@@ -199,6 +200,10 @@ impl<'a> Replica<'a> {
             Some(Task::Write { .. } | Task::Read { .. } | Task::Repair { .. }) | None => false,
         }
     }
+}
+
+fn has_swept(disk: &Durable, group: NodeSet, upto: Stamp) -> bool {
+    Some(upto) <= disk.fences.get(&group).and_then(|fence| fence.swept)
 }
 
 /// True if the disk has this cell or a newer one, or had it before it collected tombstones.

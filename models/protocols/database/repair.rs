@@ -233,11 +233,11 @@ pub(super) fn worlds() -> Vec<Check> {
             tombstones("tombstones-unrepaired", COLLECTED_ALONE, "A-r")
                 .describe("a client writes, deletes and reads, while two replicas collect")
         }),
-        Check::holds(5_290, 24_977, move || {
+        Check::holds(5_674, 27_569, move || {
             tombstones("tombstones-of-three", three, "A-")
                 .describe("a client writes and deletes, while three replicas collect")
         }),
-        Check::holds(116_491, 823_102, move || {
+        Check::holds(132_299, 972_174, move || {
             tombstones("tombstones-of-three-read", three, "A-r")
                 .describe("a client writes, deletes and reads, while three replicas collect")
         }),

@@ -212,7 +212,7 @@ fn correct(setting: Setting, scripts: &[&str], crashes: u32) -> Model {
 /// which the empty digest of the same sender makes whenever this one does. [`same_nodes`] is its obligation.
 fn pulling_by_empty_digests(world: Model, setting: Setting) -> Model {
     let gossip = setting.machine(NodeId(0));
-    world.drop_obsolete(obsolete_at_sender, move |sent, to| {
+    world.drop_redundant(obsolete_at_sender, move |sent, to| {
         let is_spent = |it: &Digest| {
             !it.seen.is_empty() && (it.exchange == Exchange::Pull || offers_nothing(it, to))
         };

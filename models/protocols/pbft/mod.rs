@@ -296,6 +296,9 @@ impl Config {
     }
 
     fn obsolete(&self, scope: Scope) -> Obsolete {
+        let mut primaries = (0..=self.last_view.0).map(|view| self.sizes.primary(View(view)));
+        let orders_early = matches!(self.behaviour, Behaviour::Votes | Behaviour::All)
+            && primaries.any(|primary| self.byzantine.contains(primary));
         Obsolete {
             sizes: self.sizes,
             byzantine: self.byzantine,
@@ -303,7 +306,7 @@ impl Config {
             has_checkpoints: self.has_checkpoints(),
             follows: scope == Scope::Whole,
             keeps_votes: self.crashes == 0,
-            request_ids: self.request_ids,
+            answers_follow_calls: self.request_ids == RequestIds::Distinct && !orders_early,
         }
     }
 
@@ -450,11 +453,11 @@ fn client_worlds() -> Vec<Check> {
             clients("isolated-replica", &isolated(), &["+"])
  .describe("4 correct replicas, 1 request; one alone suspects the primary, as often as it will")
         }),
-        Check::holds(1_049_331, 7_917_173, || {
+        Check::holds(912_968, 6_929_976, || {
             clients("voting-primary", &first_primary(Behaviour::Votes), &["+"])
                 .describe("2 views, 1 request; the first primary sends any orders and votes")
         }),
-        Check::holds(18_975_863, 158_421_381, || {
+        Check::holds(15_470_923, 129_632_519, || {
             clients("arbitrary-primary", &first_primary(Behaviour::All), &["+"])
                 .describe("2 views, 1 request; the first primary sends all that it can sign")
         })
@@ -494,43 +497,76 @@ fn isolated() -> Config {
     }
 }
 
-/// Worlds of millions of states.
+/// Worlds of millions of states, unless their steps are fused.
 fn large_worlds() -> Vec<Check> {
     let three_views = |byzantine| Config::four(byzantine, 3);
     let checkpoints = |byzantine| Config::four(byzantine, 2).checkpoints(2).one_request();
-    vec![
+    let twice = [
+        check("three-views-byzantine-first", three_views(0))
+            .describe("4 replicas, 3 views, 2 requests, Byzantine first primary")
+            .holds_twice((21_495_658, 133_652_289), (902_138, 2_946_607)),
+        check("three-views-byzantine-second", three_views(1))
+            .describe("4 replicas, 3 views, 2 requests, Byzantine second primary")
+            .holds_twice((49_629_166, 281_781_300), (2_406_793, 7_280_333)),
+        check("three-views-byzantine-third", three_views(2))
+            .describe("4 replicas, 3 views, 2 requests, Byzantine third primary")
+            .holds_twice((10_280_954, 58_817_049), (625_616, 2_049_296)),
+        check("three-views-byzantine-backup", three_views(3))
+            .describe("4 replicas, 3 views, 2 requests, Byzantine backup")
+            .holds_twice((10_232_768, 66_049_895), (403_026, 1_330_095)),
+        check("checkpoint-byzantine-backup", checkpoints(2))
+            .describe("4 replicas, 2 views, 2 checkpoints, Byzantine backup")
+            .holds_twice((14_043_016, 160_590_257), (11_476, 38_716)),
+        check("checkpoint-byzantine-first", checkpoints(0))
+            .describe("4 replicas, 2 views, 2 checkpoints, Byzantine first primary")
+            .holds_twice((68_806_284, 868_695_521), (29_667, 100_193)),
+        check("checkpoint-byzantine-second", checkpoints(1))
+            .describe("4 replicas, 2 views, 2 checkpoints, Byzantine second primary")
+            .holds_twice((65_415_036, 724_058_605), (41_022, 139_233)),
+    ];
+    let mut list = vec![
         check("three-views", three_views(2).one_request())
             .describe("4 replicas, 3 views, 1 request, Byzantine third primary")
             .holds(2_837_302, 17_062_218),
-        check("three-views-byzantine-first", three_views(0))
-            .describe("4 replicas, 3 views, 2 requests, Byzantine first primary")
-            .holds(21_495_658, 133_652_289)
+        check("seven-replicas", Config::new(Sizes::of(7), &[0, 1], 1))
+            .describe("7 replicas, 1 view, 2 requests, Byzantine primary and backup")
+            .holds_fused(135, 549),
+        check("four-views", Config::four(3, 4))
+            .describe("4 replicas, 4 views, 2 requests, Byzantine fourth primary")
+            .holds_fused(13_903_145, 49_056_109)
             .deep(),
-        check("three-views-byzantine-second", three_views(1))
-            .describe("4 replicas, 3 views, 2 requests, Byzantine second primary")
-            .holds(49_629_166, 281_781_300)
-            .deep(),
-        check("three-views-byzantine-third", three_views(2))
-            .describe("4 replicas, 3 views, 2 requests, Byzantine third primary")
-            .holds(10_280_954, 58_817_049)
-            .deep(),
-        check("three-views-byzantine-backup", three_views(3))
-            .describe("4 replicas, 3 views, 2 requests, Byzantine backup")
-            .holds(10_232_768, 66_049_895)
-            .deep(),
-        check("checkpoint-byzantine-backup", checkpoints(2))
-            .describe("4 replicas, 2 views, 2 checkpoints, Byzantine backup")
-            .holds(14_043_016, 160_590_257)
-            .deep(),
-        check("checkpoint-byzantine-first", checkpoints(0))
-            .describe("4 replicas, 2 views, 2 checkpoints, Byzantine first primary")
-            .holds(68_806_284, 868_695_521)
-            .deep(),
-        check("checkpoint-byzantine-second", checkpoints(1))
-            .describe("4 replicas, 2 views, 2 checkpoints, Byzantine second primary")
-            .holds(65_415_036, 724_058_605)
-            .deep(),
-    ]
+        check(
+            "seven-replicas-two-views",
+            Config::new(Sizes::of(7), &[0, 6], 2),
+        )
+        .describe("7 replicas, 2 views, 2 requests, Byzantine first primary and backup")
+        .holds_fused(2_148_229, 9_944_449)
+        .deep(),
+        check(
+            "two-sequence-numbers",
+            Config::four(0, 2).sequences(2).one_request(),
+        )
+        .describe("4 replicas, 2 views, 2 sequence numbers, 1 request, Byzantine first primary")
+        .holds_fused(465_698, 2_061_460),
+        check(
+            "two-sequence-numbers-two-requests",
+            Config::four(0, 2).sequences(2),
+        )
+        .describe("4 replicas, 2 views, 2 sequence numbers, 2 requests, Byzantine first primary")
+        .holds_fused(7_926_458, 35_908_368)
+        .deep(),
+        check(
+            "crash-two-views",
+            Config {
+                crashes: 1,
+                ..Config::four(0, 2)
+            },
+        )
+        .describe("4 replicas, 2 views, 2 requests, Byzantine first primary, 1 crash")
+        .holds_fused(53_499, 189_139),
+    ];
+    list.extend(twice.into_iter().flatten());
+    list
 }
 
 /// The obligations of dropping messages in a world of one view. There messages follow from the states of the
@@ -555,6 +591,9 @@ fn obligations() -> Vec<Obligation> {
         |name, config: Config| Obligation::obsolete(name, move || reduced(name, &config));
     let symmetric =
         |name, config: Config| Obligation::symmetric(name, move || reduced(name, &config));
+    let fused = |name, config: Config| {
+        Obligation::fused(name, move || reduced(name, &config).fuse_invisible_steps())
+    };
     let silent = || clients("silent", &first_primary(Behaviour::Silent), &["+"]);
     let checkpoint = Config::four(3, 1).checkpoints(1).one_request();
     let mut list = vec![
@@ -590,6 +629,15 @@ fn obligations() -> Vec<Obligation> {
         symmetric("symmetric correct backups", Config::four(3, 1)),
         symmetric("symmetric with a checkpoint", checkpoint),
         Obligation::symmetric("symmetric with a client", silent),
+        fused("fused with a Byzantine primary", Config::four(0, 1)),
+        fused("fused after a Byzantine primary", three(0, 2)),
+        fused("fused before a Byzantine primary", three(1, 2)),
+        fused("fused with a checkpoint", three(0, 1).checkpoints(1)),
+        fused("fused with a crash", crash()),
+        Obligation::new(
+            "fused steps hide no seeded bug",
+            violations::are_found_fused,
+        ),
     ];
     list.extend(violations::obligations());
     list

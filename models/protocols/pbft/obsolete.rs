@@ -10,7 +10,7 @@ use quorate_protocols::consensus::pbft::{
     Answer, Assignment, Durable, Message, Sizes, Slot, Stage, View, ViewStatus, Volatile, Waiting,
 };
 
-use super::{Replica, RequestIds};
+use super::Replica;
 
 /// The parameters of the conditions.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +23,9 @@ pub(super) struct Obsolete {
     pub(super) follows: bool,
     /// No correct replica crashes, so that counted votes stay counted.
     pub(super) keeps_votes: bool,
-    pub(super) request_ids: RequestIds,
+    /// No answer comes before its call. One may if calls share a request id, or if a Byzantine primary orders a request
+    /// before the client has made it.
+    pub(super) answers_follow_calls: bool,
 }
 
 /// The state of an order at a replica.
@@ -129,16 +131,14 @@ impl Obsolete {
         answer: &Answer,
         has: impl FnOnce(&Waiting) -> bool,
     ) -> bool {
-        if self.request_ids != RequestIds::Distinct {
-            // An answer to one request may arrive while a later one with the same id is pending.
-            return false;
-        }
-        counted.is_some_and(|counted| {
-            let waiting = counted.waiting.get(&answer.request_id.client);
-            waiting.is_none_or(|waiting| {
-                waiting.request.value.request_id != answer.request_id || has(waiting)
+        counted
+            .filter(|_| self.answers_follow_calls)
+            .is_some_and(|counted| {
+                let waiting = counted.waiting.get(&answer.request_id.client);
+                waiting.is_none_or(|waiting| {
+                    waiting.request.value.request_id != answer.request_id || has(waiting)
+                })
             })
-        })
     }
 
     /// True if no certificate and no new view can be made of the message: Byzantine nodes use nothing else.

@@ -89,6 +89,7 @@ pub(super) fn reduced(name: &str, config: &Config) -> Model {
 }
 
 /// A check of safety, without its expected result.
+#[derive(Clone)]
 pub(super) struct Safety {
     world: fn(&str, &Config) -> Model,
     name: &'static str,
@@ -125,6 +126,23 @@ impl Safety {
 
     pub(super) fn holds(self, unique: usize, generated: usize) -> Check {
         Check::holds(unique, generated, move || self.build())
+    }
+
+    /// The same with fused steps, which leave the properties of the history: *agreement* and its like.
+    pub(super) fn holds_fused(self, unique: usize, generated: usize) -> Check {
+        Check::holds(unique, generated, move || {
+            (self.build().fuse_invisible_steps())
+                .named(&format!("fused-{}", self.name))
+                .describe(&format!("{}; fused steps", self.summary))
+        })
+    }
+
+    /// A deep check of all properties, and one with fused steps for every run; each with its states and transitions.
+    pub(super) fn holds_twice(self, all: (usize, usize), fused: (usize, usize)) -> [Check; 2] {
+        [
+            self.clone().holds(all.0, all.1).deep(),
+            self.holds_fused(fused.0, fused.1),
+        ]
     }
 
     pub(super) fn violates(self, property: &'static str, steps: usize) -> Check {

@@ -1,7 +1,7 @@
 //! Mutants, and the correct protocol without one of its assumptions: each violates a property.
 
 use quorate_checker::check::{Check, Obligation, Settings};
-use quorate_checker::engine::ignore_progress;
+use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 use quorate_checker::state::nobody_waits;
 use quorate_checker::world::AnyWorld;
 use quorate_protocols::consensus::pbft::Sizes;
@@ -185,6 +185,33 @@ fn view_changes() -> Vec<Check> {
         .violates(AGREEMENT, 24)
         .deep(),
     ]
+}
+
+/// Checks that a search with fused steps finds each violation of a property that it keeps, the deep ones too.
+pub(super) fn are_found_fused() -> Result<(), String> {
+    let options = Options {
+        stop: Stop::AtViolation,
+        without_trace: true,
+        ..Options::default()
+    };
+    let mut found = 0;
+    for world in checks().iter().map(|check| check.world().fused()) {
+        if let [property] = world.properties() {
+            let property = property.name;
+            if search(&world, options, &mut ignore_progress).verdict
+                != (Verdict::Refuted { property })
+            {
+                return Err(format!(
+                    "{} keeps {property:?} with fused steps",
+                    world.name()
+                ));
+            }
+            found += 1;
+        }
+    }
+    (0 < found)
+        .then_some(())
+        .ok_or_else(|| "no seeded bug was searched".to_owned())
 }
 
 /// Two mutants that only three views refute. In two views they have the states of the correct replica,

@@ -1,0 +1,260 @@
+//! The obligations of dropping obsolete messages, checked in the world that drops them.
+//!
+//! With every message kept a world has too many states, unless it is very small. But all that the obligations ask of a state
+//! is whether each message that *may have been dropped on the way to it* is still obsolete, and changes nothing. So each state
+//! of the reduced world gets the union of those messages over all paths, as in a data-flow analysis, and is expanded again
+//! when its set grows. By induction on paths, the world that keeps them then has no other states but for these messages.
+
+use std::collections::{HashMap, VecDeque};
+
+use fastrand::Rng;
+use foldhash::fast::FixedState;
+use smallvec::SmallVec;
+
+use super::numbers::{Fingerprint, Input, NONE, StateVector, bits, places, short};
+use super::space::{Origin, Space};
+use super::state_vectors::StateVectors;
+use super::successors::Successors;
+use crate::random_walk::WALK;
+use crate::state::WorldState;
+use crate::value::Shared;
+use crate::world::AnyWorld;
+
+/// Numbers of messages: a bit for each.
+#[derive(Clone, Default)]
+struct Messages(SmallVec<[u64; 2]>);
+
+impl Messages {
+    /// Adds a message. True if it is new.
+    fn insert(&mut self, envelope: u32) -> bool {
+        let (at, bit) = (envelope as usize / 64, 1 << (envelope % 64));
+        self.0.resize(self.0.len().max(at + 1), 0);
+        let is_new = self.0[at] & bit == 0;
+        self.0[at] |= bit;
+        is_new
+    }
+
+    /// Adds all of another set. True if some are new.
+    fn merge(&mut self, other: &Self) -> bool {
+        self.0.resize(self.0.len().max(other.0.len()), 0);
+        let words = self.0.iter_mut().zip(&other.0);
+        words.fold(false, |grew, (own, other)| {
+            grew | (std::mem::replace(own, *own | other) != *own)
+        })
+    }
+
+    fn iter(&self) -> impl Iterator<Item = u32> {
+        let words = (0..).step_by(64).zip(&self.0);
+        words.flat_map(|(first, word)| bits(*word).map(move |bit| short(first + bit)))
+    }
+}
+
+/// The states that were reached, each with the messages that may have been dropped before it.
+#[derive(Default)]
+struct Reached {
+    vectors: StateVectors,
+    indices: HashMap<Fingerprint, usize, FixedState>,
+    dropped: Vec<Messages>,
+    waiting: VecDeque<usize>,
+    is_waiting: Vec<bool>,
+}
+
+impl Reached {
+    fn add(&mut self, (vector, fingerprint): (&StateVector, Fingerprint), dropped: &Messages) {
+        let count = self.vectors.len();
+        let at = *self.indices.entry(fingerprint).or_insert(count);
+        if at == count {
+            self.vectors.push(vector, fingerprint);
+            self.dropped.push(Messages::default());
+            self.is_waiting.push(false);
+        }
+        let grew = self.dropped[at].merge(dropped) || at == count;
+        if grew && !std::mem::replace(&mut self.is_waiting[at], true) {
+            self.waiting.push_back(at);
+        }
+    }
+}
+
+/// Checks that whatever a world drops stays obsolete and changes nothing: breadth first and without symmetry, until `states_max`
+/// states are known. Returns true if those were all. If not, a quarter as many follow on random walks, which reach deeper.
+///
+/// # Errors
+///
+/// The message that fails, and a state in which it does.
+pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, String> {
+    let (mut space, mut reached) = (Space::new(world), Reached::default());
+    space.rules.in_persistent_sets = false;
+    let (initial, fingerprint) = space.initial();
+    let at_first = space.dropped_before(&initial);
+    reached.add((&initial, fingerprint), &at_first);
+    let mut successors = Successors::default();
+    while reached.vectors.len() <= states_max {
+        let Some(at) = reached.waiting.pop_front() else {
+            return Ok(true);
+        };
+        reached.is_waiting[at] = false;
+        let (vector, mut dropped) = (
+            reached.vectors.get(at).0.to_vec(),
+            reached.dropped[at].clone(),
+        );
+        for index in space.advance(&vector, &mut dropped, &mut successors)? {
+            let dropped = space.dropped_after(&vector, &dropped, &successors, index);
+            reached.add(successors.vectors.get(index), &dropped);
+        }
+        reached.dropped[at].merge(&dropped);
+    }
+    let mut rng = Rng::with_seed(1);
+    let (mut vector, mut dropped) = (initial.clone(), at_first.clone());
+    for _ in 0..states_max / 4 {
+        let next = rng.choice(space.advance(&vector, &mut dropped, &mut successors)?);
+        (vector, dropped) = match next.filter(|_| rng.usize(..WALK) != 0) {
+            None => (initial.clone(), at_first.clone()),
+            Some(index) => (
+                successors.vectors.get(index).0.to_vec(),
+                space.dropped_after(&vector, &dropped, &successors, index),
+            ),
+        };
+    }
+    Ok(false)
+}
+
+impl Space<'_> {
+    /// The messages that were dropped while the nodes booted, and in the prefix of the world.
+    fn dropped_before(&mut self, initial: &StateVector) -> Messages {
+        let (_, prefix) = self.interner.world.begin();
+        let whole = self.interner.world.clone().with_obsolete();
+        let state = (prefix.iter()).fold(whole.booted(), |state, action| {
+            whole.apply(&state, action).unwrap_or(state)
+        });
+        let mut dropped = Messages::default();
+        for sent in state.network.iter() {
+            let envelope = self.interner.number_envelope(sent.clone());
+            if let Some(envelope) = envelope.filter(|it| !self.parts(initial).2.contains(it)) {
+                dropped.insert(envelope);
+            }
+        }
+        self.register(Origin::Initial);
+        dropped
+    }
+
+    /// Checks a state and expands it. Returns the indices of its successors within the boundary.
+    fn advance(
+        &mut self,
+        vector: &StateVector,
+        dropped: &mut Messages,
+        successors: &mut Successors,
+    ) -> Result<Vec<usize>, String> {
+        if !self.has_failed(vector[self.node_count]) {
+            self.check_dropped(vector, dropped)?;
+        }
+        successors.vectors.clear();
+        self.expand([vector], successors);
+        let all = 0..successors.vectors.len();
+        Ok(all
+            .filter(|at| self.is_within_boundary(successors.vectors.get(*at).0))
+            .collect())
+    }
+
+    /// The messages that were dropped before a state, and on the way to one of its successors.
+    fn dropped_after(
+        &self,
+        vector: &StateVector,
+        before: &Messages,
+        successors: &Successors,
+        index: usize,
+    ) -> Messages {
+        let (step, mut dropped) = (successors.steps[index], before.clone());
+        let sent = if step == NONE { &[] } else { self.sent(step) };
+        let kept = self.parts(successors.vectors.get(index).0).2;
+        for envelope in self.parts(vector).2.iter().chain(sent) {
+            if !kept.contains(envelope) {
+                dropped.insert(*envelope);
+            }
+        }
+        dropped
+    }
+
+    /// Checks the dropped messages in a state, and adds those that are sent and dropped without any other change.
+    fn check_dropped(
+        &mut self,
+        vector: &StateVector,
+        dropped: &mut Messages,
+    ) -> Result<(), String> {
+        let (nodes, _, envelopes) = self.parts(vector);
+        let mut steps = Vec::new();
+        (0..nodes.len()).for_each(|place| self.find_steps(vector, place, &mut steps));
+        for (step, action) in steps {
+            if action == NONE
+                && self.is_inert(vector, nodes[self.stepped(step).place as usize], step)
+            {
+                let sent = self.sent(step).iter().filter(|it| !envelopes.contains(it));
+                sent.for_each(|envelope| _ = dropped.insert(*envelope));
+            }
+        }
+        // With fused steps a node stands for all that it may become unseen.
+        let mut hidden: Vec<Box<[u32]>> = nodes.iter().map(|node| [*node].into()).collect();
+        if self.is_fused(vector) {
+            for (place, hidden) in hidden.iter_mut().enumerate() {
+                let (reach, _) = self.reach(vector, place);
+                hidden.clone_from(&self.fusion.reaches[reach as usize].nodes);
+            }
+        }
+        let mut open: Vec<u32> = dropped.iter().collect();
+        while let Some(envelope) = open.pop() {
+            if !self.is_obsolete(vector, envelope) {
+                return Err(self.refutation(vector, envelope, "is not obsolete"));
+            }
+            for node in &hidden[self.receiver(envelope)] {
+                let Some(step) = self.effective_step(*node, Input::Message(envelope)) else {
+                    continue;
+                };
+                if !self.is_inert(vector, *node, step) {
+                    return Err(self.refutation(vector, envelope, "has an effect"));
+                }
+                let sent = self.sent(step).iter().filter(|it| !envelopes.contains(it));
+                open.extend(sent.filter(|it| dropped.insert(**it)));
+            }
+        }
+        for byzantine in places(self.rules.byzantine, nodes.len()) {
+            let mut received = self.inbox(envelopes, byzantine).to_vec();
+            let before = self.forgeries(byzantine, &received);
+            received.extend(dropped.iter().filter(|it| self.receiver(*it) == byzantine));
+            self.interner.sort(&mut received);
+            let after = self.forgeries(byzantine, &received);
+            let [before, after] = [before, after].map(|it| &self.forgeries.get(it).forged);
+            if let Some(forged) = after.iter().find(|it| !before.contains(it)) {
+                return Err(self.refutation(vector, *forged, "cannot be forged"));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_obsolete(&mut self, vector: &StateVector, envelope: u32) -> bool {
+        let (from, to) = self.ends(envelope);
+        self.is_obsolete_for(vector[from], envelope) && self.is_obsolete_for(vector[to], envelope)
+    }
+
+    /// True if a step leaves its node and the environment as they are, and sends nothing that is new and not obsolete.
+    fn is_inert(&mut self, vector: &StateVector, node: u32, step: u32) -> bool {
+        let ((_, environment, envelopes), entry) = (self.parts(vector), *self.stepped(step));
+        entry.after == node
+            && self.after_observation(environment, entry.observation) == environment
+            && (0..self.sent(step).len()).all(|at| {
+                let envelope = self.sent(step)[at];
+                envelopes.contains(&envelope) || self.is_obsolete(vector, envelope)
+            })
+    }
+
+    #[cold]
+    fn refutation(&self, vector: &StateVector, envelope: u32, fault: &str) -> String {
+        let ((nodes, environment, envelopes), interner) = (self.parts(vector), &self.interner);
+        let network = envelopes.iter().map(|it| interner.envelope_content(*it));
+        let state = WorldState {
+            nodes: interner.node_contents(nodes).into_iter().cloned().collect(),
+            network: Shared::new(network.cloned().collect()),
+            environment: interner.environment_content(environment).clone(),
+        };
+        let envelope = interner.envelope_content(envelope);
+        format!("after messages were dropped, {envelope:?} {fault} in\n{state:?}")
+    }
+}
