@@ -121,7 +121,7 @@ enum Command {
         /// Check this world only.
         #[arg(long, requires = "protocols")]
         world: Option<String>,
-        /// Go on with random walks after this many states, which take some 400 bytes each.
+        /// Go on with random walks after this many states, which take some 700 bytes each.
         #[arg(long, default_value_t = 200_000, value_parser = RangedU64ValueParser::<usize>::from(100..))]
         states: usize,
     },

@@ -420,10 +420,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ) -> Self {
         let world = self.drop_obsolete(sender, receiver);
         world.with(|world| {
-            world
-                .obsolete
-                .iter_mut()
-                .for_each(|it| it.are_inert = false)
+            if let Some(obsolete) = &mut world.obsolete {
+                obsolete.are_inert = false;
+            }
         })
     }
 

@@ -14,6 +14,7 @@ use super::Replica;
 
 /// The parameters of the conditions.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Obsolete {
     pub(super) sizes: Sizes,
     pub(super) byzantine: NodeSet,
