@@ -584,7 +584,8 @@ impl Obligation {
         Self { name, discharge }
     }
 
-    /// [`obsolete::obligations`]. The [audit](Check::audit), which large worlds rest on, must come to the same verdict.
+    /// [`obsolete::obligations`]. The [audit](Check::audit), which large worlds rest on, must come to the same verdict. It is
+    /// stricter in one case: a Byzantine node must not lose a forgery by a dropped message, even one that has no effect.
     pub fn obsolete<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,

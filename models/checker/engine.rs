@@ -43,6 +43,7 @@ pub mod level;
 mod memo;
 mod moves;
 mod numbers;
+mod obsolescence;
 mod orbits;
 mod outcome;
 mod processes;

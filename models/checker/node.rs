@@ -461,6 +461,11 @@ fn compute<M: Machine>(
         Ok(done) => done,
         Err(words) => return Some(Effect::failed(before, me, words)),
     };
+    // Most messages change nothing. The node was hashed, and its invariants were checked, when it came about.
+    let is_message = matches!(input, NodeInput::Message(_));
+    if is_message && outputs.is_empty() && before.typed::<M>().up() == Some(&state) {
+        return Some(Effect::none(before));
+    }
     if disk == Disk::Lying && state.durable != *durable {
         unflushed.push(durable.clone());
     }
@@ -514,13 +519,20 @@ fn collect<M: Machine>(
 }
 
 impl Effect {
-    fn failed(before: &AnyNode, me: NodeId, words: String) -> Self {
+    fn none(before: &AnyNode) -> Self {
         Self {
             after: before.clone(),
             sent: Vec::new(),
             timers: Vec::new(),
             events: Vec::new(),
+            failure: None,
+        }
+    }
+
+    fn failed(before: &AnyNode, me: NodeId, words: String) -> Self {
+        Self {
             failure: Some(Failure::new(me, Bug::Panic(words))),
+            ..Self::none(before)
         }
     }
 }

@@ -4,7 +4,7 @@
 //! ever, and every state is multiplied by which such answers exist. A message is *obsolete* if delivering it changes nothing,
 //! now and ever after. A world may drop obsolete messages ([`World::drop_obsolete`](crate::world::World::drop_obsolete)); that is
 //! sound if what it calls obsolete is, which is checked exhaustively, in the same world with every message kept.
-//! That is the oracle, for small worlds. [`check_dropped`](crate::engine::check_dropped) does the same for worlds of millions of states.
+//! This check is the oracle, for small worlds. [`check_dropped`](crate::engine::check_dropped) does the same for worlds of millions of states.
 
 use crate::action::Action;
 use crate::brute_force::{States, visit};

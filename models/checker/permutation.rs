@@ -55,7 +55,7 @@ impl Permutation {
     ///
     /// # Panics
     ///
-    /// If the value does not survive its own encoding.
+    /// If postcard cannot decode the value, as with serde's `untagged` and `flatten`. The runtime could not send it either.
     pub fn value<T: Value>(&self, value: &T) -> T {
         match self.encode(content(value)) {
             Some(bytes) => {

@@ -107,25 +107,20 @@ fn begins_alike(world: &AnyWorld, images: &mut [Images<'_>]) -> Result<(), Strin
 fn commutes(
     images: &mut Images<'_>,
     state: &WorldState,
-    successors: &[(Action, WorldState)],
+    transitions: &[(Action, WorldState)],
     done: &mut Discharged,
 ) -> Result<(), String> {
     let world = images.world;
     let image = images.state(state);
-    let mut found = Vec::new();
-    world.each_action(&image, |action| {
-        if let Some(next) = world.apply(&image, &action) {
-            found.push((action, next));
-        }
-    });
-    if found.len() != successors.len() {
+    let found = successors(world, &image);
+    if found.len() != transitions.len() {
         return Err(format!(
             "{} actions are possible in {state:?}, and {} in its image",
-            successors.len(),
+            transitions.len(),
             found.len()
         ));
     }
-    for (action, next) in successors {
+    for (action, next) in transitions {
         let expected = (images.action(action), images.state(next));
         // Of forgeries with one effect a Byzantine node may offer any one, so there the state alone counts.
         let is_forged = matches!(action, Action::Forge(_));

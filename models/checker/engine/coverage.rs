@@ -67,7 +67,7 @@ impl Space<'_> {
         for call in interner.calls() {
             times.insert(call, 0);
         }
-        // Naming is slow, so inputs are counted first. Here a timer has its number, not its index in a node.
+        // Every message and every timer that may fire could change a state.
         let mut inputs: BTreeMap<Input, u64> = (0..short(self.envelopes.len()))
             .map(|at| (Input::Message(at), 0))
             .collect();
@@ -77,13 +77,8 @@ impl Space<'_> {
         {
             inputs.insert(Input::Timer(timer.number), 0);
         }
-        let fired = self.stepped.iter().map(|entry| entry.fired);
-        let causes = self.causes.iter().copied().zip(fired);
-        for ((before, mut input), fired) in causes.filter(|(_, fired)| *fired > 0) {
-            if let Input::Timer(at) = &mut input {
-                *at = self.timers(before)[*at as usize].number;
-            }
-            *inputs.entry(input).or_insert(0) += fired;
+        for (input, fired) in (0..).zip(&self.fired).filter(|(_, fired)| **fired > 0) {
+            inputs.insert(*self.inputs.get(input), *fired);
         }
         for (input, fired) in inputs {
             *times.entry(interner.name(input)).or_insert(0) += fired;

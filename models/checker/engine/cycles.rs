@@ -96,19 +96,17 @@ impl Graph {
         let (mut at, mut successors) = (0, Successors::default());
         while at < graph.vectors.len() {
             let number = short(at);
-            successors.vectors.clear();
             let source = graph.vectors.get(at).0;
-            space.expand([source], &mut successors);
-            let vectors = &successors.vectors;
-            let actions = successors.steps.iter();
-            let actions = actions.map(|step| action(space, source[space.node_count], *step));
+            let vectors = space.successors(source, &mut successors);
+            let actions = (0..vectors.len())
+                .map(|at| action(space, source[space.node_count], successors.step(at)));
             let mut edges: Vec<(usize, ActionId)> = actions.enumerate().collect();
             // The order of edges decides between lassos.
-            edges.sort_by_key(|(_, action)| match action {
+            edges.sort_by_key(|(at, action)| match action {
                 ActionId::Deliver(_) => (0, 0),
                 ActionId::Fire(..) | ActionId::Restart(..) => (1, 0),
                 ActionId::Call(client) => (2, *client),
-                ActionId::Heal | ActionId::Fault => (3, 0),
+                ActionId::Heal | ActionId::Fault => (3, u32::from(successors.step(*at) != NONE)),
             });
             for (place, action) in edges {
                 let (vector, fingerprint) = vectors.get(place);

@@ -11,8 +11,8 @@ use fastrand::Rng;
 use foldhash::fast::FixedState;
 use smallvec::SmallVec;
 
-use super::numbers::{Fingerprint, Input, NONE, StateVector, bits, places, short};
-use super::space::{Origin, Space};
+use super::numbers::{Fingerprint, Input, NONE, StateVector, bits, short};
+use super::space::{Forgeries, Origin, Space};
 use super::state_vectors::StateVectors;
 use super::successors::Successors;
 use crate::random_walk::WALK;
@@ -83,7 +83,7 @@ impl Reached {
 /// The message that fails, and a state in which it does.
 pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, String> {
     let (mut space, mut reached) = (Space::new(world), Reached::default());
-    space.rules.in_persistent_sets = false;
+    space.rules.in_persistent_sets = false; // The audit needs the moves of all nodes.
     let (initial, fingerprint) = space.initial();
     let at_first = space.dropped_before(&initial);
     reached.add((&initial, fingerprint), &at_first);
@@ -97,21 +97,22 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, String
             reached.vectors.get(at).0.to_vec(),
             reached.dropped[at].clone(),
         );
-        for index in space.advance(&vector, &mut dropped, &mut successors)? {
-            let dropped = space.dropped_after(&vector, &dropped, &successors, index);
-            reached.add(successors.vectors.get(index), &dropped);
+        let (next, steps) = space.advance(&vector, &mut dropped, &mut successors)?;
+        for (index, step) in steps {
+            let dropped = space.dropped_after(&vector, &dropped, step, next.get(index).0);
+            reached.add(next.get(index), &dropped);
         }
         reached.dropped[at].merge(&dropped);
     }
     let mut rng = Rng::with_seed(1);
     let (mut vector, mut dropped) = (initial.clone(), at_first.clone());
     for _ in 0..states_max / 4 {
-        let next = rng.choice(space.advance(&vector, &mut dropped, &mut successors)?);
-        (vector, dropped) = match next.filter(|_| rng.usize(..WALK) != 0) {
+        let (next, steps) = space.advance(&vector, &mut dropped, &mut successors)?;
+        (vector, dropped) = match rng.choice(steps).filter(|_| rng.usize(..WALK) != 0) {
             None => (initial.clone(), at_first.clone()),
-            Some(index) => (
-                successors.vectors.get(index).0.to_vec(),
-                space.dropped_after(&vector, &dropped, &successors, index),
+            Some((index, step)) => (
+                next.get(index).0.to_vec(),
+                space.dropped_after(&vector, &dropped, step, next.get(index).0),
             ),
         };
     }
@@ -137,22 +138,20 @@ impl Space<'_> {
         dropped
     }
 
-    /// Checks a state and expands it. Returns the indices of its successors within the boundary.
+    /// Expands a state and checks it. Returns its successors, and the index and the step of each within the boundary.
     fn advance(
         &mut self,
         vector: &StateVector,
         dropped: &mut Messages,
         successors: &mut Successors,
-    ) -> Result<Vec<usize>, String> {
+    ) -> Result<(StateVectors, Vec<(usize, u32)>), String> {
+        let next = self.successors(vector, successors);
         if !self.has_failed(vector[self.node_count]) {
-            self.check_dropped(vector, dropped)?;
+            self.audit(vector, dropped, successors)?;
         }
-        successors.vectors.clear();
-        self.expand([vector], successors);
-        let all = 0..successors.vectors.len();
-        Ok(all
-            .filter(|at| self.is_within_boundary(successors.vectors.get(*at).0))
-            .collect())
+        let within = (0..next.len()).filter(|at| self.is_within_boundary(next.get(*at).0));
+        let steps = within.map(|at| (at, successors.step(at))).collect();
+        Ok((next, steps))
     }
 
     /// The messages that were dropped before a state, and on the way to one of its successors.
@@ -160,12 +159,11 @@ impl Space<'_> {
         &self,
         vector: &StateVector,
         before: &Messages,
-        successors: &Successors,
-        index: usize,
+        step: u32,
+        next: &StateVector,
     ) -> Messages {
-        let (step, mut dropped) = (successors.steps[index], before.clone());
+        let (kept, mut dropped) = (self.parts(next).2, before.clone());
         let sent = if step == NONE { &[] } else { self.sent(step) };
-        let kept = self.parts(successors.vectors.get(index).0).2;
         for envelope in self.parts(vector).2.iter().chain(sent) {
             if !kept.contains(envelope) {
                 dropped.insert(*envelope);
@@ -174,19 +172,17 @@ impl Space<'_> {
         dropped
     }
 
-    /// Checks the dropped messages in a state, and adds those that are sent and dropped without any other change.
-    fn check_dropped(
+    /// Checks the dropped messages in the state that was just expanded, and adds those that are sent and dropped without any other change.
+    fn audit(
         &mut self,
         vector: &StateVector,
         dropped: &mut Messages,
+        Successors { source, moves, .. }: &Successors,
     ) -> Result<(), String> {
         let (nodes, _, envelopes) = self.parts(vector);
-        let mut steps = Vec::new();
-        (0..nodes.len()).for_each(|place| self.find_steps(vector, place, &mut steps));
-        for (step, action) in steps {
-            if action == NONE
-                && self.is_inert(vector, nodes[self.stepped(step).place as usize], step)
-            {
+        for made in moves.chosen().iter().map(|at| moves.list[*at as usize]) {
+            let step = made.step;
+            if made.action == NONE && self.is_inert(vector, nodes[usize::from(made.place)], step) {
                 let sent = self.sent(step).iter().filter(|it| !envelopes.contains(it));
                 sent.for_each(|envelope| _ = dropped.insert(*envelope));
             }
@@ -195,7 +191,7 @@ impl Space<'_> {
         let mut hidden: Vec<Box<[u32]>> = nodes.iter().map(|node| [*node].into()).collect();
         if self.is_fused(vector) {
             for (place, hidden) in hidden.iter_mut().enumerate() {
-                let (reach, _) = self.reach(vector, place);
+                let (reach, _) = self.reach(vector, place, &source.forgeries);
                 hidden.clone_from(&self.fusion.reaches[reach as usize].nodes);
             }
         }
@@ -215,9 +211,13 @@ impl Space<'_> {
                 open.extend(sent.filter(|it| dropped.insert(**it)));
             }
         }
-        for byzantine in places(self.rules.byzantine, nodes.len()) {
-            let mut received = self.inbox(envelopes, byzantine).to_vec();
-            let before = self.forgeries(byzantine, &received);
+        for &before in &source.forgeries {
+            let Forgeries {
+                byzantine,
+                ref received,
+                ..
+            } = *self.forgeries.get(before);
+            let mut received = received.to_vec();
             received.extend(dropped.iter().filter(|it| self.receiver(*it) == byzantine));
             self.interner.sort(&mut received);
             let after = self.forgeries(byzantine, &received);

@@ -74,8 +74,10 @@ impl<'w> Evaluator<'w> {
         space: &Space<'_>,
         vectors: impl Iterator<Item = &'v StateVector>,
     ) {
-        self.cores
-            .prefetch(vectors.map(|vector| hash_all(0, &vector[..=space.node_count])));
+        vectors.for_each(|vector| {
+            self.cores
+                .prefetch(hash_all(0, &vector[..=space.node_count]));
+        });
     }
 
     /// The open properties that a state decides, by a counterexample or by an example of a `sometimes`.

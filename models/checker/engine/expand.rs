@@ -1,273 +1,248 @@
 //! The successors of a state: its messages are read once, and then the [moves](super::moves) of each node are made.
 //!
-//! The two loops that run for every message and every transition call nothing, so that their variables stay in registers:
-//! one that meets something [`Unknown`] ends, and runs again when that is known.
+//! The loops that run for every message and every move are short, so that their variables stay in registers, and seldom
+//! branch on what they read: such branches are mispredicted.
 
-use super::moves::{Move, Moves};
-use super::numbers::{Fingerprint, NONE, StateVector, low, places, short};
+#![expect(clippy::needless_bitwise_bool, reason = "`&&` and `||` branch")]
+
+use std::hint::select_unpredictable;
+use std::ops::Range;
+
+use super::moves::{NOBODY, Source};
+use super::numbers::{NONE, StateVector, low, only_if, places};
 use super::space::{DONE_WITH, Space};
-use super::successors::{Difference, Source, Successors};
+use super::state_vectors::StateVectors;
+use super::successors::{Difference, Successors};
 use crate::state::Adversary;
 
-/// A result that is not computed yet.
-#[derive(Clone, Copy)]
-enum Unknown {
-    /// Whether a node calls a message obsolete.
-    Obsolete(u32, u32),
-    /// An environment after a call or a crash.
-    Action(u32, u32),
-    /// An environment after an observation.
-    Observation(u32, u32),
-}
-
 impl Space<'_> {
-    /// Passes the successors of states to `sink`, and returns their number.
-    pub(super) fn expand<'v>(
+    /// Finds the successors of states as differences from them, for fewer than 2¹⁶ at a time, and returns the number of transitions.
+    pub(super) fn expand(&mut self, states: &[&StateVector], sink: &mut Successors) -> usize {
+        sink.begin(self.nodes.len().max(self.node_count));
+        for (index, vector) in (0..).zip(states) {
+            if self.has_failed(vector[self.node_count]) {
+                continue;
+            }
+            sink.source.index = index;
+            if self.rules.drops_obsolete {
+                self.expand_one::<true>(vector, sink);
+            } else {
+                self.expand_one::<false>(vector, sink);
+            }
+        }
+        sink.end(self, states)
+    }
+
+    /// The successors of one state, with their keys. Their messages are in the order of their content, so the order of their own successors
+    /// depends on the world alone.
+    pub(super) fn successors(
         &mut self,
-        states: impl IntoIterator<Item = &'v StateVector>,
+        vector: &StateVector,
         sink: &mut Successors,
-    ) -> usize {
-        let (mut source, mut moves) = std::mem::take(&mut sink.notes);
-        let (mut vectors, mut cuts) = (Vec::with_capacity(128), 0);
-        sink.steps.clear();
-        moves.make_room(self.nodes.len().max(self.node_count));
-        source.views.resize(self.node_count, 0);
-        source.moves.resize(self.node_count, [0; 2]);
-        for vector in states {
-            if !self.has_failed(vector[self.node_count]) {
-                source.index = short(vectors.len());
-                vectors.push(vector);
-                self.prepare(vector, &mut source);
-                if !self.expand_isolated(vector, &source, &mut moves, sink) {
-                    for place in 0..self.node_count {
-                        source.moves[place] = self.moves_at(vector, place, &source, &mut moves);
-                    }
-                    self.make_moves(vector, &source, &source.moves, &moves, sink);
-                    cuts += self.expand_cuts(vector, &source, sink);
+    ) -> StateVectors {
+        let mut vectors = StateVectors::default();
+        self.expand(&[vector], sink);
+        for (at, key) in sink.keys.iter().enumerate() {
+            let start = vectors.push(&[], *key);
+            sink.build(at, self.node_count, &[vector], &mut vectors.numbers);
+            (self.interner).sort(&mut vectors.numbers[start + self.node_count + 1..]);
+        }
+        vectors
+    }
+
+    #[inline]
+    fn expand_one<const DROPS: bool>(&mut self, vector: &StateVector, sink: &mut Successors) {
+        self.read(vector, &mut sink.source);
+        if DROPS {
+            self.find_keepers(vector, &mut sink.source);
+        }
+        if !self.rules.byzantine.is_empty() {
+            self.forge(vector, &mut sink.source);
+        }
+        if self.rules.in_persistent_sets {
+            // The first isolated node that has a transition stands for all.
+            let before = sink.len;
+            for place in self.isolated(vector) {
+                self.make_moves::<DROPS>(vector, place..place + 1, sink);
+                if before < sink.len {
+                    return;
                 }
             }
         }
-        let count = sink.differences.len();
-        sink.build(self, &moves, &vectors);
-        sink.notes = (source, moves);
-        count + cuts
+        self.make_moves::<DROPS>(vector, 0..self.node_count, sink);
+        let Adversary { cuts, cut, .. } = self.environments.get(vector[self.node_count]).adversary;
+        if cuts > 0 || cut.is_some() {
+            self.expand_cuts(vector[self.node_count], cut.is_some(), sink);
+        }
     }
 
-    #[cold]
+    /// Marks the messages of a state as seen, and sums its fingerprint and those of its views.
     #[inline(never)]
-    fn learn(&mut self, unknown: Unknown) {
-        match unknown {
-            Unknown::Obsolete(node, envelope) => _ = self.is_obsolete_for(node, envelope),
-            Unknown::Action(before, action) => _ = self.after_action(before, action),
-            Unknown::Observation(before, seen) => _ = self.after_observation(before, seen),
+    fn read(&mut self, vector: &StateVector, source: &mut Source) {
+        let (nodes, environment, envelopes) = self.parts(vector);
+        let (views, mut fingerprint) = (
+            &mut *source.views,
+            self.environments.fingerprint(environment),
+        );
+        let known = &self.nodes.fingerprints[..];
+        for (view, node) in views.iter_mut().zip(nodes) {
+            let own = known[*node as usize];
+            (fingerprint, *view) = (fingerprint.wrapping_add(own), low(own));
+        }
+        self.clock += 1;
+        let (now, entries) = (self.clock, &mut self.envelopes.values[..]);
+        for envelope in envelopes {
+            let entry = &mut entries[*envelope as usize];
+            let (own, view) = (entry.fingerprint, &mut views[usize::from(entry.to)]);
+            (fingerprint, *view) = (fingerprint.wrapping_add(own), view.wrapping_add(low(own)));
+            entry.seen = now;
+        }
+        source.fingerprint = fingerprint;
+    }
+
+    /// Finds the keeper of each message, and adds the message to its view.
+    #[inline(never)]
+    fn find_keepers(&mut self, vector: &StateVector, source: &mut Source) {
+        let (envelopes, views) = (self.parts(vector).2, &mut *source.views);
+        if source.keepers.len() < envelopes.len() {
+            source.keepers.resize(envelopes.len(), NOBODY);
+        }
+        let entries = &self.envelopes.values[..];
+        for (keeper, &envelope) in source.keepers.iter_mut().zip(envelopes) {
+            let entry = &entries[envelope as usize];
+            let mut is_obsolete =
+                |end| (self.obsolete).get(&self.interner, vector[usize::from(end)], envelope);
+            // No message of a state is obsolete at both ends.
+            let place = if is_obsolete(entry.from) || entry.from == entry.to {
+                entry.to
+            } else {
+                select_unpredictable(is_obsolete(entry.to), entry.from, NOBODY)
+            };
+            let view = &mut views[usize::from(place)];
+            (*keeper, *view) = (place, view.wrapping_add(low(entry.fingerprint >> 64)));
         }
     }
 
-    #[inline]
-    fn known_obsolete(&self, node: u32, envelope: u32) -> Result<bool, Unknown> {
-        (self.obsolete.get(node, envelope)).ok_or(Unknown::Obsolete(node, envelope))
-    }
-
-    /// The environment after a move.
-    #[inline]
-    fn known_environment(&self, mut environment: u32, made: &Move) -> Result<u32, Unknown> {
-        if made.action != NONE {
-            let after = self.after_action.get(environment, made.action);
-            environment = after.ok_or(Unknown::Action(environment, made.action))?;
-        }
-        if made.observation != NONE {
-            let after = self.after_observation.get(environment, made.observation);
-            environment = after.ok_or(Unknown::Observation(environment, made.observation))?;
-        }
-        Ok(environment)
-    }
-
-    /// Reads a state, and adds the forged messages to the views of its nodes.
-    #[inline]
-    fn prepare(&mut self, vector: &StateVector, source: &mut Source) {
-        let read = if self.rules.drops_obsolete {
-            Self::read::<true>
-        } else {
-            Self::read::<false>
-        };
-        while let Err(unknown) = read(self, vector, source) {
-            self.learn(unknown);
-        }
+    /// Adds the forged messages to the views.
+    #[inline(never)]
+    fn forge(&mut self, vector: &StateVector, source: &mut Source) {
+        source.forgeries.clear();
         for byzantine in places(self.rules.byzantine, self.node_count) {
             let forgeries = self.forgeries_in(vector, byzantine, source.views[byzantine]);
-            for (view, forged) in source
-                .views
-                .iter_mut()
-                .zip(&self.forgeries.get(forgeries).inboxes)
-            {
+            source.forgeries.push(forgeries);
+        }
+        for forgeries in &source.forgeries {
+            let inboxes = &self.forgeries.get(*forgeries).inboxes;
+            for (view, forged) in source.views.iter_mut().zip(inboxes) {
                 *view = view.wrapping_add(*forged);
             }
         }
     }
 
-    /// The bounds of the moves of the node at `place`.
+    /// Makes the moves of the nodes at some places.
     #[inline]
-    fn moves_at(
+    fn make_moves<const DROPS: bool>(
         &mut self,
         vector: &StateVector,
-        place: usize,
-        source: &Source,
-        moves: &mut Moves,
-    ) -> [u32; 2] {
-        let key = source.views[place] ^ self.environments.get(vector[self.node_count]).offers;
-        (moves.get(key, vector[place]))
-            .unwrap_or_else(|| self.find_moves(vector, place, key, &source.keepers, moves))
+        places: Range<usize>,
+        sink: &mut Successors,
+    ) {
+        let (source, moves) = (&sink.source, &mut sink.moves);
+        let offers = self.environments.get(vector[self.node_count]).offers;
+        let mut next = moves.choose(&source.views, offers, places.clone(), 0);
+        while let Err((place, count)) = next {
+            let count = self.find_moves(
+                vector,
+                place,
+                source.views[place] ^ offers,
+                source,
+                moves,
+                count,
+            );
+            next = moves.choose(&source.views, offers, place + 1..places.end, count);
+        }
+        sink.reserve(sink.moves.chosen().len());
+        let before = sink.len;
+        self.try_moves::<DROPS>(vector, sink);
+        if self.interner.world.assumption.is_some() {
+            self.exclude(vector[self.node_count], before, sink);
+        }
     }
 
-    /// Marks the messages of a state as seen, and sums its fingerprint and those of the views of its nodes.
+    /// Adds the differences of the chosen moves, unless all that they do is to send what was sent before or is obsolete.
     #[inline(never)]
-    fn read<const DROPS: bool>(
-        &mut self,
-        vector: &StateVector,
-        source: &mut Source,
-    ) -> Result<(), Unknown> {
-        let (nodes, _, envelopes) = self.parts(vector);
-        let (views, mut fingerprint): (_, Fingerprint) = (&mut source.views[..nodes.len()], 0);
-        if DROPS && source.keepers.len() < envelopes.len() {
-            source.keepers.resize(envelopes.len(), 0);
-        }
-        for (view, node) in views.iter_mut().zip(nodes) {
-            fingerprint = fingerprint.wrapping_add(self.nodes.fingerprint(*node));
-            *view = low(self.nodes.fingerprint(*node));
-        }
-        self.clock += 1;
-        let now = self.clock;
-        for (at, &envelope) in envelopes.iter().enumerate() {
-            let (from, to) = self.ends(envelope);
-            let entry = self.envelopes.get_mut(envelope);
-            let own = entry.fingerprint;
-            entry.seen = now;
-            fingerprint = fingerprint.wrapping_add(own);
-            views[to] = views[to].wrapping_add(low(own));
-            if DROPS {
-                // No message of a state is obsolete at both ends.
-                let keeper = if from == to || self.known_obsolete(nodes[from], envelope)? {
-                    to
-                } else if self.known_obsolete(nodes[to], envelope)? {
-                    from
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "`reserve` and `find_moves` check the lengths"
+    )]
+    fn try_moves<const DROPS: bool>(&mut self, vector: &StateVector, sink: &mut Successors) {
+        let (moves, source) = (&sink.moves, &sink.source);
+        let (entries, now, fired) = (&self.envelopes.values[..], self.clock, &mut self.fired[..]);
+        let (differences, added) = (&mut sink.differences[..], &mut sink.added[..]);
+        let (mut len, mut end, before) = (sink.len, sink.added_len, vector[self.node_count]);
+        for &index in moves.chosen() {
+            let made = &moves.list[index as usize];
+            let (mut fingerprint, start) = (source.fingerprint.wrapping_add(made.change), end);
+            for &marked in moves.sent(made) {
+                let envelope = if DROPS { marked & !DONE_WITH } else { marked };
+                let entry = &entries[envelope as usize];
+                let is_obsolete = marked != envelope
+                    && (self.obsolete).get(&self.interner, vector[usize::from(entry.to)], envelope);
+                let is_added = (entry.seen != now) & !is_obsolete;
+                fingerprint = fingerprint.wrapping_add(only_if(is_added, entry.fingerprint));
+                added[end] = envelope;
+                end += usize::from(is_added);
+            }
+            let changes = made.changes | (start != end);
+            differences[len] = Difference {
+                fingerprint,
+                source: source.index,
+                made: index,
+                environment: if made.concerns_environment() {
+                    NONE
                 } else {
-                    usize::MAX
-                };
-                source.keepers[at] = keeper.to_le_bytes()[0];
-                if let Some(view) = views.get_mut(keeper) {
-                    *view = view.wrapping_add(low(own >> 64));
-                }
+                    before
+                },
+                added: start as u32,
+                added_len: (end - start) as u16,
+            };
+            fired[made.input as usize] += u64::from(changes);
+            len += usize::from(changes);
+        }
+        (sink.len, sink.added_len) = (len, end);
+    }
+
+    /// Removes the differences from `start` on that lead to an environment which the world assumes to be unreachable.
+    fn exclude(&mut self, before: u32, start: usize, sink: &mut Successors) {
+        for at in start..std::mem::replace(&mut sink.len, start) {
+            let (difference, list) = (sink.differences[at], &sink.moves.list);
+            let made = &list[difference.made as usize];
+            let after = self.environment_after(before, made);
+            if after != before && self.is_excluded(after) {
+                self.fired[made.input as usize] -= 1;
+            } else {
+                sink.differences[sink.len] = difference;
+                sink.len += 1;
             }
         }
-        source.fingerprint = fingerprint;
-        Ok(())
-    }
-
-    /// Makes the moves of the first isolated node that has a transition, if there is one.
-    #[inline]
-    fn expand_isolated(
-        &mut self,
-        vector: &StateVector,
-        source: &Source,
-        moves: &mut Moves,
-        sink: &mut Successors,
-    ) -> bool {
-        let before = sink.differences.len();
-        self.rules.in_persistent_sets
-            && self.isolated(vector).into_iter().any(|place| {
-                let bounds = self.moves_at(vector, place, source, moves);
-                self.make_moves(vector, source, &[bounds], moves, sink);
-                before < sink.differences.len()
-            })
     }
 
     /// Expands the cuts of the network, or their healing.
-    #[inline]
-    fn expand_cuts(
-        &mut self,
-        vector: &StateVector,
-        source: &Source,
-        sink: &mut Successors,
-    ) -> usize {
-        let environment = vector[self.node_count];
-        let Adversary { cuts, cut, .. } = self.environments.get(environment).adversary;
-        if cuts == 0 && cut.is_none() {
-            return 0;
-        }
-        let next = self.cuts(environment);
-        self.cuts_and_healings[usize::from(cut.is_some())] += next.len() as u64;
-        for next in &next {
-            let fingerprint =
-                (source.fingerprint).wrapping_add(self.environments.fingerprint(*next));
-            let start = sink.vectors.push(vector, fingerprint);
-            sink.steps.push(NONE);
-            sink.vectors.numbers[start + self.node_count] = *next;
-        }
-        next.len()
-    }
-
-    /// Makes the moves within these bounds.
-    #[inline]
-    fn make_moves(
-        &mut self,
-        vector: &StateVector,
-        source: &Source,
-        bounds: &[[u32; 2]],
-        moves: &Moves,
-        sink: &mut Successors,
-    ) {
-        let lens = (sink.differences.len(), sink.added.len());
-        while let Err(unknown) = self.try_moves(vector, source, bounds, moves, sink) {
-            self.learn(unknown);
-            sink.differences.truncate(lens.0);
-            sink.added.truncate(lens.1);
-        }
-    }
-
     #[inline(never)]
-    fn try_moves(
-        &self,
-        vector: &StateVector,
-        source: &Source,
-        bounds: &[[u32; 2]],
-        moves: &Moves,
-        sink: &mut Successors,
-    ) -> Result<(), Unknown> {
-        for [first, end] in bounds {
-            for (index, made) in (*first..).zip(&moves.list[*first as usize..*end as usize]) {
-                let mut environment = vector[self.node_count];
-                if made.action & made.observation != NONE {
-                    environment = self.known_environment(environment, made)?;
-                    if self.is_excluded(environment) && environment != vector[self.node_count] {
-                        continue;
-                    }
-                }
-                let (mut change, before) = (made.change, sink.added.len());
-                for marked in moves.sent(made) {
-                    let envelope = marked & !DONE_WITH;
-                    let entry = self.envelopes.get(envelope);
-                    if entry.seen != self.clock
-                        && !(marked & DONE_WITH != 0
-                            && self.known_obsolete(vector[self.receiver(envelope)], envelope)?)
-                    {
-                        sink.added.push(envelope);
-                        change = change.wrapping_add(entry.fingerprint);
-                    }
-                }
-                if !made.changes && before == sink.added.len() {
-                    continue; // All of its messages were sent before or are obsolete.
-                }
-                let rest =
-                    (source.fingerprint).wrapping_add(self.environments.fingerprint(environment));
-                sink.differences.push(Difference {
-                    fingerprint: rest.wrapping_add(change),
-                    source: source.index,
-                    made: index,
-                    environment,
-                    end: short(sink.added.len()),
-                });
-            }
-        }
-        Ok(())
+    fn expand_cuts(&mut self, environment: u32, heals: bool, sink: &mut Successors) {
+        let next = self.cuts(environment);
+        self.cuts_and_healings[usize::from(heals)] += next.len() as u64;
+        let Source {
+            index, fingerprint, ..
+        } = sink.source;
+        let rest = fingerprint.wrapping_sub(self.environments.fingerprint(environment));
+        let cut = |next: &u32| {
+            (
+                index,
+                *next,
+                rest.wrapping_add(self.environments.fingerprint(*next)),
+            )
+        };
+        sink.cuts.extend(next.iter().map(cut));
     }
 }

@@ -13,8 +13,8 @@
 
 use super::interner::{NodeStatus, Steps};
 use super::memo::WordMap;
-use super::numbers::{Input, NONE, StateVector, places, short};
-use super::space::{Reach, Space};
+use super::numbers::{Input, NONE, StateVector, short};
+use super::space::{Reach, Space, StepEntry};
 
 impl Space<'_> {
     /// True if invisible steps are deferred in this state.
@@ -32,13 +32,17 @@ impl Space<'_> {
     }
 
     /// The index of the reach of the node at `place`, and the list of its fused steps, without calls and crashes.
-    pub(super) fn reach(&mut self, vector: &StateVector, place: usize) -> (u32, u32) {
+    pub(super) fn reach(
+        &mut self,
+        vector: &StateVector,
+        place: usize,
+        forgeries: &[u32],
+    ) -> (u32, u32) {
         let (nodes, environment, envelopes) = self.parts(vector);
         let cut = self.environments.get(environment).adversary.cut;
         let mut inbox = envelopes.to_vec();
-        for byzantine in places(self.rules.byzantine, nodes.len()) {
-            let forgeries = self.forgeries(byzantine, self.inbox(envelopes, byzantine));
-            inbox.extend(&self.forgeries.get(forgeries).forged);
+        for forgeries in forgeries {
+            inbox.extend(&self.forgeries.get(*forgeries).forged);
         }
         inbox.retain(|envelope| {
             let (from, to) = self.ends(*envelope);
@@ -73,8 +77,8 @@ impl Space<'_> {
                     steps.push((short(at), step));
                     continue;
                 }
-                self.stepped[step as usize].fired += 1;
-                let after = self.stepped(step).after;
+                let StepEntry { after, input, .. } = *self.stepped(step);
+                self.fired[input as usize] += 1;
                 let to = *places.entry(u64::from(after)).or_insert_with(|| {
                     nodes.push(after);
                     distances.push(distances[at] + 1);

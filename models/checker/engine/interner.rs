@@ -59,7 +59,7 @@ pub(super) struct Interner<'w> {
     envelopes: Interned<Sent>,
     /// Messages in the order of their content, and the index there of each.
     ranked: Vec<u32>,
-    pub(super) ranks: Vec<u32>,
+    ranks: Vec<u32>,
     environments: Interned<Environment>,
     observations: Interned<Observation>,
     timers: Interned<AnyValue>,
@@ -194,16 +194,6 @@ impl<'w> Interner<'w> {
 
     pub(super) fn environment_content(&self, environment: u32) -> &Environment {
         self.environments.get(environment)
-    }
-
-    /// A state as the properties see it.
-    pub(super) fn parts(&self, state: StateRef<'_>) -> Parts<'_> {
-        let messages = state.envelopes.iter().map(|it| self.envelope_content(*it));
-        Parts::new(
-            self.node_contents(state.nodes),
-            messages,
-            self.environment_content(state.environment),
-        )
     }
 
     pub(super) fn envelope_content(&self, envelope: u32) -> &Shared<AnyEnvelope> {
@@ -578,11 +568,6 @@ impl<'w> Interner<'w> {
         }
     }
 
-    pub(super) fn is_within_boundary(&self, state: StateRef<'_>) -> bool {
-        let boundary = self.world.boundary.as_ref();
-        boundary.is_none_or(|boundary| boundary.holds(&self.parts(state)))
-    }
-
     // Symmetry.
 
     pub(super) fn signature(&self, kind: usize, part: u32, signature: &Signature<'_>) -> u64 {
@@ -711,14 +696,6 @@ pub(super) struct StateNumbers {
     pub(super) nodes: Vec<u32>,
     pub(super) environment: u32,
     pub(super) envelopes: Vec<u32>,
-}
-
-/// A borrowed state in numbers.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct StateRef<'a> {
-    pub(super) nodes: &'a [u32],
-    pub(super) environment: u32,
-    pub(super) envelopes: &'a [u32],
 }
 
 pub(super) enum NodeStatus {

@@ -4,6 +4,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::hint::select_unpredictable;
 
 use hashbrown::HashMap;
+use prefetch_index::prefetch_index;
 
 use super::numbers::{ODD, low, mix};
 
@@ -142,78 +143,28 @@ impl Memo {
     }
 }
 
-/// A map from pairs of numbers to truth values. It has two bits for each pair, as far as the second number is small.
-#[derive(Default)]
-pub(super) struct Relation {
-    words: Vec<u64>,
-    /// Words in a row.
-    width: usize,
-    rest: Memo,
-}
-
-impl Relation {
-    const WIDTH_MAX: usize = 256;
-
-    #[inline]
-    pub(super) fn get(&self, a: u32, b: u32) -> Option<bool> {
-        let column = b as usize / 32;
-        if self.width <= column {
-            rarely();
-            return self.rest.get(a, b).map(|value| value != 0);
-        }
-        let bits = self.words.get(a as usize * self.width + column)? >> (b % 32 * 2);
-        (bits & 2 != 0).then_some(bits & 1 != 0)
-    }
-
-    /// Adds a new pair, and returns the value.
-    pub(super) fn insert(&mut self, a: u32, b: u32, value: bool) -> bool {
-        let column = b as usize / 32;
-        if Self::WIDTH_MAX <= column {
-            return self.rest.insert(a, b, value.into()) != 0;
-        }
-        if self.width <= column {
-            let width = (column + 1).next_power_of_two();
-            for row in std::mem::take(&mut self.words).chunks(self.width.max(1)) {
-                self.words.extend(row);
-                (self.words).resize(self.words.len().next_multiple_of(width), 0);
-            }
-            self.width = width;
-        }
-        let at = a as usize * self.width + column;
-        self.words.resize(self.words.len().max(at + 1), 0);
-        self.words[at] |= (2 + u64::from(value)) << (b % 32 * 2);
-        value
-    }
-}
-
 const WAYS: usize = 4;
+const CACHE_BYTES_MAX: usize = 1 << 27;
 
 /// A map by hashes that forgets its oldest entries: it bounds the memory, and changes no result.
 pub(super) struct Cache<V = ()> {
     buckets: Vec<Bucket<V, WAYS>>,
     /// Insertions since it last grew.
     inserted: usize,
-    bytes_max: usize,
 }
 
 impl<V: Copy + Default> Default for Cache<V> {
     fn default() -> Self {
-        Self::new(256, 1 << 27)
+        Self::new(256)
     }
 }
 
 impl<V: Copy + Default> Cache<V> {
-    fn new(buckets: usize, bytes_max: usize) -> Self {
+    fn new(buckets: usize) -> Self {
         Self {
             buckets: vec![Bucket::new(); buckets],
             inserted: 0,
-            bytes_max,
         }
-    }
-
-    /// A cache that stays in that of the processor, for results that cost little more than a miss there.
-    pub(super) fn small() -> Self {
-        Self::new(256, 1 << 18)
     }
 
     #[inline]
@@ -221,20 +172,18 @@ impl<V: Copy + Default> Cache<V> {
         self.buckets[scale(hash, self.buckets.len())].get(hash.max(1))
     }
 
-    /// Reads the buckets of many hashes, so that their cache misses overlap.
-    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
-        std::hint::black_box(hashes.fold(0, |sum, hash| {
-            let bucket = &self.buckets[scale(hash, self.buckets.len())];
-            sum ^ bucket.0[0] ^ bucket.0[WAYS - 1]
-        }));
+    /// Prepares for a lookup, so that its cache miss overlaps with other work.
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        prefetch_index(&self.buckets, scale(hash, self.buckets.len()));
     }
 
     pub(super) fn insert(&mut self, hash: u64, value: V) -> V {
         self.inserted += 1;
         if self.buckets.len() * WAYS < self.inserted
-            && size_of_val(&*self.buckets) * 2 <= self.bytes_max
+            && size_of_val(&*self.buckets) * 2 <= CACHE_BYTES_MAX
         {
-            let old = std::mem::replace(self, Self::new(self.buckets.len() * 2, self.bytes_max));
+            let old = std::mem::replace(self, Self::new(self.buckets.len() * 2));
             for (hash, value) in old.buckets.into_iter().flat_map(Bucket::entries) {
                 self.put(hash, value);
             }

@@ -4,18 +4,49 @@
 //! being obsolete, and the calls and faults that are on offer. States that are expanded one after the other share most of
 //! their views, so the moves of recent ones are kept.
 
+use std::ops::Range;
+
 use quorate_machine::{NodeId, NodeSet};
 use smallvec::SmallVec;
 
 use super::interner::NodeStatus;
 use super::memo::scale;
-use super::numbers::{Fingerprint, Input, NONE, StateVector, places, short};
+use super::numbers::{Fingerprint, Input, NONE, StateVector, select, short};
 use super::space::Space;
 use crate::state::Adversary;
 
 /// The number of views that are kept, and of their moves, roughly.
 const VIEWS: usize = 1 << 13;
 const MOVES: usize = 1 << 14;
+
+/// A place that no node has.
+pub(super) const NOBODY: u8 = u8::MAX;
+
+/// The notes on the state that is being expanded.
+pub(super) struct Source {
+    /// Its index among those that are being expanded.
+    pub(super) index: u16,
+    /// The fingerprint of the state.
+    pub(super) fingerprint: Fingerprint,
+    /// The fingerprint of the view of each node, by its place.
+    pub(super) views: Box<[u64; 256]>,
+    /// For each message the place that alone keeps it from being obsolete, or [`NOBODY`].
+    pub(super) keepers: Vec<u8>,
+    /// The number of the forgeries of each Byzantine node.
+    pub(super) forgeries: Vec<u32>,
+}
+
+impl Default for Source {
+    fn default() -> Self {
+        Self {
+            index: 0,
+            fingerprint: 0,
+            views: Box::new([0; 256]),
+            keepers: Vec::new(),
+            forgeries: Vec::new(),
+        }
+    }
+}
 
 /// A step that a node can take.
 #[derive(Clone, Copy)]
@@ -24,22 +55,32 @@ pub(super) struct Move {
     pub(super) change: Fingerprint,
     pub(super) step: u32,
     pub(super) after: u32,
-    pub(super) place: u8,
-    /// True if it is a transition even if it adds no message.
-    pub(super) changes: bool,
+    /// The number of its input in [`Space::inputs`].
+    pub(super) input: u32,
     /// The key of the call or the crash for [`Space::after_action`], and the observation. Each may be [`NONE`].
     pub(super) action: u32,
     pub(super) observation: u32,
     /// The start in [`Moves::messages`] of those that it may add and then those that it drops, and the number of each.
     start: u32,
-    lens: [u16; 2],
+    sent_len: u16,
+    dropped_len: u16,
+    pub(super) place: u8,
+    /// True if it is a transition even if it adds no message.
+    pub(super) changes: bool,
 }
 
-/// A view by its fingerprint and its node, and the bounds of its moves.
+impl Move {
+    /// True if it has an action or an observation.
+    #[inline]
+    pub(super) fn concerns_environment(&self) -> bool {
+        self.action & self.observation != NONE
+    }
+}
+
+/// A view by its fingerprint, and the index of its first move and their number.
 #[derive(Clone, Copy, Default)]
 struct View {
     key: u64,
-    node: u32,
     moves: [u32; 2],
 }
 
@@ -48,9 +89,15 @@ struct View {
 pub(super) struct Moves {
     views: Vec<View>,
     pub(super) list: Vec<Move>,
+    /// Indices of the moves of one state, and their number.
+    chosen: Vec<u32>,
+    chosen_count: usize,
     messages: Vec<u32>,
-    /// Buffers for one view: its steps, each with its action, and the messages that only its node keeps.
+    /// The most messages that a move sends.
+    pub(super) sent_max: usize,
+    /// Buffers for one view: its steps, each with its action; the messages to its node, and those that only it keeps.
     steps: Vec<(u32, u32)>,
+    inbox: Vec<u32>,
     kept: Vec<u32>,
 }
 
@@ -67,126 +114,166 @@ impl Moves {
         }
     }
 
-    /// The messages that a move may add, some marked with [`DONE_WITH`](super::space::DONE_WITH).
-    #[inline]
-    pub(super) fn sent(&self, made: &Move) -> &[u32] {
-        &self.messages[made.start as usize..made.start as usize + usize::from(made.lens[0])]
-    }
-
     /// The messages that a move drops.
     #[inline]
     pub(super) fn dropped(&self, made: &Move) -> &[u32] {
-        let start = made.start as usize + usize::from(made.lens[0]);
-        &self.messages[start..start + usize::from(made.lens[1])]
+        let start = made.start as usize + usize::from(made.sent_len);
+        &self.messages[start..start + usize::from(made.dropped_len)]
     }
 
-    /// The bounds of the moves of a view, if it is recent.
+    /// The messages that a move may add, some marked with [`DONE_WITH`](super::space::DONE_WITH).
     #[inline]
-    pub(super) fn get(&self, key: u64, node: u32) -> Option<[u32; 2]> {
-        let view = self.views[scale(key, self.views.len())];
-        (view.key == key && view.node == node).then_some(view.moves)
+    pub(super) fn sent(&self, made: &Move) -> &[u32] {
+        &self.messages[made.start as usize..made.start as usize + usize::from(made.sent_len)]
+    }
+
+    /// Chooses the moves at some places after `count` others. The error is the first place whose view is not recent, and the count until then.
+    #[inline(never)]
+    pub(super) fn choose(
+        &mut self,
+        views: &[u64; 256],
+        offers: u64,
+        places: Range<usize>,
+        mut count: usize,
+    ) -> Result<(), (usize, usize)> {
+        let (known, chosen) = (&self.views[..], &mut self.chosen[..]);
+        for place in places {
+            let key = views[place % 256] ^ offers;
+            let view = &known[scale(key, known.len())];
+            if view.key != key {
+                return Err((place, count));
+            }
+            count = append(chosen, count, view.moves);
+        }
+        self.chosen_count = count;
+        Ok(())
+    }
+
+    /// The indices of the moves that were chosen last.
+    pub(super) fn chosen(&self) -> &[u32] {
+        &self.chosen[..self.chosen_count]
+    }
+}
+
+/// Writes indices after `count` others, eight at a time, and returns their number together.
+#[inline]
+fn append(indices: &mut [u32], count: usize, [mut first, len]: [u32; 2]) -> usize {
+    let (mut at, end) = (count, count + len as usize);
+    loop {
+        indices[at..at + 8].copy_from_slice(&[0, 1, 2, 3, 4, 5, 6, 7].map(|next| first + next));
+        (at, first) = (at + 8, first + 8);
+        if end <= at {
+            return end;
+        }
     }
 }
 
 impl Space<'_> {
-    /// Finds the moves of the node at `place`, and keeps them by the fingerprint of its view. `keepers` has for each message
-    /// the place that alone keeps it from being obsolete, if one does.
+    /// Finds the moves of the node at `place`, and keeps them by the fingerprint of its view, and chooses them after `count`
+    /// others. Returns their number together.
     #[inline(never)]
     pub(super) fn find_moves(
         &mut self,
         vector: &StateVector,
         place: usize,
         key: u64,
-        keepers: &[u8],
+        source: &Source,
         moves: &mut Moves,
-    ) -> [u32; 2] {
-        let (node, first) = (vector[place], short(moves.list.len()));
-        moves.steps.clear();
-        self.find_steps(vector, place, &mut moves.steps);
-        moves.kept.clear();
-        for (envelope, keeper) in self.parts(vector).2.iter().zip(keepers) {
-            if usize::from(*keeper) == place {
-                moves.kept.push(*envelope);
-            }
-        }
+        count: usize,
+    ) -> usize {
+        let (node, first, me) = (
+            vector[place],
+            short(moves.list.len()),
+            place.to_le_bytes()[0],
+        );
+        self.find_steps(vector, place, source, moves);
+        let is_mine = source.keepers.iter().map(|keeper| *keeper == me);
+        let kept = select(&mut moves.kept, self.parts(vector).2, is_mine);
+        let before = self.nodes.fingerprint(node);
+        let few = |len| u16::try_from(len).expect("a step has fewer than 2^16 messages");
+        // Reading all entries first overlaps their cache misses.
+        std::hint::black_box(
+            moves
+                .steps
+                .iter()
+                .fold(0, |sum, (step, _)| sum ^ self.stepped(*step).after),
+        );
         for &(step, action) in &moves.steps {
             let (entry, start) = (*self.stepped(step), moves.messages.len());
-            for envelope in self.lists.get(entry.outgoing) {
-                moves.messages.push(*envelope);
-            }
-            let (sent, mut change) = (moves.messages.len(), 0);
+            let sent = self.lists.get(entry.outgoing);
+            sent.iter()
+                .for_each(|envelope| moves.messages.push(*envelope));
+            moves.sent_max = moves.sent_max.max(sent.len());
+            let (mut change, end) = (0, moves.messages.len());
             if entry.after != node {
-                change = (self.nodes.fingerprint(entry.after))
-                    .wrapping_sub(self.nodes.fingerprint(node));
-                for &envelope in &moves.kept {
-                    if self.is_obsolete_for(entry.after, envelope) {
-                        moves.messages.push(envelope);
-                        change = change.wrapping_sub(self.envelopes.get(envelope).fingerprint);
-                    }
+                change = self.nodes.fingerprint(entry.after).wrapping_sub(before);
+                (self.obsolete).select(&self.interner, entry.after, kept, &mut moves.messages);
+                for envelope in &moves.messages[end..] {
+                    change = change.wrapping_sub(self.envelopes.get(*envelope).fingerprint);
                 }
             }
-            let lens = [sent - start, moves.messages.len() - sent];
             moves.list.push(Move {
                 change,
                 step,
                 after: entry.after,
-                place: place.to_le_bytes()[0],
-                changes: entry.after != node || action != NONE || entry.observation != NONE,
+                input: entry.input,
                 action,
                 observation: entry.observation,
                 start: short(start),
-                lens: lens
-                    .map(|len| u16::try_from(len).expect("a step has fewer than 2^16 messages")),
+                sent_len: few(sent.len()),
+                place: me,
+                changes: entry.after != node || action != NONE || entry.observation != NONE,
+                dropped_len: few(moves.messages.len() - end),
             });
         }
-        let (at, bounds) = (
-            scale(key, moves.views.len()),
-            [first, short(moves.list.len())],
-        );
+        let bounds = [first, short(moves.steps.len())];
+        // Enough for as many at every place.
+        let room = moves.steps.len() * self.node_count + 8;
+        if moves.chosen.len() < room {
+            moves.chosen.resize(room, 0);
+        }
         // An exact search trusts no fingerprint.
         if !self.is_exact {
-            moves.views[at] = View {
-                key,
-                node,
-                moves: bounds,
-            };
+            let at = scale(key, moves.views.len());
+            moves.views[at] = View { key, moves: bounds };
         }
-        bounds
+        append(&mut moves.chosen, count, bounds)
     }
 
     /// Finds the steps of the node at `place`, each with its action: on messages, timers, restarts, calls and a crash.
-    #[inline]
-    pub(super) fn find_steps(
+    #[inline(never)]
+    fn find_steps(
         &mut self,
         vector: &StateVector,
         place: usize,
-        steps: &mut Vec<(u32, u32)>,
+        source: &Source,
+        moves: &mut Moves,
     ) {
         let ((nodes, environment, envelopes), id) = (self.parts(vector), NodeId(place as u64));
         let Adversary { crashes, cut, .. } = self.environments.get(environment).adversary;
         let (node, mut reach) = (nodes[place], None);
-        let mut add =
-            |list: &[u32], action| list.iter().for_each(|step| steps.push((*step, action)));
+        moves.steps.clear();
+        let mut add = |list: &[u32], action| {
+            list.iter()
+                .for_each(|step| moves.steps.push((*step, action)));
+        };
         if self.is_fused(vector) {
-            let (index, fused) = self.reach(vector, place);
+            let (index, fused) = self.reach(vector, place, &source.forgeries);
             add(self.lists.get(fused), NONE);
             reach = Some(index);
         } else {
-            for &envelope in envelopes {
-                let (from, to) = self.ends(envelope);
-                if to == place && !self.blocks(cut, from, to) {
-                    add(
-                        self.effective_step(node, Input::Message(envelope))
-                            .as_slice(),
-                        NONE,
-                    );
+            let is_mine = envelopes.iter().map(|it| self.receiver(*it) == place);
+            for &envelope in select(&mut moves.inbox, envelopes, is_mine) {
+                if cut.is_none() || !self.blocks(cut, self.ends(envelope).0, place) {
+                    let step = self.effective_step(node, Input::Message(envelope));
+                    add(step.as_slice(), NONE);
                 }
             }
             let own = self.own_steps(node);
             add(self.lists.get(own), NONE);
-            for byzantine in places(self.rules.byzantine, nodes.len()) {
+            for &forgeries in &source.forgeries {
+                let byzantine = self.forgeries.get(forgeries).byzantine;
                 if place != byzantine && !self.blocks(cut, byzantine, place) {
-                    let forgeries = self.forgeries(byzantine, self.inbox(envelopes, byzantine));
                     let forged = self.deceptions(node, place, forgeries);
                     add(self.lists.get(forged), NONE);
                 }
@@ -208,6 +295,15 @@ impl Space<'_> {
         if crashes > 0 && self.rules.can_crash.contains(id) {
             offer(self, Input::Crash, Self::action(None, place));
         }
+    }
+
+    /// The environment after a move.
+    #[inline]
+    pub(super) fn environment_after(&mut self, mut environment: u32, made: &Move) -> u32 {
+        if made.action != NONE {
+            environment = self.after_action(environment, made.action);
+        }
+        self.after_observation(environment, made.observation)
     }
 
     /// The isolated nodes: those to which nothing new can come (see [`crate::persistent_sets`]).

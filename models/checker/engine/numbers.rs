@@ -3,7 +3,7 @@
 use quorate_machine::NodeSet;
 use serde::{Deserialize, Serialize};
 
-/// A state: the numbers of the nodes in order, of the environment, and of the messages in the order of their content.
+/// A state: the numbers of the nodes in order, of the environment, and of the messages in any order.
 pub(super) type StateVector = [u32];
 
 /// The sum of the fingerprints of the parts of a state.
@@ -26,6 +26,31 @@ pub(super) fn mix(hash: u64, word: u64) -> u64 {
 /// many, and need more.
 pub(super) fn widen(hash: u64) -> Fingerprint {
     u128::from(mix(0, hash)) << 64 | u128::from(hash)
+}
+
+/// A fingerprint or zero. The mask is hidden from the compiler, which would make a branch of it.
+#[inline]
+pub(super) fn only_if(condition: bool, fingerprint: Fingerprint) -> Fingerprint {
+    let mask = std::hint::black_box(u64::from(condition).wrapping_neg());
+    u128::from(low(fingerprint >> 64) & mask) << 64 | u128::from(low(fingerprint) & mask)
+}
+
+/// Writes the messages that pass a test into a buffer, without a branch, and returns them.
+#[inline]
+pub(super) fn select<'b>(
+    buffer: &'b mut Vec<u32>,
+    envelopes: &[u32],
+    passes: impl Iterator<Item = bool>,
+) -> &'b [u32] {
+    if buffer.len() < envelopes.len() {
+        buffer.resize(envelopes.len(), 0);
+    }
+    let (slots, mut count) = (&mut buffer[..], 0);
+    for (envelope, passes) in envelopes.iter().zip(passes) {
+        slots[count] = *envelope;
+        count += usize::from(passes);
+    }
+    &slots[..count]
 }
 
 /// The indices of the bits that are set.

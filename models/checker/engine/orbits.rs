@@ -4,6 +4,8 @@
 //! state. The sum of the squares of their hashes is the same for every image, and its middle bits are the key. Without those
 //! hashes it would see only pairs of parts, and could not tell a ring of messages from one in the other direction.
 
+use std::ops::{AddAssign, SubAssign};
+
 use quorate_machine::NodeId;
 
 use super::interner::Interner;
@@ -14,13 +16,43 @@ use crate::permutation::Permutation;
 /// The size of a group at most: three symmetric nodes, or two pairs.
 pub(super) const IMAGES: usize = 6;
 
+/// The fingerprints of all images of a part, or of some parts together. A smaller group has them again, mixed, for more bits.
+#[derive(Clone, Copy, Default)]
+#[repr(align(16))]
+pub(super) struct Images([u64; IMAGES]);
+
+impl AddAssign<&Self> for Images {
+    #[inline]
+    fn add_assign(&mut self, other: &Self) {
+        self.0 = std::array::from_fn(|at| self.0[at].wrapping_add(other.0[at]));
+    }
+}
+
+impl SubAssign<&Self> for Images {
+    #[inline]
+    fn sub_assign(&mut self, other: &Self) {
+        self.0 = std::array::from_fn(|at| self.0[at].wrapping_sub(other.0[at]));
+    }
+}
+
+impl Images {
+    /// The key of the state whose images these are. If it were inlined, they would not stay in vector registers.
+    #[inline(never)]
+    pub(super) fn key(&self) -> Fingerprint {
+        let squares = self
+            .0
+            .iter()
+            .map(|sum| Fingerprint::from(mix(0, mix(0, *sum))).pow(2));
+        squares.fold(0, u128::wrapping_add).rotate_right(24)
+    }
+}
+
 pub(super) struct Orbits {
     /// All permutations, the identity first.
     group: Vec<Permutation>,
     /// For each permutation, the index of each other one applied after it.
     products: Vec<Vec<usize>>,
-    /// The fingerprints of the images of each part. A smaller group has them again, mixed, for more bits.
-    images: [Vec<[u64; IMAGES]>; KINDS],
+    images: [Vec<Images>; KINDS],
     /// The first known part of each orbit and an index in `group`, by the fingerprint of that image.
     known: WordMap<(u32, usize)>,
 }
@@ -45,7 +77,7 @@ impl Orbits {
 
     /// The fingerprint of the image of a part under the permutation at an index.
     pub(super) fn image(&self, kind: usize, part: u32, at: usize) -> u64 {
-        self.images[kind][part as usize][at]
+        self.images[kind][part as usize].0[at]
     }
 
     /// Computes the images of new parts, once for each orbit.
@@ -57,7 +89,7 @@ impl Orbits {
                 let known = self.known.get(&own).copied();
                 for (at, permutation) in self.group.iter().enumerate() {
                     images[at] = match known {
-                        Some((first, from)) => all[first as usize][self.products[from][at]],
+                        Some((first, from)) => all[first as usize].0[self.products[from][at]],
                         None if at == 0 => own,
                         None => interner.image_fingerprint(kind, part, permutation),
                     };
@@ -66,37 +98,34 @@ impl Orbits {
                 for at in size..IMAGES / size * size {
                     images[at] = mix(0, images[at - size]);
                 }
-                all.push(images);
+                all.push(Images(images));
             }
         }
     }
 
+    /// The images of each part of a kind.
+    pub(super) fn of_parts(&self, kind: usize) -> &[Images] {
+        &self.images[kind]
+    }
+
+    /// The images of nodes and messages together.
+    #[inline(never)]
+    pub(super) fn images(&self, nodes: &[u32], envelopes: &[u32]) -> Images {
+        let mut sum = Images::default();
+        for (kind, parts) in [(NODE, nodes), (ENVELOPE, envelopes)] {
+            let known = self.of_parts(kind);
+            parts.iter().for_each(|it| sum += &known[*it as usize]);
+        }
+        sum
+    }
+
     /// The key of a state.
-    #[inline]
     pub(super) fn key(
         &self,
         (nodes, environment, envelopes): (&[u32], u32, &[u32]),
     ) -> Fingerprint {
-        let sums = self.sums(nodes, environment, envelopes);
-        let squares = sums.map(|sum| Fingerprint::from(mix(0, mix(0, sum))).pow(2));
-        squares
-            .into_iter()
-            .fold(0, u128::wrapping_add)
-            .rotate_right(24)
-    }
-
-    /// The fingerprints of the images of a state. If it were inlined, they would not stay in vector registers.
-    #[inline(never)]
-    fn sums(&self, nodes: &[u32], environment: u32, envelopes: &[u32]) -> [u64; IMAGES] {
-        let mut sums = self.images[ENVIRONMENT][environment as usize];
-        let mut add = |images: &[u64; IMAGES]| {
-            (0..IMAGES).for_each(|at| sums[at] = sums[at].wrapping_add(images[at]));
-        };
-        let [of_nodes, of_envelopes] = [NODE, ENVELOPE].map(|kind| &self.images[kind][..]);
-        nodes.iter().for_each(|it| add(&of_nodes[*it as usize]));
-        envelopes
-            .iter()
-            .for_each(|it| add(&of_envelopes[*it as usize]));
-        sums
+        let mut images = self.images(nodes, envelopes);
+        images += &self.images[ENVIRONMENT][environment as usize];
+        images.key()
     }
 }

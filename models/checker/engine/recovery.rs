@@ -8,14 +8,16 @@
 //! The less a goal looks at, the fewer recoveries are distinct: only a goal that looks at the history tells
 //! them apart by it, and so for nodes that are down for good. A goal is evaluated when no message is in flight.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
+use smallvec::{SmallVec, smallvec};
 
 use super::interner::NodeStatus;
-use super::memo::{Cache, pair};
+use super::memo::{Cache, pair, scale};
 use super::numbers::{
-    ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, low, mix, places, short,
+    ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, low, mix, places, select, short,
 };
 use super::space::Space;
 use super::symmetry::Symmetry;
@@ -29,7 +31,7 @@ pub(super) struct Recovering<'w> {
     space: Space<'w>,
     /// The numbers of the parts of the searched space, by permutation and kind, or [`NONE`].
     imported: Vec<[Vec<u32>; KINDS]>,
-    /// Buffers: a start, the messages to one node, and the fingerprint of each node with those to it.
+    /// Buffers: a start, the messages to one node, and the [key](Arrivals::key) of each node.
     start: Vec<u32>,
     inbox: Vec<u32>,
     keys: Vec<u64>,
@@ -82,41 +84,67 @@ impl<'w> Recovering<'w> {
         number
     }
 
-    /// Passes on the steps that the messages of a start cause at the node that is at `place` in the searched state, unless
-    /// they have no effect. Returns the node, which has crashed if all do.
+    /// The arrivals at the node that is at `place` in the searched state. Appends their steps to `steps`.
+    #[inline(never)]
     fn arrive(
         &mut self,
         start: &mut Start<'_, '_>,
         place: usize,
         plan: &Plan,
-        mut take: impl FnMut(u32),
-    ) -> u32 {
-        self.inbox.clear();
+        steps: &mut Vec<u32>,
+    ) -> Arrivals {
         let (searched, vector) = (start.searched, start.vector);
-        for envelope in searched.inbox(searched.parts(vector).2, place) {
-            let image = self.import(start, ENVELOPE, *envelope);
-            self.inbox.push(image);
+        let (mut inbox, envelopes) = (std::mem::take(&mut self.inbox), searched.parts(vector).2);
+        let count = select(
+            &mut inbox,
+            envelopes,
+            envelopes.iter().map(|it| searched.receiver(*it) == place),
+        )
+        .len();
+        for envelope in &mut inbox[..count] {
+            *envelope = self.import(start, ENVELOPE, *envelope);
         }
-        let mut node = self.import(start, NODE, start.vector[place]);
+        let mut node = self.import(start, NODE, vector[place]);
         let space = &mut self.space;
         if plan.restarts
             && let Some(crash) = space.step(node, Input::Crash)
         {
             node = space.stepped(crash).after;
         }
-        if !self.inbox.is_empty() {
-            space.interner.sort(&mut self.inbox);
+        let (first, mut hash) = (steps.len(), mix(0, searched.is_up(vector[place]).into()));
+        if count > 0 {
+            space.interner.sort(&mut inbox[..count]);
             let mut now = restart(space, node).map_or(node, |step| space.stepped(step).after);
-            for envelope in &self.inbox {
+            for envelope in &inbox[..count] {
                 if let Some(step) = space.busy_delivery(now, *envelope) {
                     now = space.stepped(step).after;
-                    take(step);
+                    hash = mix(hash, step.into());
+                    steps.push(step);
                 }
             }
         }
-        node
+        self.inbox = inbox;
+        Arrivals {
+            key: self.keys[place],
+            hash: mix(mix(hash, node.into()), 0),
+            steps: [short(first), short(steps.len())],
+        }
     }
 }
+
+/// The steps that the messages of a start cause at one node, unless they have no effect.
+#[derive(Clone, Copy, Default)]
+struct Arrivals {
+    /// The fingerprint of the searched node, the messages to it and the permutation.
+    key: u64,
+    /// The hash of the node, which has crashed if all do, and of the steps.
+    hash: u64,
+    /// The bounds in [`Recoveries::steps`].
+    steps: [u32; 2],
+}
+
+/// The number of [`Arrivals`] that are kept.
+const ARRIVALS: usize = 1 << 14;
 
 /// A goal, and the known recoveries towards it.
 pub(super) struct Recoveries<'w> {
@@ -131,10 +159,11 @@ pub(super) struct Recoveries<'w> {
     schedule: Schedule<'w>,
     /// The places that the recovery has passed, with the cost up to each.
     path: Vec<(u64, u64)>,
-    /// The steps that the messages of the start cause.
-    arrivals: Vec<u32>,
-    /// The hash of a node and of those steps, by the fingerprint of a searched node, the messages to it and the permutation.
-    arrivals_of: Cache<u64>,
+    /// Recent arrivals by their keys, and their steps.
+    arrivals: Vec<Arrivals>,
+    steps: Vec<u32>,
+    /// The bounds of the steps of each node of the start.
+    bounds: Vec<[u32; 2]>,
 }
 
 /// The part of the environment that the goal looks at.
@@ -188,7 +217,8 @@ impl<'w> Recoveries<'w> {
             schedule,
             path: Vec::new(),
             arrivals: Vec::new(),
-            arrivals_of: Cache::small(),
+            steps: Vec::new(),
+            bounds: Vec::new(),
         }
     }
 
@@ -221,16 +251,20 @@ impl<'w> Recoveries<'w> {
             let key = &mut keys[searched.receiver(*envelope)];
             *key = key.wrapping_add(low(searched.envelopes.get(*envelope).fingerprint));
         }
+        let room = (searched.count(NODE) * 8).next_power_of_two().min(ARRIVALS);
+        if self.arrivals.len() < room || ARRIVALS * 8 < self.steps.len() {
+            self.arrivals = vec![Arrivals::default(); room];
+            self.steps.clear();
+        }
+        self.bounds.resize(nodes.len(), [0; 2]);
         let mut hash = mix(0, history.into());
-        for (place, node) in nodes.iter().enumerate() {
+        for (place, bounds) in self.bounds.iter_mut().enumerate() {
             let key = recovering.keys[place];
-            hash = hash.wrapping_add(self.arrivals_of.get(key).unwrap_or_else(|| {
-                let mut steps = mix(0, searched.is_up(*node).into());
-                let node =
-                    recovering.arrive(start, place, plan, |step| steps = mix(steps, step.into()));
-                self.arrivals_of
-                    .insert(key, mix(mix(steps, node.into()), 0))
-            }));
+            let arrivals = &mut self.arrivals[scale(key, room)];
+            if arrivals.key != key {
+                *arrivals = recovering.arrive(start, place, plan, &mut self.steps);
+            }
+            (hash, *bounds) = (hash.wrapping_add(arrivals.hash), arrivals.steps);
         }
         self.remembering(hash, |this| this.run(recovering, start, environment))
     }
@@ -244,19 +278,16 @@ impl<'w> Recoveries<'w> {
         environment: u32,
     ) -> bool {
         let (count, plan) = (start.searched.node_count, &self.property.plan);
-        self.arrivals.clear();
         recovering.start.resize(count + 1, 0);
         recovering.start[count] = environment;
-        for place in 0..count {
+        let mut arrivals: SmallVec<[_; 8]> = smallvec![0..0; count];
+        for (place, [first, end]) in self.bounds.iter().enumerate() {
             let node = recovering.import(start, NODE, start.vector[place]);
-            recovering.start[recovering.space.interner.place(node)] = node;
-            if count + 1 < start.vector.len() {
-                recovering.arrive(start, place, plan, |step| self.arrivals.push(step));
-            }
+            let place = recovering.space.interner.place(node);
+            (recovering.start[place], arrivals[place]) = (node, *first as usize..*end as usize);
         }
         let Recovering { space, start, .. } = recovering;
-        self.arrivals.sort_by_key(|step| space.stepped(*step).place);
-        let failures = if self.arrivals.is_empty() {
+        let failures = if arrivals.iter().all(Range::is_empty) {
             &plan.failures[..]
         } else {
             &[]
@@ -265,7 +296,7 @@ impl<'w> Recoveries<'w> {
             self.schedule.reset(space, start);
             self.schedule.crash(space, *failed);
             self.schedule.begin(space, *failed);
-            for step in &self.arrivals {
+            for step in arrivals.iter().flat_map(|it| &self.steps[it.clone()]) {
                 self.schedule.apply(space, *step);
             }
             self.path.clear();

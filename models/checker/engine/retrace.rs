@@ -95,11 +95,9 @@ impl Search<'_> {
                 .count()
                 <= 1
         };
-        let mut batch = Successors::default();
+        let mut successors = Successors::default();
         self.least(level, is_near, |this, vector| {
-            batch.vectors.clear();
-            this.space.expand([vector], &mut batch);
-            let vectors = &batch.vectors;
+            let vectors = this.space.successors(vector, &mut successors);
             (0..vectors.len()).any(|at| this.key(vectors.get(at).0) == key)
         })
     }

@@ -26,8 +26,9 @@ pub(super) struct Search<'w> {
     pub(super) exact: Option<(StateVectors, HashTable<u32>)>,
     /// Whether states are within the boundary.
     within: Cache<bool>,
-    /// Successors that wait to be looked up.
-    pub(super) batch: Successors,
+    successors: Successors,
+    /// States that wait to be looked up.
+    pub(super) batch: StateVectors,
     pub(super) level: Level,
     pub(super) next: Level,
     /// The expanded states, level by level, if they are kept for a trace.
@@ -37,8 +38,8 @@ pub(super) struct Search<'w> {
     pub(super) tally: Tally,
 }
 
-/// An empty batch. States that are cut off are counted each time.
-fn batch(is_exact: bool, space: &Space<'_>) -> Successors {
+/// No successors yet. States that are cut off are counted each time.
+fn successors(is_exact: bool, space: &Space<'_>) -> Successors {
     if is_exact || space.rules.has_boundary {
         Successors::default()
     } else {
@@ -60,7 +61,8 @@ impl<'w> Search<'w> {
             table: Arc::default(),
             exact: options.exact.then(Default::default),
             within: Cache::default(),
-            batch: batch(options.exact, &space),
+            successors: successors(options.exact, &space),
+            batch: StateVectors::default(),
             level: Level::new(room),
             next: Level::new(room),
             expanded: None,
@@ -74,23 +76,42 @@ impl<'w> Search<'w> {
     pub(super) fn begin(&mut self) {
         let (vector, fingerprint) = self.space.initial();
         self.tally.generated = 1;
-        self.batch.vectors.push(&vector, fingerprint);
-        self.identify();
+        self.batch.push(&vector, fingerprint);
+        self.symmetry.identify(&self.space, &mut self.batch);
+        self.cut_off();
     }
 
-    /// Makes the successors of these states the batch.
-    pub(super) fn expand(&mut self, chunk: &Chunk) {
-        self.tally.generated += self.space.expand(chunk.vectors(), &mut self.batch);
+    /// Makes the successors of these states the batch. If this search `owns` all keys, and can tell them without
+    /// building the states, it builds only the new ones and keeps them at once, so the batch stays empty.
+    pub(super) fn expand(&mut self, chunk: &Chunk, owns: bool) {
+        let sources: Vec<_> = chunk.vectors().collect();
+        self.tally.generated += self.space.expand(&sources, &mut self.successors);
         if let Some([.., last]) = self.expanded.as_deref_mut() {
-            chunk.vectors().for_each(|vector| last.push(vector));
+            sources.iter().for_each(|vector| last.push(vector));
         }
-        self.identify();
+        let has_keys = self.space.orbits.is_some() || self.symmetry.is_trivial();
+        let keeps = owns && has_keys && self.exact.is_none() && !self.space.rules.has_boundary;
+        let (successors, batch) = (&self.successors, &mut self.batch);
+        let wanted = if keeps {
+            self.table.insert(&successors.keys)
+        } else {
+            (0..successors.keys.len()).collect()
+        };
+        for at in wanted {
+            batch.push(&[], successors.keys[at]);
+            successors.build(at, self.space.node_count, &sources, &mut batch.numbers);
+        }
+        if keeps {
+            self.keep_batch(&(0..self.batch.len()).collect::<Vec<_>>());
+        } else if !has_keys {
+            self.symmetry.identify(&self.space, batch);
+        }
+        self.cut_off();
     }
 
-    /// Replaces the fingerprints of the batch by keys, and cuts off the states outside the boundary.
-    fn identify(&mut self) {
-        let vectors = &mut self.batch.vectors;
-        self.symmetry.identify(&self.space, vectors);
+    /// Takes the states outside the boundary out of the batch.
+    fn cut_off(&mut self) {
+        let vectors = &mut self.batch;
         if self.space.rules.has_boundary {
             let outside = vectors.extract(|vector, key| {
                 let known = self.within.get(low(key)).filter(|_| self.exact.is_none());
@@ -105,7 +126,7 @@ impl<'w> Search<'w> {
 
     /// Looks the batch up, keeps its new states, and empties it.
     pub(super) fn visit(&mut self) {
-        let mut vectors = std::mem::take(&mut self.batch.vectors);
+        let vectors = &self.batch;
         let new = match &mut self.exact {
             None => self.table.insert(&vectors.fingerprints),
             Some((visited, numbers)) => (0..vectors.len())
@@ -125,9 +146,14 @@ impl<'w> Search<'w> {
                 })
                 .collect(),
         };
-        self.keep(&vectors, &new);
+        self.keep_batch(&new);
+    }
+
+    fn keep_batch(&mut self, new: &[usize]) {
+        let mut vectors = std::mem::take(&mut self.batch);
+        self.keep(&vectors, new);
         vectors.clear();
-        self.batch.vectors = vectors;
+        self.batch = vectors;
     }
 
     /// Evaluates the properties in the states at these indices, and adds them to the next level.
@@ -161,7 +187,7 @@ impl<'w> Search<'w> {
     pub(super) fn advance(&mut self) -> Result<(), String> {
         self.tally.depth += 1;
         while let Some(chunk) = self.level.take(0)? {
-            self.expand(&chunk);
+            self.expand(&chunk, true);
             self.visit();
         }
         self.next_level();
@@ -173,7 +199,7 @@ impl<'w> Search<'w> {
         self.space.take_single_steps();
         self.evaluator.ask(0);
         (self.table, self.exact, self.expanded) = (Arc::default(), None, Some(Vec::new()));
-        self.batch = batch(false, &self.space);
+        self.successors = successors(false, &self.space);
         self.tally.depth = 0;
         self.begin();
         self.visit();

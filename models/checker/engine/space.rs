@@ -15,16 +15,18 @@ use std::cmp::Ordering;
 
 use quorate_machine::{NodeId, NodeSet};
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::interned::{Interned, Lists};
 use super::interner::{
-    Effects, EnvironmentFacts, Interner, NodeStatus, Rules, SetTimer, StateNumbers, StateRef, Steps,
+    Effects, EnvironmentFacts, Interner, NodeStatus, Rules, SetTimer, StateNumbers, Steps,
 };
-use super::memo::{Memo, Relation, WordMap};
+use super::memo::{Memo, WordMap};
 use super::numbers::{
     ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, StateVector, hash_all, low,
-    short, widen,
+    mix, short, widen,
 };
+use super::obsolescence::Obsolescence;
 use super::orbits::Orbits;
 
 use crate::permutation::Permutation;
@@ -73,8 +75,8 @@ pub(super) struct NodeEntry {
 #[derive(Clone, Copy)]
 pub(super) struct EnvelopeEntry {
     pub(super) fingerprint: Fingerprint,
-    from: u32,
-    to: u32,
+    pub(super) from: u8,
+    pub(super) to: u8,
     /// The clock when a state that has it was last expanded.
     pub(super) seen: u64,
 }
@@ -98,7 +100,6 @@ pub(super) enum Origin {
 
 /// The facts about a step that searches and recoveries read often.
 #[derive(Clone, Copy)]
-#[repr(align(32))]
 pub(super) struct StepEntry {
     /// The node after the step.
     pub(super) after: u32,
@@ -109,8 +110,8 @@ pub(super) struct StepEntry {
     /// The list of [`Space::effects`]: the lengths of the first two, then all three.
     effects: u32,
     pub(super) place: u32,
-    /// The number of its transitions that changed the state.
-    pub(super) fired: u64,
+    /// The number of its input in [`Space::inputs`].
+    pub(super) input: u32,
 }
 
 /// An environment.
@@ -132,8 +133,8 @@ pub(super) struct EnvironmentEntry {
 
 /// The known parts of one kind, by number.
 pub(super) struct Entries<T> {
-    values: Vec<T>,
-    fingerprints: Vec<Fingerprint>,
+    pub(super) values: Vec<T>,
+    pub(super) fingerprints: Vec<Fingerprint>,
     origin: Vec<Origin>,
 }
 
@@ -194,12 +195,15 @@ pub(super) struct Space<'w> {
     /// The step of a node on an input, perhaps marked with [`STUTTERS`], or [`NONE`] if it is impossible.
     steps: Memo,
     /// Whether a node calls a message obsolete.
-    pub(super) obsolete: Relation,
+    pub(super) obsolete: Obsolescence,
     pub(super) stepped: Vec<StepEntry>,
     /// The node before each step, and its input.
     pub(super) causes: Vec<(u32, Input)>,
-    pub(super) after_action: Memo,
-    pub(super) after_observation: Memo,
+    /// Inputs, in which a timer has its number, and how often each changed a state.
+    pub(super) inputs: Interned<Input>,
+    pub(super) fired: Vec<u64>,
+    after_action: Memo,
+    after_observation: Memo,
     client_observations: Memo,
     /// The list of the steps of a node on a set of forged messages.
     pub(super) deceptions: Memo,
@@ -275,7 +279,9 @@ impl<'w> Space<'w> {
             steps: Memo::default(),
             stepped: Vec::new(),
             causes: Vec::new(),
-            obsolete: Relation::default(),
+            inputs: Interned::default(),
+            fired: Vec::new(),
+            obsolete: Obsolescence::default(),
             after_action: Memo::default(),
             after_observation: Memo::default(),
             client_observations: Memo::default(),
@@ -315,7 +321,7 @@ impl<'w> Space<'w> {
             (self.nodes).push(self.interner.fingerprint(NODE, node), entry, origin);
         }
         for envelope in short(self.envelopes.len())..short(self.interner.count(ENVELOPE)) {
-            let [from, to] = self.interner.ends(envelope).map(short);
+            let [from, to] = self.interner.ends(envelope).map(|end| end.to_le_bytes()[0]);
             let fingerprint = self.interner.fingerprint(ENVELOPE, envelope);
             let entry = EnvelopeEntry {
                 fingerprint: widen(fingerprint),
@@ -414,25 +420,6 @@ impl<'w> Space<'w> {
         (nodes, rest[0], &rest[1..])
     }
 
-    fn state<'r>(&self, vector: &'r StateVector) -> StateRef<'r> {
-        let (nodes, environment, envelopes) = self.parts(vector);
-        StateRef {
-            nodes,
-            environment,
-            envelopes,
-        }
-    }
-
-    /// The messages to one node: they are neighbours in the order of content.
-    pub(super) fn inbox<'r>(&self, envelopes: &'r [u32], place: usize) -> &'r [u32] {
-        let (mut start, mut end) = (0, 0);
-        for to in envelopes.iter().map(|envelope| self.receiver(*envelope)) {
-            start += usize::from(to < place);
-            end += usize::from(to <= place);
-        }
-        &envelopes[start..end]
-    }
-
     /// The timers that a node has set, in the order of their content.
     pub(super) fn timers(&self, node: u32) -> &[SetTimer] {
         match &self.nodes.get(node).status {
@@ -472,19 +459,27 @@ impl<'w> Space<'w> {
 
     /// True if the boundary of the world contains this state.
     pub(super) fn is_within_boundary(&self, vector: &StateVector) -> bool {
-        !self.rules.has_boundary || self.interner.is_within_boundary(self.state(vector))
+        let boundary = self.interner.world.boundary.as_ref();
+        boundary.is_none_or(|boundary| boundary.holds(&self.view(vector)))
     }
 
     /// A state as the properties see it.
     pub(super) fn view(&self, vector: &StateVector) -> Parts<'_> {
-        self.interner.parts(self.state(vector))
+        let ((nodes, environment, envelopes), interner) = (self.parts(vector), &self.interner);
+        let mut envelopes = SmallVec::<[u32; 32]>::from_slice(envelopes);
+        interner.sort(&mut envelopes);
+        Parts::new(
+            interner.node_contents(nodes),
+            envelopes.iter().map(|it| interner.envelope_content(*it)),
+            interner.environment_content(environment),
+        )
     }
 
     /// The places of the sender and the receiver of a message.
     #[inline]
     pub(super) fn ends(&self, envelope: u32) -> (usize, usize) {
         let EnvelopeEntry { from, to, .. } = *self.envelopes.get(envelope);
-        (from as usize, to as usize)
+        (from.into(), to.into())
     }
 
     pub(super) fn receiver(&self, envelope: u32) -> usize {
@@ -493,7 +488,7 @@ impl<'w> Space<'w> {
 
     /// True if the world assumes that this environment is unreachable.
     pub(super) fn is_excluded(&self, environment: u32) -> bool {
-        self.interner.world.assumption.is_some() && self.environments.get(environment).is_excluded
+        self.environments.get(environment).is_excluded
     }
 
     /// True after a failure. Nothing happens then.
@@ -587,13 +582,19 @@ impl<'w> Space<'w> {
                 .all(|timer| timer.number != *number)
         });
         effects.extend(sent.into_iter().chain(timers).chain(ended));
+        let numbered = match input {
+            Input::Timer(at) => Input::Timer(self.timers(before)[at as usize].number),
+            Input::Message(_) | Input::Call(_) | Input::Boot(_) | Input::Crash => input,
+        };
+        let numbered = self.inputs.put(mix(0, numbered.key().into()), numbered);
+        self.fired.resize(self.inputs.len(), 0);
         self.stepped.push(StepEntry {
             after,
             observation,
             place: short(self.interner.place(before)),
             outgoing: self.lists.put(&unique),
             effects: self.lists.put(&effects),
-            fired: 0,
+            input: numbered,
         });
         self.causes.push((before, input));
         step
@@ -718,18 +719,22 @@ impl<'w> Space<'w> {
     }
 
     /// The environment after such a call, or after such a crash that the budget allows.
+    #[inline]
     pub(super) fn after_action(&mut self, environment: u32, action: u32) -> u32 {
-        self.after_action
-            .get(environment, action)
-            .unwrap_or_else(|| {
-                let place = action as usize % 256;
-                let after = match (action as usize >> 8).checked_sub(1) {
-                    Some(client) => self.interner.after_call(environment, client, place),
-                    None => self.interner.after_crash(environment, place),
-                };
-                self.register(Origin::AfterAction(environment, action));
-                self.after_action.insert(environment, action, after)
-            })
+        (self.after_action.get(environment, action))
+            .unwrap_or_else(|| self.act(environment, action))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn act(&mut self, environment: u32, action: u32) -> u32 {
+        let place = action as usize % 256;
+        let after = match (action as usize >> 8).checked_sub(1) {
+            Some(client) => self.interner.after_call(environment, client, place),
+            None => self.interner.after_crash(environment, place),
+        };
+        self.register(Origin::AfterAction(environment, action));
+        self.after_action.insert(environment, action, after)
     }
 
     /// The environment after a crash that no budget counts.
@@ -781,14 +786,7 @@ impl<'w> Space<'w> {
     /// True if a node calls a message obsolete, as its sender, its receiver, or both.
     #[inline]
     pub(super) fn is_obsolete_for(&mut self, node: u32, envelope: u32) -> bool {
-        (self.obsolete.get(node, envelope)).unwrap_or_else(|| self.learn_obsolete(node, envelope))
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn learn_obsolete(&mut self, node: u32, envelope: u32) -> bool {
-        let is_obsolete = self.interner.is_obsolete_for(node, envelope);
-        self.obsolete.insert(node, envelope, is_obsolete)
+        self.obsolete.get(&self.interner, node, envelope)
     }
 
     /// True if this is a message from a Byzantine node.
@@ -807,14 +805,16 @@ impl<'w> Space<'w> {
     ) -> u32 {
         let known = self.forgeries_by_view.get(&view).copied();
         known.filter(|_| !self.is_exact).unwrap_or_else(|| {
-            let received = self.inbox(self.parts(vector).2, byzantine);
-            let forgeries = self.forgeries(byzantine, received);
+            let mut received = self.parts(vector).2.to_vec();
+            received.retain(|envelope| self.receiver(*envelope) == byzantine);
+            self.interner.sort(&mut received);
+            let forgeries = self.forgeries(byzantine, &received);
             self.forgeries_by_view.insert(view, forgeries);
             forgeries
         })
     }
 
-    /// The same after it received these.
+    /// The same after it received these, which are in the order of their content.
     pub(super) fn forgeries(&mut self, byzantine: usize, received: &[u32]) -> u32 {
         let fingerprint = hash_all(byzantine as u64, received);
         let is =

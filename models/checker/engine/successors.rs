@@ -1,54 +1,50 @@
-//! The successors of some states: first as differences from them. Only those that are wanted are built.
+//! The successors of some states: first as differences from them, with their keys. Only those that are wanted are built.
 
 use super::memo::scale;
-use super::moves::Moves;
-use super::numbers::{Fingerprint, StateVector, bits, low};
+use super::moves::{Moves, Source};
+use super::numbers::{ENVELOPE, ENVIRONMENT, Fingerprint, NODE, NONE, StateVector, low, short};
+use super::orbits::{Images, Orbits};
 use super::space::Space;
-use super::state_vectors::StateVectors;
 
 const RECENT: usize = 1 << 14;
 
-/// The notes on the state that is being expanded.
-#[derive(Default)]
-pub(super) struct Source {
-    /// Its index among those that are being expanded.
-    pub(super) index: u32,
-    /// The fingerprint of its nodes and messages.
-    pub(super) fingerprint: Fingerprint,
-    /// For each node the fingerprint of its view, and the bounds of its moves.
-    pub(super) views: Vec<u64>,
-    pub(super) moves: Vec<[u32; 2]>,
-    /// For each message the place that alone keeps it from being obsolete, or one that no node has.
-    pub(super) keepers: Vec<u8>,
-}
-
 /// The difference of a successor from its state.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Difference {
+    /// The fingerprint of the successor, with the environment of its state as long as its own is unknown.
     pub(super) fingerprint: Fingerprint,
     /// The index of the state among those that are being expanded, and that of the move in [`Moves::list`].
-    pub(super) source: u32,
+    pub(super) source: u16,
     pub(super) made: u32,
+    /// The environment after it; [`NONE`] as long as it is unknown.
     pub(super) environment: u32,
-    /// The end in [`Successors::added`] of the messages that it adds.
-    pub(super) end: u32,
+    /// The start in [`Successors::added`] of the messages that it adds, and their number.
+    pub(super) added: u32,
+    pub(super) added_len: u16,
 }
 
 /// The successors of some states of one space, as long as its reductions stay the same.
 #[derive(Default)]
 pub(super) struct Successors {
-    pub(super) vectors: StateVectors,
-    /// The step to each vector of the last expansion; [`NONE`](super::numbers::NONE) for a cut or its healing.
-    pub(super) steps: Vec<u32>,
+    /// Buffers, and how much of each is used.
+    pub(super) differences: Vec<Difference>,
+    pub(super) len: usize,
+    pub(super) added: Vec<u32>,
+    pub(super) added_len: usize,
+    /// Cuts and healings: the index of the state, the next environment, and the fingerprint.
+    pub(super) cuts: Vec<(u16, u32, Fingerprint)>,
+    pub(super) source: Source,
+    pub(super) moves: Moves,
     /// Recent fingerprints: the lower half of each, at a place by the upper half.
     recent: Option<Box<[u64; RECENT]>>,
-    pub(super) differences: Vec<Difference>,
-    pub(super) added: Vec<u32>,
-    pub(super) notes: (Source, Moves),
+    /// The indices of the differences that are not recent.
+    fresh: Vec<u32>,
+    /// The key of each of those, and then of each cut: its fingerprint, or that of its [orbit](Orbits).
+    pub(super) keys: Vec<Fingerprint>,
 }
 
 impl Successors {
-    /// Leaves out successors that were seen a moment ago: steps that commute lead to half of them twice.
+    /// Leaves out successors that were seen a moment ago: steps that commute lead to most of them twice.
     pub(super) fn without_recent() -> Self {
         Self {
             recent: vec![0; RECENT].try_into().ok(),
@@ -56,67 +52,159 @@ impl Successors {
         }
     }
 
-    /// Counts the differences from these states for the coverage, and turns them into vectors.
+    /// Forgets the last successors.
+    pub(super) fn begin(&mut self, distinct_nodes: usize) {
+        self.moves.make_room(distinct_nodes);
+        self.cuts.clear();
+        (self.len, self.added_len) = (0, 0);
+    }
+
+    /// Makes room for so many more differences.
+    #[inline]
+    pub(super) fn reserve(&mut self, more: usize) {
+        if self.differences.len() < self.len + more {
+            (self.differences).resize(self.len + more, Difference::default());
+        }
+        let added = self.added_len + more * self.moves.sent_max;
+        if self.added.len() < added {
+            self.added.resize(short(added) as usize, 0);
+        }
+    }
+
+    /// Completes the differences from these states, and finds the keys. Returns the number of transitions.
+    pub(super) fn end(&mut self, space: &mut Space<'_>, sources: &[&StateVector]) -> usize {
+        self.add_environments(space, sources);
+        self.find_fresh();
+        self.keys.clear();
+        if let Some(orbits) = &space.orbits {
+            self.find_orbits(orbits, space.node_count, sources);
+        } else {
+            let fresh = self.fresh.iter();
+            (self.keys).extend(fresh.map(|at| self.differences[*at as usize].fingerprint));
+            self.keys
+                .extend(self.cuts.iter().map(|(.., fingerprint)| fingerprint));
+        }
+        self.len + self.cuts.len()
+    }
+
     #[inline(never)]
-    pub(super) fn build(&mut self, space: &mut Space<'_>, moves: &Moves, sources: &[&StateVector]) {
-        for Difference { made, .. } in &self.differences {
-            space.stepped[moves.list[*made as usize].step as usize].fired += 1;
-        }
-        let (ranks, head) = (&space.interner.ranks[..], space.node_count + 1);
-        for (first, some) in (0..).step_by(64).zip(self.differences.chunks(64)) {
-            // Without a branch on what is read, so that cache misses overlap.
-            let mut fresh = u64::MAX >> (64 - some.len());
-            if let Some(recent) = &mut self.recent {
-                for (at, Difference { fingerprint, .. }) in some.iter().enumerate() {
-                    let slot = &mut recent[scale(low(fingerprint >> 64), RECENT)];
-                    fresh ^=
-                        u64::from(std::mem::replace(slot, low(*fingerprint)) == low(*fingerprint))
-                            << at;
-                }
+    fn add_environments(&mut self, space: &mut Space<'_>, sources: &[&StateVector]) {
+        for difference in &mut self.differences[..self.len] {
+            if difference.environment == NONE {
+                let before = sources[usize::from(difference.source)][space.node_count];
+                let after =
+                    space.environment_after(before, &self.moves.list[difference.made as usize]);
+                difference.environment = after;
+                difference.fingerprint = (difference.fingerprint)
+                    .wrapping_add(space.environments.fingerprint(after))
+                    .wrapping_sub(space.environments.fingerprint(before));
             }
-            for at in bits(fresh) {
-                let (difference, before) =
-                    (some[at], self.differences.get((first + at).wrapping_sub(1)));
-                let (made, source) = (
-                    &moves.list[difference.made as usize],
-                    sources[difference.source as usize],
+        }
+    }
+
+    fn added(&self, difference: &Difference) -> &[u32] {
+        &self.added[difference.added as usize..][..usize::from(difference.added_len)]
+    }
+
+    /// Finds the differences that are not recent, without a branch on what is read, so that cache misses overlap.
+    #[inline(never)]
+    fn find_fresh(&mut self) {
+        self.fresh.clear();
+        self.fresh.extend((0..).take(self.len));
+        let Some(recent) = self.recent.as_deref_mut() else {
+            return;
+        };
+        let (fresh, mut count) = (&mut self.fresh[..], 0);
+        for (at, Difference { fingerprint, .. }) in (0..).zip(&self.differences[..self.len]) {
+            let (slot, own) = (scale(low(fingerprint >> 64), RECENT), low(*fingerprint));
+            fresh[count] = at;
+            count += usize::from(std::mem::replace(&mut recent[slot], own) != own);
+        }
+        self.fresh.truncate(count);
+    }
+
+    /// Finds the keys of orbits from the images of each state, and those of the parts that change.
+    #[inline(never)]
+    fn find_orbits(&mut self, orbits: &Orbits, count: usize, sources: &[&StateVector]) {
+        let mut last = (u16::MAX, Images::default());
+        let mut images_of = |source: u16| {
+            let vector = sources[source as usize];
+            if last.0 != source {
+                last = (
+                    source,
+                    orbits.images(&vector[..count], &vector[count + 1..]),
                 );
-                let start = self.vectors.push(source, difference.fingerprint);
-                self.steps.push(made.step);
-                let numbers = &mut self.vectors.numbers;
-                numbers[start + usize::from(made.place)] = made.after;
-                numbers[start + head - 1] = difference.environment;
-                remove(numbers, start + head, moves.dropped(made));
-                for envelope in
-                    &self.added[before.map_or(0, |it| it.end as usize)..difference.end as usize]
-                {
-                    insert(numbers, start + head, *envelope, ranks);
-                }
             }
+            (vector, last.1)
+        };
+        let [nodes, envelopes, environments] =
+            [NODE, ENVELOPE, ENVIRONMENT].map(|kind| orbits.of_parts(kind));
+        for at in &self.fresh {
+            let difference @ &Difference {
+                source,
+                made,
+                environment,
+                ..
+            } = &self.differences[*at as usize];
+            let (made, (vector, mut images)) = (&self.moves.list[made as usize], images_of(source));
+            images += &environments[environment as usize];
+            images += &nodes[made.after as usize];
+            images -= &nodes[vector[usize::from(made.place)] as usize];
+            for envelope in self.moves.dropped(made) {
+                images -= &envelopes[*envelope as usize];
+            }
+            for envelope in self.added(difference) {
+                images += &envelopes[*envelope as usize];
+            }
+            self.keys.push(images.key());
         }
-        self.differences.clear();
-        self.added.clear();
+        for (source, next, _) in &self.cuts {
+            let (_, mut images) = images_of(*source);
+            images += &environments[*next as usize];
+            self.keys.push(images.key());
+        }
     }
-}
 
-/// Removes some of the messages from `start` on.
-#[inline]
-fn remove(numbers: &mut Vec<u32>, start: usize, dropped: &[u32]) {
-    for envelope in dropped {
-        let at = numbers[start..].iter().position(|it| it == envelope);
-        numbers.remove(start + at.expect("the message is there"));
+    /// The step to the successor at an index of the keys; [`NONE`] for a cut or its healing.
+    pub(super) fn step(&self, at: usize) -> u32 {
+        let made = |at: &u32| self.differences[*at as usize].made as usize;
+        (self.fresh.get(at)).map_or(NONE, |at| self.moves.list[made(at)].step)
     }
-}
 
-/// Adds a message to those from `start` on, in the order of their ranks.
-#[inline]
-fn insert(numbers: &mut Vec<u32>, start: usize, envelope: u32, ranks: &[u32]) {
-    numbers.push(envelope);
-    let (sorted, rank) = (&mut numbers[start..], ranks[envelope as usize]);
-    let mut at = sorted.len() - 1;
-    while 0 < at && rank < ranks[sorted[at - 1] as usize] {
-        sorted[at] = sorted[at - 1];
-        at -= 1;
+    /// Appends the successor at an index of the keys to `numbers`. The states have `count` nodes.
+    #[inline]
+    pub(super) fn build(
+        &self,
+        at: usize,
+        count: usize,
+        sources: &[&StateVector],
+        numbers: &mut Vec<u32>,
+    ) {
+        let start = numbers.len();
+        let Some(&at) = self.fresh.get(at) else {
+            let (source, next, _) = self.cuts[at - self.fresh.len()];
+            numbers.extend(sources[source as usize]);
+            numbers[start + count] = next;
+            return;
+        };
+        let difference @ &Difference {
+            source,
+            made,
+            environment,
+            ..
+        } = &self.differences[at as usize];
+        let made = &self.moves.list[made as usize];
+        numbers.extend(sources[source as usize]);
+        numbers[start + usize::from(made.place)] = made.after;
+        numbers[start + count] = environment;
+        for envelope in self.moves.dropped(made) {
+            let at = numbers[start + count + 1..]
+                .iter()
+                .position(|it| it == envelope);
+            numbers.swap_remove(start + count + 1 + at.expect("the message is there"));
+        }
+        for envelope in self.added(difference) {
+            numbers.push(*envelope);
+        }
     }
-    sorted[at] = envelope;
 }

@@ -199,16 +199,18 @@ impl Symmetry {
         })
     }
 
-    /// The canonical image of a state.
+    /// The canonical image of a state, with its messages in the order of their content.
     pub(super) fn canonical_vector(
         &mut self,
         space: &mut Space<'_>,
         vector: &StateVector,
     ) -> Vec<u32> {
-        match self.canonical(space, vector, space.fingerprint(vector)) {
+        let mut image = match self.canonical(space, vector, space.fingerprint(vector)) {
             (_, IDENTITY) => vector.to_vec(),
             (_, permutation) => self.image_vector(space, permutation, vector),
-        }
+        };
+        space.interner.sort(&mut image[space.node_count + 1..]);
+        image
     }
 
     /// Calls `visit` with permutations, one of which leads to the canonical image. The signatures were added.
@@ -430,7 +432,6 @@ impl Symmetry {
             };
             image[to] = *number;
         }
-        space.interner.sort(&mut image[node_count + 1..]);
         image
     }
 }

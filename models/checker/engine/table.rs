@@ -1,9 +1,10 @@
 //! The set of visited states: 72 bits of each fingerprint in a slot of eight bytes.
 
-use std::hint::black_box;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+
+use prefetch_index::prefetch_index;
 
 use super::memo::scale;
 use super::numbers::{Fingerprint, low};
@@ -12,11 +13,13 @@ use super::numbers::{Fingerprint, low};
 pub(super) const BITS: i32 = 72;
 const PARTS: usize = 256;
 const SLOTS: usize = 8;
+/// Lookups whose cache misses overlap.
+const AHEAD: usize = 12;
 
 /// A set of fingerprints that threads share: open addressing over cache lines, insertion by compare-and-swap
 /// (Laarman, van de Pol and Weber, "Boosting multi-core reachability performance with shared hash tables", FMCAD 2010).
 ///
-/// Parts grow one after the other, so that the set is never in memory twice. Beyond a gigabyte it takes 9.1 to 10.5
+/// Parts grow one after the other, so that the set is never in memory twice. Beyond a gigabyte it takes 9.1 to 10.1
 /// bytes for each fingerprint.
 pub struct Table {
     parts: RwLock<Vec<Part>>,
@@ -57,20 +60,18 @@ impl Table {
     /// Adds fingerprints, and returns the indices of those that were not there.
     pub fn insert(&self, fingerprints: &[Fingerprint]) -> Vec<usize> {
         let (mut new, mut parts) = (Vec::with_capacity(fingerprints.len()), self.parts());
-        // Reading all lines first overlaps their cache misses; then the next one of each that is full.
-        let homes: Vec<_> = (fingerprints.iter())
-            .map(|key| {
-                let Part(lines) = &parts[part_of(*key)];
-                &lines[scale(low(*key), lines.len())..]
-            })
-            .collect();
-        black_box((homes.iter()).fold(0, |sum, lines| sum ^ lines[0].0[0].load(Relaxed)));
-        black_box(homes.iter().fold(0, |sum, lines| {
-            let is_full = (lines[0].0[SLOTS - 1].load(Relaxed) != 0) & (lines.len() > 1);
-            sum ^ lines[usize::from(is_full)].0[0].load(Relaxed)
-        }));
+        let prefetch = |parts: &[Part], key: &Fingerprint| {
+            let Part(lines) = &parts[part_of(*key)];
+            let home = scale(low(*key), lines.len());
+            prefetch_index(lines, home);
+            prefetch_index(lines, home + 1);
+        };
+        (fingerprints.iter().take(AHEAD)).for_each(|key| prefetch(&parts, key));
         let mut at = 0;
         while let Some(key) = fingerprints.get(at) {
+            if let Some(later) = fingerprints.get(at + AHEAD) {
+                prefetch(&parts, later);
+            }
             if let Some(is_new) = parts[part_of(*key)].insert(low(*key).max(1)) {
                 if is_new {
                     new.push(at);
@@ -97,7 +98,7 @@ impl Table {
         let more = match (lines * PARTS * size_of::<Line>()) >> 20 {
             0..16 => lines,
             16..1024 => lines / 2,
-            _ => lines / 7,
+            _ => lines / 10,
         };
         let mut parts = self.parts.write().unwrap_or_else(PoisonError::into_inner);
         for part in parts.iter_mut().filter(|part| part.0.len() == lines) {

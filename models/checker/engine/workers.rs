@@ -330,7 +330,7 @@ impl Worker<'_, '_> {
                 return Ok(());
             } else if let Some(chunk) = self.search.level.take(0)? {
                 let before = self.search.tally.unique;
-                self.search.expand(&chunk);
+                self.search.expand(&chunk, self.team.sockets.len() == 1);
                 self.visit()?;
                 while let Ok((from, message)) = self.inbox.try_recv() {
                     self.receive(from, message)?;
@@ -348,7 +348,7 @@ impl Worker<'_, '_> {
         for owner in (0..processes).filter(|owner| *owner != self.team.first / threads) {
             let to = owner * threads + self.me % threads;
             let is_theirs = |_: &_, key: Fingerprint| scale(low(key >> 64), processes) == owner;
-            let theirs = self.search.batch.vectors.extract(is_theirs);
+            let theirs = self.search.batch.extract(is_theirs);
             self.team
                 .send(self.me, to, Message::Query(theirs.fingerprints.clone()));
             self.peers[to].queried.push_back(theirs);

@@ -1,0 +1,86 @@
+//! The memo of which nodes call which messages obsolete.
+
+use super::interner::Interner;
+use super::memo::Memo;
+use super::numbers::bits;
+
+/// Words in a row at most, of 32 messages each.
+const WIDTH_MAX: usize = 256;
+
+/// A row for each node, with two bits for each of the first messages: whether the answer is known, and the answer.
+#[derive(Default)]
+pub(super) struct Obsolescence {
+    words: Vec<u64>,
+    width: usize,
+    rest: Memo,
+}
+
+impl Obsolescence {
+    /// True if a node calls a message obsolete, as its sender, its receiver, or both.
+    #[inline]
+    pub(super) fn get(&mut self, interner: &Interner<'_>, node: u32, envelope: u32) -> bool {
+        let column = envelope as usize / 32;
+        if column < self.width
+            && let Some(word) = self.words.get(node as usize * self.width + column)
+            && let pair = word >> (envelope % 32 * 2)
+            && pair & 2 != 0
+        {
+            return pair & 1 != 0;
+        }
+        self.learn(interner, node, envelope)
+    }
+
+    /// Appends those of some messages that a node calls obsolete.
+    #[inline]
+    pub(super) fn select(
+        &mut self,
+        interner: &Interner<'_>,
+        node: u32,
+        envelopes: &[u32],
+        selected: &mut Vec<u32>,
+    ) {
+        for some in envelopes.chunks(64) {
+            let start = node as usize * self.width;
+            let row = self
+                .words
+                .get(start..start + self.width)
+                .unwrap_or_default();
+            let (mut known, mut set) = (2, 0);
+            for envelope in some.iter().rev() {
+                let pair = row
+                    .get(*envelope as usize / 32)
+                    .map_or(0, |word| word >> (envelope % 32 * 2));
+                (known, set) = (known & pair, set * 2 + (pair & 1));
+            }
+            if known == 0 {
+                selected.extend(some.iter().filter(|it| self.get(interner, node, **it)));
+            } else {
+                bits(set).for_each(|at| selected.push(some[at]));
+            }
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn learn(&mut self, interner: &Interner<'_>, node: u32, envelope: u32) -> bool {
+        let (column, ask) = (envelope as usize / 32, || {
+            interner.is_obsolete_for(node, envelope)
+        });
+        if WIDTH_MAX <= column {
+            let known = self.rest.get(node, envelope);
+            return known.unwrap_or_else(|| self.rest.insert(node, envelope, ask().into())) != 0;
+        }
+        if self.width <= column {
+            let width = (column + 1).next_power_of_two();
+            for row in std::mem::take(&mut self.words).chunks(self.width.max(1)) {
+                self.words.extend(row);
+                (self.words).resize(self.words.len().next_multiple_of(width), 0);
+            }
+            self.width = width;
+        }
+        let (start, is_obsolete) = (node as usize * self.width, ask());
+        (self.words).resize(self.words.len().max(start + self.width), 0);
+        self.words[start + column] |= (2 + u64::from(is_obsolete)) << (envelope % 32 * 2);
+        is_obsolete
+    }
+}
