@@ -27,11 +27,22 @@ pub(super) struct Evaluator<'w> {
     of_state: u64,
     of_pairs: Vec<(usize, PairSets<'w>)>,
     /// Evaluated cores, each with the permutation that sorts it, or [`NONE`] if its nodes tie.
-    cores: Cache<u32>,
+    cores: Cache<u32, 5>,
     /// Evaluated cores and lists of nodes, up to symmetry.
     classes: Cache,
     recoveries: Vec<(usize, Recoveries<'w>)>,
     recovering: Option<Recovering<'w>>,
+    /// Buffers: the hashes of cores, and the recoveries that are yet to be looked up.
+    hashes: Vec<u64>,
+    pending: Vec<Pending>,
+}
+
+/// A recovery in which messages arrive: its index, that of its state, its permutation and its hash.
+struct Pending {
+    recovery: usize,
+    vector: usize,
+    permutation: u32,
+    hash: u64,
 }
 
 impl<'w> Evaluator<'w> {
@@ -68,24 +79,51 @@ impl<'w> Evaluator<'w> {
             .for_each(|(_, sets)| sets.seen = Cache::default());
     }
 
-    /// Prepares for deciding in these states.
-    pub(super) fn prefetch<'v>(
-        &self,
-        space: &Space<'_>,
-        vectors: impl Iterator<Item = &'v StateVector>,
-    ) {
-        vectors.for_each(|vector| {
-            self.cores
-                .prefetch(hash_all(0, &vector[..=space.node_count]));
-        });
-    }
-
-    /// The open properties that a state decides, by a counterexample or by an example of a `sometimes`.
+    /// The open properties that any of these states decides, by a counterexample or by an example of a `sometimes`.
+    ///
+    /// Each lookup that misses the processor's cache is prepared in an earlier pass, so that they overlap.
     pub(super) fn decide(
         &mut self,
         space: &Space<'_>,
         symmetry: &mut Symmetry,
-        vector: &StateVector,
+        vectors: &[&StateVector],
+    ) -> u64 {
+        let (open, mut hashes) = (self.open, std::mem::take(&mut self.hashes));
+        hashes.extend(vectors.iter().map(|vector| {
+            let hash = hash_all(0, &vector[..=space.node_count]);
+            self.cores.prefetch(hash);
+            hash
+        }));
+        for (at, hash) in hashes.drain(..).enumerate() {
+            self.open &= !self.decide_one(space, symmetry, (at, vectors[at]), hash);
+        }
+        self.hashes = hashes;
+        for pending in self.pending.drain(..) {
+            let (place, recoveries) = &mut self.recoveries[pending.recovery];
+            if let Some(recovering) = &mut self.recovering
+                && !recoveries.is_good(pending.hash)
+                && self.open >> *place & 1 != 0
+            {
+                let mut start = Start {
+                    searched: space,
+                    symmetry,
+                    permutation: pending.permutation,
+                    vector: vectors[pending.vector],
+                };
+                self.open &= !(u64::from(!recoveries.succeed(recovering, &mut start)) << *place);
+            }
+        }
+        open & !self.open
+    }
+
+    /// The same for the state at an index, whose core has this hash. Its recoveries become pending.
+    #[inline]
+    fn decide_one(
+        &mut self,
+        space: &Space<'_>,
+        symmetry: &mut Symmetry,
+        (at, vector): (usize, &StateVector),
+        hash: u64,
     ) -> u64 {
         let core = &vector[..=space.node_count];
         let mut found = space.decides(core[space.node_count]) & self.of_environment & self.open;
@@ -96,7 +134,7 @@ impl<'w> Evaluator<'w> {
         if self.open & (self.of_nodes | self.of_core) != 0
             || self.recovering.is_some() && self.open != 0
         {
-            let (hash, mut is_new) = (hash_all(0, core), false);
+            let mut is_new = false;
             let sorting = self.cores.get(hash).unwrap_or_else(|| {
                 let sorting = symmetry.sorting(space, core);
                 let (key, permutation) =
@@ -120,7 +158,7 @@ impl<'w> Evaluator<'w> {
                 }
                 self.cores.insert(hash, sorting.unwrap_or(NONE))
             });
-            found |= self.recover(space, symmetry, vector, sorting, is_new);
+            found |= self.recover(space, symmetry, (at, vector), sorting, is_new);
         }
         asked &= self.open;
         if asked != 0 {
@@ -137,17 +175,16 @@ impl<'w> Evaluator<'w> {
                 self.of_state |= u64::from(parts.were_messages_read()) << place & self.of_core;
             }
         }
-        self.open &= !found;
         found
     }
 
-    /// The open recoveries that fail. They break ties by node ids, so they start from a canonical permutation of
-    /// the state, whichever one the search came upon.
+    /// The open recoveries that fail at once. Those in which messages arrive become pending.
+    #[inline]
     fn recover(
         &mut self,
         space: &Space<'_>,
         symmetry: &mut Symmetry,
-        vector: &StateVector,
+        (at, vector): (usize, &StateVector),
         sorting: u32,
         is_new_core: bool,
     ) -> u64 {
@@ -155,7 +192,7 @@ impl<'w> Evaluator<'w> {
             return 0;
         };
         let mut failed = 0;
-        for (place, recoveries) in &mut self.recoveries {
+        for (recovery, (place, recoveries)) in self.recoveries.iter_mut().enumerate() {
             let plan = &self.properties[*place].plan;
             if self.open >> *place & 1 == 0
                 || plan
@@ -165,27 +202,23 @@ impl<'w> Evaluator<'w> {
             {
                 continue;
             }
-            let mut fails = |vector: &StateVector| {
-                let permutation = match sorting {
-                    NONE => {
-                        symmetry
-                            .canonical(space, vector, space.fingerprint(vector))
-                            .1
-                    }
-                    sorting => sorting,
-                };
-                let mut start = Start {
-                    searched: space,
-                    symmetry,
-                    permutation,
-                    vector,
-                };
-                !recoveries.succeed(recovering, &mut start)
-            };
             let core = &vector[..=space.node_count];
-            let fails = (is_new_core || plan.when.is_some()) && fails(core)
-                || plan.delivers && core.len() < vector.len() && fails(vector);
-            failed |= u64::from(fails) << *place;
+            if is_new_core || plan.when.is_some() {
+                let mut start = Start::new(space, symmetry, core, sorting);
+                failed |= u64::from(!recoveries.succeed(recovering, &mut start)) << *place;
+            }
+            if plan.delivers && core.len() < vector.len() {
+                let mut start = Start::new(space, symmetry, vector, sorting);
+                match recoveries.prepare(recovering, &mut start) {
+                    Some(hash) => self.pending.push(Pending {
+                        recovery,
+                        vector: at,
+                        permutation: start.permutation,
+                        hash,
+                    }),
+                    None => failed |= 1 << *place,
+                }
+            }
         }
         failed
     }

@@ -72,7 +72,7 @@ impl Space<'_> {
         self.make_moves::<DROPS>(vector, 0..self.node_count, sink);
         let Adversary { cuts, cut, .. } = self.environments.get(vector[self.node_count]).adversary;
         if cuts > 0 || cut.is_some() {
-            self.expand_cuts(vector[self.node_count], cut.is_some(), sink);
+            self.expand_cuts(vector, cut.is_some(), sink);
         }
     }
 
@@ -227,22 +227,23 @@ impl Space<'_> {
         }
     }
 
-    /// Expands the cuts of the network, or their healing.
+    /// Adds the differences of the cuts of the network, or of their healing.
     #[inline(never)]
-    fn expand_cuts(&mut self, environment: u32, heals: bool, sink: &mut Successors) {
-        let next = self.cuts(environment);
+    fn expand_cuts(&mut self, vector: &StateVector, heals: bool, sink: &mut Successors) {
+        let (before, made) = (vector[self.node_count], sink.moves.stay(vector[0]));
+        let next = self.cuts(before);
         self.cuts_and_healings[usize::from(heals)] += next.len() as u64;
-        let Source {
-            index, fingerprint, ..
-        } = sink.source;
-        let rest = fingerprint.wrapping_sub(self.environments.fingerprint(environment));
-        let cut = |next: &u32| {
-            (
-                index,
-                *next,
-                rest.wrapping_add(self.environments.fingerprint(*next)),
-            )
-        };
-        sink.cuts.extend(next.iter().map(cut));
+        let rest = (sink.source.fingerprint).wrapping_sub(self.environments.fingerprint(before));
+        sink.reserve(next.len());
+        for environment in next {
+            sink.differences[sink.len] = Difference {
+                fingerprint: rest.wrapping_add(self.environments.fingerprint(environment)),
+                source: sink.source.index,
+                made,
+                environment,
+                ..Difference::default()
+            };
+            sink.len += 1;
+        }
     }
 }

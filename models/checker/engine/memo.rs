@@ -38,138 +38,92 @@ pub(super) fn scale(hash: u64, len: usize) -> usize {
     low((u128::from(hash) * len as u128) >> 64) as usize
 }
 
-/// Tells the compiler that a branch is rare.
-#[cold]
-#[inline]
-fn rarely() {}
-
-/// Keys with their values, the newest first. Zero stands for no key.
-#[derive(Clone, Copy)]
-struct Bucket<V, const WAYS: usize>([u64; WAYS], [V; WAYS]);
-
-impl<V: Copy + Default, const WAYS: usize> Bucket<V, WAYS> {
-    fn new() -> Self {
-        Self([0; WAYS], [V::default(); WAYS])
-    }
-
-    /// Finds a value without branches, which would be mispredicted and keep cache misses from overlapping.
-    #[inline]
-    fn get(&self, key: u64) -> Option<V> {
-        let found = |found, at| select_unpredictable(self.0[at] == key, at, found);
-        let at = (1..WAYS).fold(0, found);
-        (self.0[at] == key).then_some(self.1[at])
-    }
-
-    /// Adds an entry. A full bucket forgets its oldest one.
-    fn put(&mut self, key: u64, value: V) {
-        self.0.copy_within(..WAYS - 1, 1);
-        self.1.copy_within(..WAYS - 1, 1);
-        (self.0[0], self.1[0]) = (key, value);
-    }
-
-    fn is_full(&self) -> bool {
-        self.0[WAYS - 1] != 0
-    }
-
-    /// The entries, the oldest first.
-    fn entries(self) -> impl Iterator<Item = (u64, V)> {
-        let all = self.0.into_iter().zip(self.1).rev();
-        all.filter(|(key, _)| *key != 0)
-    }
-}
-
+/// The second numbers of some pairs, and their values, in one cache line. It fills from the front.
 #[derive(Clone, Copy)]
 #[repr(align(64))]
-struct Line(Bucket<u32, 5>);
+struct Line([u32; 8], [u32; 8]);
 
-/// A map from pairs of numbers to numbers: open addressing over cache lines, of which a lookup seldom reads two.
-pub(super) struct Memo {
-    lines: Vec<Line>,
-    len: usize,
-}
+/// No second number.
+const EMPTY: u32 = u32::MAX - 1;
 
-impl Default for Memo {
-    fn default() -> Self {
-        Self {
-            lines: vec![Line(Bucket::new()); 32],
-            len: 0,
-        }
-    }
-}
+/// A map from pairs of numbers to numbers. Each first number has a few cache lines of its own, of which a lookup reads one.
+#[derive(Default)]
+pub(super) struct Memo(Vec<Box<[Line]>>);
 
 impl Memo {
     #[inline]
-    fn home(&self, key: u64) -> usize {
-        scale(key.wrapping_mul(ODD), self.lines.len())
+    fn home(row: &[Line], b: u32) -> usize {
+        scale(u64::from(b).wrapping_mul(ODD), row.len())
     }
 
     #[inline]
     pub(super) fn get(&self, a: u32, b: u32) -> Option<u32> {
-        let key = !pair(a, b);
-        let mut at = self.home(key);
-        loop {
-            let Line(bucket) = &self.lines[at];
-            let found = bucket.get(key);
-            if found.is_some() {
-                return found;
-            }
-            rarely();
-            if !bucket.is_full() {
-                return None;
-            }
-            at = (at + 1) & (self.lines.len() - 1);
-        }
+        let row = self.0.get(a as usize)?;
+        let Line(keys, values) = row.get(Self::home(row, b))?;
+        let found = (0..8).fold(0_u8, |found, at| found | u8::from(keys[at] == b) << at);
+        values.get(found.trailing_zeros() as usize).copied()
     }
 
     /// Adds a new pair, and returns the value.
     pub(super) fn insert(&mut self, a: u32, b: u32, value: u32) -> u32 {
-        self.len += 1;
-        if self.lines.len() * 3 < self.len {
-            let wider = vec![Line(Bucket::new()); self.lines.len() * 2];
-            for Line(bucket) in std::mem::replace(&mut self.lines, wider) {
-                bucket.entries().for_each(|(key, old)| self.put(key, old));
-            }
-        }
-        self.put(!pair(a, b), value);
+        (self.0).resize_with(self.0.len().max(a as usize + 1), Box::default);
+        Self::put(&mut self.0[a as usize], b, value);
         value
     }
 
-    fn put(&mut self, key: u64, value: u32) {
-        let mut at = self.home(key);
-        while self.lines[at].0.is_full() {
-            at = (at + 1) & (self.lines.len() - 1);
+    /// Adds an entry to a row, which grows until its line has room.
+    fn put(row: &mut Box<[Line]>, b: u32, value: u32) {
+        if let Some(Line(keys, values)) = row.get_mut(Self::home(row, b))
+            && let Some(at) = keys.iter().position(|key| *key == EMPTY)
+        {
+            return (keys[at], values[at]) = (b, value);
         }
-        self.lines[at].0.put(key, value);
+        let wider = vec![Line([EMPTY; 8], [0; 8]); row.len() * 3 / 2 + 1];
+        let old = std::mem::replace(row, wider.into());
+        let entries = old.iter().flat_map(|line| line.0.into_iter().zip(line.1));
+        for (b, value) in entries.filter(|(b, _)| *b != EMPTY).chain([(b, value)]) {
+            Self::put(row, b, value);
+        }
     }
 }
 
-const WAYS: usize = 4;
+/// Keys with their values in one cache line, the newest first. Zero stands for no key.
+#[derive(Clone, Copy)]
+#[repr(align(64))]
+struct Bucket<V, const WAYS: usize>([u64; WAYS], [V; WAYS]);
+
 const CACHE_BYTES_MAX: usize = 1 << 27;
 
-/// A map by hashes that forgets its oldest entries: it bounds the memory, and changes no result.
-pub(super) struct Cache<V = ()> {
+/// A map by hashes that forgets its oldest entries: it bounds the memory, and changes no result. `WAYS` entries fill a cache line.
+pub(super) struct Cache<V = (), const WAYS: usize = 8> {
     buckets: Vec<Bucket<V, WAYS>>,
     /// Insertions since it last grew.
     inserted: usize,
 }
 
-impl<V: Copy + Default> Default for Cache<V> {
+impl<V: Copy + Default, const WAYS: usize> Default for Cache<V, WAYS> {
     fn default() -> Self {
-        Self::new(256)
+        Self::new(128)
     }
 }
 
-impl<V: Copy + Default> Cache<V> {
+impl<V: Copy + Default, const WAYS: usize> Cache<V, WAYS> {
     fn new(buckets: usize) -> Self {
+        const { assert!(size_of::<Bucket<V, WAYS>>() == 64) };
         Self {
-            buckets: vec![Bucket::new(); buckets],
+            buckets: vec![Bucket([0; WAYS], [V::default(); WAYS]); buckets],
             inserted: 0,
         }
     }
 
+    /// Finds a value without branches, which would be mispredicted and keep cache misses from overlapping.
     #[inline]
     pub(super) fn get(&self, hash: u64) -> Option<V> {
-        self.buckets[scale(hash, self.buckets.len())].get(hash.max(1))
+        let (Bucket(keys, values), key) =
+            (&self.buckets[scale(hash, self.buckets.len())], hash.max(1));
+        let found = |found, at| select_unpredictable(keys[at] == key, at, found);
+        let at = (1..WAYS).fold(0, found);
+        (keys[at] == key).then_some(values[at])
     }
 
     /// Prepares for a lookup, so that its cache miss overlaps with other work.
@@ -183,18 +137,28 @@ impl<V: Copy + Default> Cache<V> {
         if self.buckets.len() * WAYS < self.inserted
             && size_of_val(&*self.buckets) * 2 <= CACHE_BYTES_MAX
         {
-            let old = std::mem::replace(self, Self::new(self.buckets.len() * 2));
-            for (hash, value) in old.buckets.into_iter().flat_map(Bucket::entries) {
-                self.put(hash, value);
-            }
+            self.grow();
         }
         self.put(hash, value);
         value
     }
 
+    #[cold]
+    fn grow(&mut self) {
+        let old = std::mem::replace(self, Self::new(self.buckets.len() * 2));
+        for Bucket(keys, values) in old.buckets {
+            let entries = keys.into_iter().zip(values).rev();
+            (entries.filter(|(key, _)| *key != 0)).for_each(|(key, value)| self.put(key, value));
+        }
+    }
+
+    /// Adds an entry. A full bucket forgets its oldest one.
     fn put(&mut self, hash: u64, value: V) {
         let at = scale(hash, self.buckets.len());
-        self.buckets[at].put(hash.max(1), value);
+        let Bucket(keys, values) = &mut self.buckets[at];
+        keys.copy_within(..WAYS - 1, 1);
+        values.copy_within(..WAYS - 1, 1);
+        (keys[0], values[0]) = (hash.max(1), value);
     }
 }
 

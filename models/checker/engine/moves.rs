@@ -49,7 +49,7 @@ impl Default for Source {
 }
 
 /// A step that a node can take.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Move {
     /// The change of the fingerprint by the new node and the messages that are dropped.
     pub(super) change: Fingerprint,
@@ -112,6 +112,16 @@ impl Moves {
             self.list.clear();
             self.messages.clear();
         }
+    }
+
+    /// Adds a move without a step, in which the first node stays as it is, and returns its index.
+    pub(super) fn stay(&mut self, first: u32) -> u32 {
+        self.list.push(Move {
+            step: NONE,
+            after: first,
+            ..Move::default()
+        });
+        short(self.list.len() - 1)
     }
 
     /// The messages that a move drops.
@@ -207,7 +217,7 @@ impl Space<'_> {
             let (mut change, end) = (0, moves.messages.len());
             if entry.after != node {
                 change = self.nodes.fingerprint(entry.after).wrapping_sub(before);
-                (self.obsolete).select(&self.interner, entry.after, kept, &mut moves.messages);
+                (self.obsolete).append(&self.interner, entry.after, kept, &mut moves.messages);
                 for envelope in &moves.messages[end..] {
                     change = change.wrapping_sub(self.envelopes.get(*envelope).fingerprint);
                 }

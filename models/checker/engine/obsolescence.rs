@@ -32,7 +32,7 @@ impl Obsolescence {
 
     /// Appends those of some messages that a node calls obsolete.
     #[inline]
-    pub(super) fn select(
+    pub(super) fn append(
         &mut self,
         interner: &Interner<'_>,
         node: u32,

@@ -45,6 +45,29 @@ pub(super) struct Start<'a, 'w> {
     pub(super) vector: &'a StateVector,
 }
 
+impl<'a, 'w> Start<'a, 'w> {
+    /// The canonical permutation of a state, whichever one the search came upon, since recoveries break ties by node ids.
+    /// `sorting` is the permutation that sorts its core, or [`NONE`].
+    #[inline]
+    pub(super) fn new(
+        searched: &'a Space<'w>,
+        symmetry: &'a mut Symmetry,
+        vector: &'a StateVector,
+        sorting: u32,
+    ) -> Self {
+        let permutation = match sorting {
+            NONE => (symmetry.canonical(searched, vector, searched.fingerprint(vector))).1,
+            sorting => sorting,
+        };
+        Self {
+            searched,
+            symmetry,
+            permutation,
+            vector,
+        }
+    }
+}
+
 impl<'w> Recovering<'w> {
     pub(super) fn new(world: &'w AnyWorld) -> Self {
         Self {
@@ -111,18 +134,27 @@ impl<'w> Recovering<'w> {
         {
             node = space.stepped(crash).after;
         }
-        let (first, mut hash) = (steps.len(), mix(0, searched.is_up(vector[place]).into()));
+        let (first, mut hash) = (steps.len(), 0);
         if count > 0 {
             space.interner.sort(&mut inbox[..count]);
-            let mut now = restart(space, node).map_or(node, |step| space.stepped(step).after);
+            let boot = restart(space, node);
+            let mut now = boot.map_or(node, |step| space.stepped(step).after);
             for envelope in &inbox[..count] {
                 if let Some(step) = space.busy_delivery(now, *envelope) {
-                    now = space.stepped(step).after;
-                    hash = mix(hash, step.into());
+                    let stepped = space.stepped(step);
+                    now = stepped.after;
+                    if stepped.observation != NONE {
+                        hash = mix(hash, pair(1, stepped.observation));
+                    }
+                    hash = (space.sent(step).iter()).fold(hash, |hash, it| mix(hash, (*it).into()));
                     steps.push(step);
                 }
             }
+            if first < steps.len() {
+                (hash, node) = (boot.map_or(hash, |step| mix(hash, pair(2, step))), now);
+            }
         }
+        let hash = mix(hash, searched.is_up(vector[place]).into());
         self.inbox = inbox;
         Arrivals {
             key: self.keys[place],
@@ -153,9 +185,9 @@ pub(super) struct Recoveries<'w> {
     /// Hashes of starts from which the recovery succeeds.
     good: Cache,
     /// The cost of the timers that fire before the goal, by the hash of a place in a recovery.
-    known: Cache<u64>,
+    known: Cache<u64, 4>,
     /// Whether the goal is reached, by the hash of the nodes and the history.
-    reached: Cache<bool>,
+    reached: Cache<bool, 7>,
     schedule: Schedule<'w>,
     /// The places that the recovery has passed, with the cost up to each.
     path: Vec<(u64, u64)>,
@@ -175,6 +207,16 @@ enum History {
     Environment(u32),
     /// Nothing but the answer to the new call.
     Probe { is_served: bool },
+}
+
+impl History {
+    /// A word for hashes.
+    fn word(self) -> u64 {
+        match self {
+            Self::Clients(number) | Self::Environment(number) => pair(0, number),
+            Self::Probe { is_served } => pair(1, is_served.into()),
+        }
+    }
 }
 
 /// A place in a recovery.
@@ -229,10 +271,27 @@ impl<'w> Recoveries<'w> {
         recovering: &mut Recovering<'_>,
         start: &mut Start<'_, '_>,
     ) -> bool {
+        let hash = self.prepare(recovering, start);
+        hash.is_some_and(|hash| self.remembering(hash, |this| this.run(recovering, start)))
+    }
+
+    /// True if a start with this hash is remembered to succeed.
+    #[inline]
+    pub(super) fn is_good(&self, hash: u64) -> bool {
+        self.good.get(hash).is_some()
+    }
+
+    /// Finds the arrivals of a start, and returns its hash, unless a machine has failed.
+    #[inline]
+    pub(super) fn prepare(
+        &mut self,
+        recovering: &mut Recovering<'_>,
+        start: &mut Start<'_, '_>,
+    ) -> Option<u64> {
         let (searched, plan) = (start.searched, &self.property.plan);
         let (nodes, environment, envelopes) = searched.parts(start.vector);
         if searched.has_failed(environment) {
-            return false;
+            return None;
         }
         let environment = recovering.import(start, ENVIRONMENT, environment);
         let history = if plan.has_history {
@@ -257,29 +316,28 @@ impl<'w> Recoveries<'w> {
             self.steps.clear();
         }
         self.bounds.resize(nodes.len(), [0; 2]);
-        let mut hash = mix(0, history.into());
+        let (mut hash, mut is_quiet) = (0, true);
         for (place, bounds) in self.bounds.iter_mut().enumerate() {
             let key = recovering.keys[place];
             let arrivals = &mut self.arrivals[scale(key, room)];
             if arrivals.key != key {
                 *arrivals = recovering.arrive(start, place, plan, &mut self.steps);
             }
-            (hash, *bounds) = (hash.wrapping_add(arrivals.hash), arrivals.steps);
+            (hash, *bounds) = (arrivals.hash.wrapping_add(hash), arrivals.steps);
+            is_quiet &= bounds[0] == bounds[1];
         }
-        self.remembering(hash, |this| this.run(recovering, start, environment))
+        let has_failures = is_quiet && !plan.failures.is_empty();
+        let hash = mix(hash, pair(has_failures.into(), history));
+        self.good.prefetch(hash);
+        Some(hash)
     }
 
-    /// The same, of a start that is not remembered.
+    /// Runs the recoveries of the start that was prepared last.
     #[inline(never)]
-    fn run(
-        &mut self,
-        recovering: &mut Recovering<'_>,
-        start: &mut Start<'_, '_>,
-        environment: u32,
-    ) -> bool {
+    fn run(&mut self, recovering: &mut Recovering<'_>, start: &mut Start<'_, '_>) -> bool {
         let (count, plan) = (start.searched.node_count, &self.property.plan);
         recovering.start.resize(count + 1, 0);
-        recovering.start[count] = environment;
+        recovering.start[count] = recovering.import(start, ENVIRONMENT, start.vector[count]);
         let mut arrivals: SmallVec<[_; 8]> = smallvec![0..0; count];
         for (place, [first, end]) in self.bounds.iter().enumerate() {
             let node = recovering.import(start, NODE, start.vector[place]);
@@ -292,20 +350,30 @@ impl<'w> Recoveries<'w> {
         } else {
             &[]
         };
-        [NodeSet::EMPTY].iter().chain(failures).all(|failed| {
-            self.schedule.reset(space, start);
-            self.schedule.crash(space, *failed);
-            self.schedule.begin(space, *failed);
-            for step in arrivals.iter().flat_map(|it| &self.steps[it.clone()]) {
-                self.schedule.apply(space, *step);
-            }
-            self.path.clear();
-            self.follow(space)
-        })
+        self.schedule.reset(space, start);
+        // Few of the recoveries without some nodes are new, and their cache misses overlap.
+        let hashes = failures
+            .iter()
+            .map(|it| self.schedule.hash_without(space, *it));
+        let hashes: SmallVec<[_; 16]> = hashes.inspect(|it| self.good.prefetch(*it)).collect();
+        self.schedule.begin(space, NodeSet::EMPTY);
+        for step in arrivals.iter().flat_map(|it| &self.steps[it.clone()]) {
+            self.schedule.apply(space, *step);
+        }
+        self.path.clear();
+        self.follow(space)
+            && failures.iter().zip(hashes).all(|(failed, hash)| {
+                self.remembering(hash, |this| {
+                    this.schedule.reset(space, start);
+                    this.schedule.crash(space, *failed);
+                    this.schedule.begin(space, *failed);
+                    this.follow(space)
+                })
+            })
     }
 
     fn remembering(&mut self, hash: u64, is_good: impl FnOnce(&mut Self) -> bool) -> bool {
-        self.good.get(hash).is_some() || is_good(self).then(|| self.good.insert(hash, ())).is_some()
+        self.is_good(hash) || is_good(self).then(|| self.good.insert(hash, ())).is_some()
     }
 
     /// True if the schedule reaches its goal in time, and the new call is served then.
@@ -328,14 +396,16 @@ impl<'w> Recoveries<'w> {
             for (client, next, node) in &refused {
                 hash = mix(mix(hash, pair(short(*client), *next)), node.0);
             }
-            let reached = std::hint::black_box(self.reached.get(state)); // Overlaps two cache misses.
+            self.reached.prefetch(state);
             if let Some(rest) = self.known.get(hash) {
                 break spent.saturating_add(rest);
             }
             self.path.push((spent, hash));
             let goal = &self.property.condition;
             if refused.is_empty()
-                && reached
+                && self
+                    .reached
+                    .get(state)
                     .unwrap_or_else(|| self.reached.insert(state, schedule.reaches(space, goal)))
             {
                 if let Some(probe) = &self.property.plan.probe
@@ -478,10 +548,6 @@ impl Schedule<'_> {
 
     /// The hash of the history and of the nodes that matter. Hashes without the others are not used again once a goal has seen them.
     fn hash(&self) -> u64 {
-        let history = match self.history {
-            History::Clients(number) | History::Environment(number) => pair(0, number),
-            History::Probe { is_served } => pair(1, is_served.into()),
-        };
         let hidden = if self.sees_down { 0 } else { self.down };
         let nodes = self.nodes.iter().enumerate().map(|(place, node)| {
             if hidden >> place & 1 == 0 {
@@ -490,7 +556,21 @@ impl Schedule<'_> {
                 NONE
             }
         });
-        nodes.fold(mix(0, history), |hash, node| mix(hash, node.into()))
+        nodes.fold(mix(0, self.history.word()), |hash, node| {
+            mix(hash, node.into())
+        })
+    }
+
+    /// The hash of a start, as far as it matters if these nodes fail.
+    fn hash_without(&self, space: &Space<'_>, failing: NodeSet) -> u64 {
+        let words = (0..).zip(&self.nodes).map(|(id, node)| {
+            match (failing.contains(NodeId(id)), self.sees_down) {
+                (false, _) => pair(0, *node),
+                (true, true) => pair(1, *node),
+                (true, false) => pair(2, space.is_up(*node).into()),
+            }
+        });
+        words.fold(mix(mix(0, 1), self.history.word()), mix)
     }
 
     /// Gives an input to a node, if it can happen there.

@@ -28,7 +28,7 @@ impl Search<'_> {
                 let decides = |this: &mut Self, vector: &StateVector| {
                     let decides = this
                         .evaluator
-                        .decide(&this.space, &mut this.symmetry, vector)
+                        .decide(&this.space, &mut this.symmetry, &[vector])
                         != 0;
                     if decides {
                         this.evaluator.ask(1 << property);

@@ -25,7 +25,7 @@ pub(super) struct Search<'w> {
     /// The visited states themselves instead, and the index of each by its key.
     pub(super) exact: Option<(StateVectors, HashTable<u32>)>,
     /// Whether states are within the boundary.
-    within: Cache<bool>,
+    within: Cache<bool, 7>,
     successors: Successors,
     /// States that wait to be looked up.
     pub(super) batch: StateVectors,
@@ -159,18 +159,11 @@ impl<'w> Search<'w> {
     /// Evaluates the properties in the states at these indices, and adds them to the next level.
     pub(super) fn keep(&mut self, vectors: &StateVectors, new: &[usize]) {
         self.tally.unique += new.len();
-        self.evaluator
-            .prefetch(&self.space, new.iter().map(|at| vectors.get(*at).0));
-        for at in new {
-            let (vector, _) = vectors.get(*at);
-            let found = self
-                .evaluator
-                .decide(&self.space, &mut self.symmetry, vector);
-            for property in bits(found) {
-                self.tally.decided[property].get_or_insert(self.tally.depth);
-            }
-            self.next.push(vector);
+        let new: Vec<_> = new.iter().map(|at| vectors.get(*at).0).collect();
+        for property in bits(self.evaluator.decide(&self.space, &mut self.symmetry, &new)) {
+            self.tally.decided[property].get_or_insert(self.tally.depth);
         }
+        new.iter().for_each(|vector| self.next.push(vector));
     }
 
     /// Makes the next level the current one.

@@ -549,6 +549,11 @@ impl<'w> Space<'w> {
             } else {
                 STUTTERS
             };
+            // Recoveries never ask for such a step, and they are a third of theirs.
+            let is_delivery = matches!(input, Input::Message(_));
+            if self.interner.world.is_recovering && is_delivery && stutters && marks & IDLE != 0 {
+                return NONE;
+            }
             self.add_step(node, input, effects) | if stutters { marks } else { 0 }
         });
         self.steps.insert(node, input.key(), step)

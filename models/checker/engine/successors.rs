@@ -31,15 +31,13 @@ pub(super) struct Successors {
     pub(super) len: usize,
     pub(super) added: Vec<u32>,
     pub(super) added_len: usize,
-    /// Cuts and healings: the index of the state, the next environment, and the fingerprint.
-    pub(super) cuts: Vec<(u16, u32, Fingerprint)>,
     pub(super) source: Source,
     pub(super) moves: Moves,
     /// Recent fingerprints: the lower half of each, at a place by the upper half.
     recent: Option<Box<[u64; RECENT]>>,
     /// The indices of the differences that are not recent.
     fresh: Vec<u32>,
-    /// The key of each of those, and then of each cut: its fingerprint, or that of its [orbit](Orbits).
+    /// The key of each of those: its fingerprint, or that of its [orbit](Orbits).
     pub(super) keys: Vec<Fingerprint>,
 }
 
@@ -55,7 +53,6 @@ impl Successors {
     /// Forgets the last successors.
     pub(super) fn begin(&mut self, distinct_nodes: usize) {
         self.moves.make_room(distinct_nodes);
-        self.cuts.clear();
         (self.len, self.added_len) = (0, 0);
     }
 
@@ -81,10 +78,8 @@ impl Successors {
         } else {
             let fresh = self.fresh.iter();
             (self.keys).extend(fresh.map(|at| self.differences[*at as usize].fingerprint));
-            self.keys
-                .extend(self.cuts.iter().map(|(.., fingerprint)| fingerprint));
         }
-        self.len + self.cuts.len()
+        self.len
     }
 
     #[inline(never)]
@@ -126,17 +121,7 @@ impl Successors {
     /// Finds the keys of orbits from the images of each state, and those of the parts that change.
     #[inline(never)]
     fn find_orbits(&mut self, orbits: &Orbits, count: usize, sources: &[&StateVector]) {
-        let mut last = (u16::MAX, Images::default());
-        let mut images_of = |source: u16| {
-            let vector = sources[source as usize];
-            if last.0 != source {
-                last = (
-                    source,
-                    orbits.images(&vector[..count], &vector[count + 1..]),
-                );
-            }
-            (vector, last.1)
-        };
+        let (mut last, mut before) = (u16::MAX, Images::default());
         let [nodes, envelopes, environments] =
             [NODE, ENVELOPE, ENVIRONMENT].map(|kind| orbits.of_parts(kind));
         for at in &self.fresh {
@@ -146,7 +131,14 @@ impl Successors {
                 environment,
                 ..
             } = &self.differences[*at as usize];
-            let (made, (vector, mut images)) = (&self.moves.list[made as usize], images_of(source));
+            let vector = sources[usize::from(source)];
+            if last != source {
+                (last, before) = (
+                    source,
+                    orbits.images(&vector[..count], &vector[count + 1..]),
+                );
+            }
+            let (made, mut images) = (&self.moves.list[made as usize], before);
             images += &environments[environment as usize];
             images += &nodes[made.after as usize];
             images -= &nodes[vector[usize::from(made.place)] as usize];
@@ -158,17 +150,11 @@ impl Successors {
             }
             self.keys.push(images.key());
         }
-        for (source, next, _) in &self.cuts {
-            let (_, mut images) = images_of(*source);
-            images += &environments[*next as usize];
-            self.keys.push(images.key());
-        }
     }
 
     /// The step to the successor at an index of the keys; [`NONE`] for a cut or its healing.
     pub(super) fn step(&self, at: usize) -> u32 {
-        let made = |at: &u32| self.differences[*at as usize].made as usize;
-        (self.fresh.get(at)).map_or(NONE, |at| self.moves.list[made(at)].step)
+        self.moves.list[self.differences[self.fresh[at] as usize].made as usize].step
     }
 
     /// Appends the successor at an index of the keys to `numbers`. The states have `count` nodes.
@@ -181,18 +167,12 @@ impl Successors {
         numbers: &mut Vec<u32>,
     ) {
         let start = numbers.len();
-        let Some(&at) = self.fresh.get(at) else {
-            let (source, next, _) = self.cuts[at - self.fresh.len()];
-            numbers.extend(sources[source as usize]);
-            numbers[start + count] = next;
-            return;
-        };
         let difference @ &Difference {
             source,
             made,
             environment,
             ..
-        } = &self.differences[at as usize];
+        } = &self.differences[self.fresh[at] as usize];
         let made = &self.moves.list[made as usize];
         numbers.extend(sources[source as usize]);
         numbers[start + usize::from(made.place)] = made.after;

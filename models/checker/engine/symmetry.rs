@@ -50,7 +50,7 @@ pub(super) struct Symmetry {
     pairs: Vec<(usize, usize)>,
     /// Indices in `permutations`, by the image of each member.
     numbers: HashMap<Box<[u8]>, u32, FixedState>,
-    permutations: Vec<Images>,
+    permutations: Vec<Permuted>,
     /// The numbers of images of parts, for whole state vectors.
     image_numbers: HashMap<(u32, usize, u32), u32, FixedState>,
     // Buffers that are reused between states.
@@ -60,9 +60,8 @@ pub(super) struct Symmetry {
 }
 
 /// A permutation, and the fingerprints of the images of parts. Zero stands for one that is not known yet.
-struct Images {
+struct Permuted {
     permutation: Permutation,
-
     fingerprints: [Vec<u64>; KINDS],
 }
 
@@ -350,9 +349,8 @@ impl Symmetry {
         for (member, place) in self.members.iter().zip(&self.places) {
             nodes[*member] = NodeId(u64::from(*place));
         }
-        self.permutations.push(Images {
+        self.permutations.push(Permuted {
             permutation: Permutation::new(nodes),
-
             fingerprints: Default::default(),
         });
         let number = numbers::short(self.permutations.len() - 1);

@@ -13,16 +13,18 @@ use super::numbers::{Fingerprint, low};
 pub(super) const BITS: i32 = 72;
 const PARTS: usize = 256;
 const SLOTS: usize = 8;
+/// Lines in one allocation.
+const BLOCK: usize = 4096;
 /// Lookups whose cache misses overlap.
 const AHEAD: usize = 12;
 
 /// A set of fingerprints that threads share: open addressing over cache lines, insertion by compare-and-swap
 /// (Laarman, van de Pol and Weber, "Boosting multi-core reachability performance with shared hash tables", FMCAD 2010).
 ///
-/// Parts grow one after the other, so that the set is never in memory twice. Beyond a gigabyte it takes 9.1 to 10.1
-/// bytes for each fingerprint.
+/// It grows in place, so it is never in memory twice, and leaves the allocator no gaps. Beyond a gigabyte it takes 9.1 to
+/// 10.1 bytes for each fingerprint.
 pub struct Table {
-    parts: RwLock<Vec<Part>>,
+    lines: RwLock<Lines>,
     len: AtomicUsize,
 }
 
@@ -31,94 +33,109 @@ pub struct Table {
 #[repr(align(64))]
 struct Line([AtomicU64; SLOTS]);
 
-struct Part(Vec<Line>);
-
-fn part_of(fingerprint: Fingerprint) -> usize {
-    fingerprint.to_le_bytes()[8].into()
+/// The lines of all parts, one part after the other.
+#[derive(Default)]
+struct Lines {
+    blocks: Vec<Box<[Line; BLOCK]>>,
+    /// The number of lines in each part.
+    width: usize,
 }
 
 impl Default for Table {
     fn default() -> Self {
+        let mut lines = Lines::default();
+        lines.widen(BLOCK / PARTS);
         Self {
-            parts: RwLock::new((0..PARTS).map(|_| Part::new(4)).collect()),
+            lines: RwLock::new(lines),
             len: AtomicUsize::new(0),
         }
     }
 }
 
 impl Table {
-    /// Reads the parts. A thread that panics ends the whole search, so a poisoned lock is harmless.
-    fn parts(&self) -> RwLockReadGuard<'_, Vec<Part>> {
-        self.parts.read().unwrap_or_else(PoisonError::into_inner)
+    /// Reads the lines. A thread that panics ends the whole search, so a poisoned lock is harmless.
+    fn lines(&self) -> RwLockReadGuard<'_, Lines> {
+        self.lines.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Bytes of all slots.
     pub fn bytes(&self) -> usize {
-        PARTS * size_of_val(&*self.parts()[0].0)
+        self.lines().bytes()
     }
 
     /// Adds fingerprints, and returns the indices of those that were not there.
     pub fn insert(&self, fingerprints: &[Fingerprint]) -> Vec<usize> {
-        let (mut new, mut parts) = (Vec::with_capacity(fingerprints.len()), self.parts());
-        let prefetch = |parts: &[Part], key: &Fingerprint| {
-            let Part(lines) = &parts[part_of(*key)];
-            let home = scale(low(*key), lines.len());
-            prefetch_index(lines, home);
-            prefetch_index(lines, home + 1);
-        };
-        (fingerprints.iter().take(AHEAD)).for_each(|key| prefetch(&parts, key));
+        let (mut new, mut lines) = (Vec::with_capacity(fingerprints.len()), self.lines());
+        (fingerprints.iter().take(AHEAD)).for_each(|key| lines.prefetch(*key));
         let mut at = 0;
         while let Some(key) = fingerprints.get(at) {
             if let Some(later) = fingerprints.get(at + AHEAD) {
-                prefetch(&parts, later);
+                lines.prefetch(*later);
             }
-            if let Some(is_new) = parts[part_of(*key)].insert(low(*key).max(1)) {
+            if let Some(is_new) = lines.insert(*key) {
                 if is_new {
                     new.push(at);
                 }
                 at += 1;
             } else {
-                self.grow(parts);
-                parts = self.parts();
+                self.grow(lines);
+                lines = self.lines();
             }
         }
-        if parts[0].0.len() * PARTS * (SLOTS - 1)
-            < self.len.fetch_add(new.len(), Relaxed) + new.len()
-        {
-            self.grow(parts);
+        if lines.width * PARTS * (SLOTS - 1) < self.len.fetch_add(new.len(), Relaxed) + new.len() {
+            self.grow(lines);
         }
         new
     }
 
     /// Grows, unless another thread does it first.
     #[cold]
-    fn grow(&self, parts: RwLockReadGuard<'_, Vec<Part>>) {
-        let lines = parts[0].0.len();
-        drop(parts);
-        let more = match (lines * PARTS * size_of::<Line>()) >> 20 {
-            0..16 => lines,
-            16..1024 => lines / 2,
-            _ => lines / 10,
+    fn grow(&self, lines: RwLockReadGuard<'_, Lines>) {
+        let width = lines.width;
+        let more = match lines.bytes() >> 20 {
+            0..16 => width,
+            16..1024 => width / 2,
+            _ => width / 10,
         };
-        let mut parts = self.parts.write().unwrap_or_else(PoisonError::into_inner);
-        for part in parts.iter_mut().filter(|part| part.0.len() == lines) {
-            *part = part.grown(lines + more);
+        drop(lines);
+        let mut lines = self.lines.write().unwrap_or_else(PoisonError::into_inner);
+        if lines.width == width {
+            lines.widen(width + more);
         }
     }
 }
 
-impl Part {
-    fn new(lines: usize) -> Self {
-        Self((0..lines).map(|_| Line::default()).collect())
+impl Lines {
+    fn bytes(&self) -> usize {
+        self.blocks.len() * BLOCK * size_of::<Line>()
     }
 
-    /// Adds a word. False if it was there; nothing if the part is full.
     #[inline]
-    fn insert(&self, word: u64) -> Option<bool> {
-        let (mut at, mut left) = (scale(word, self.0.len()), self.0.len());
-        while left > 0 {
-            let Line(slots) = &self.0[at];
-            for slot in slots {
+    fn slots(&self, line: usize) -> &[AtomicU64; SLOTS] {
+        &self.blocks[line / BLOCK][line % BLOCK].0
+    }
+
+    /// The first line of the part of a fingerprint, and the line of that part where the search for it begins.
+    #[inline]
+    fn home(&self, fingerprint: Fingerprint) -> (usize, usize) {
+        let part = usize::from(fingerprint.to_le_bytes()[8]);
+        (part * self.width, scale(low(fingerprint), self.width))
+    }
+
+    #[inline]
+    fn prefetch(&self, fingerprint: Fingerprint) {
+        let (first, at) = self.home(fingerprint);
+        let (block, at) = (&*self.blocks[(first + at) / BLOCK], (first + at) % BLOCK);
+        prefetch_index(block, at);
+        prefetch_index(block, at + 1);
+    }
+
+    /// Adds a fingerprint. False if it was there; nothing if its part is full.
+    #[inline]
+    fn insert(&self, fingerprint: Fingerprint) -> Option<bool> {
+        let ((first, mut at), word) = (self.home(fingerprint), low(fingerprint).max(1));
+        for _ in 0..self.width {
+            for slot in self.slots(first + at) {
                 let mut found = slot.load(Relaxed);
                 if found == 0 {
                     // Another thread may take the slot first, perhaps for the same word.
@@ -131,26 +148,34 @@ impl Part {
                     return Some(false);
                 }
             }
-            (at, left) = (if at + 1 == self.0.len() { 0 } else { at + 1 }, left - 1);
+            at = if at + 1 == self.width { 0 } else { at + 1 };
         }
         None
     }
 
-    fn grown(&self, lines: usize) -> Self {
-        let (grown, mut used) = (Self::new(lines), vec![0_u8; lines]);
-        let words = self
-            .0
-            .iter()
-            .flat_map(|line| &line.0)
-            .map(|slot| slot.load(Relaxed));
-        words.filter(|word| *word != 0).for_each(|word| {
-            let mut at = scale(word, lines);
-            while usize::from(used[at]) == SLOTS {
-                at = (at + 1) % lines;
+    /// Gives each part more lines. The last part moves first, so each moves to lines that are empty.
+    fn widen(&mut self, width: usize) {
+        let block = || {
+            let lines: Box<[Line]> = (0..BLOCK).map(|_| Line::default()).collect();
+            lines.try_into().ok().expect("it has that length")
+        };
+        (self.blocks).resize_with((PARTS * width).div_ceil(BLOCK), block);
+        let old = std::mem::replace(&mut self.width, width);
+        let mut words = Vec::with_capacity(old * SLOTS);
+        for part in (0..PARTS).rev() {
+            for line in part * old..(part + 1) * old {
+                let Line(slots) = std::mem::take(&mut self.blocks[line / BLOCK][line % BLOCK]);
+                words.extend(slots.map(AtomicU64::into_inner));
             }
-            grown.0[at].0[usize::from(used[at])].store(word, Relaxed);
-            used[at] += 1;
-        });
-        grown
+            let mut used = vec![0_u8; width];
+            for word in words.drain(..).filter(|word| *word != 0) {
+                let mut at = scale(word, width);
+                while usize::from(used[at]) == SLOTS {
+                    at = (at + 1) % width;
+                }
+                self.slots(part * width + at)[usize::from(used[at])].store(word, Relaxed);
+                used[at] += 1;
+            }
+        }
     }
 }

@@ -39,6 +39,7 @@
 //!   Addresses: a membership change names nodes, and the runtime knows where they are. Incremental snapshots.
 //!   Learners that request their own promotion.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::ops::Range;
@@ -282,7 +283,7 @@ pub struct Volatile<A: Application = KeyValues> {
     /// The membership in use: from the log, the snapshot or the configuration, in this order.
     pub members: CurrentMembership,
     /// The snapshot that is being received.
-    pub receiving: Option<Receiving<A>>,
+    pub receiving: Option<Box<Receiving<A>>>,
     /// True while a leader may hold a lease that relies on this node: it votes for nobody until its election
     /// timer fires. True after a restart, because the promise may precede the crash. Always false without
     /// leases.
@@ -348,7 +349,7 @@ pub struct Progress<A: Application = KeyValues> {
     /// The last index of each unanswered message with entries, with [`Flow::Pipelined`].
     pub in_flight: Vec<Index>,
     /// The snapshot to send before any entry.
-    pub sending: Option<Sending<A>>,
+    pub sending: Option<Box<Sending<A>>>,
     /// True from the first answer to a snapshot until the follower lacks recent entries only. The log waits for it.
     pub is_catching_up: bool,
     /// The round in which the follower was added. Its answers to earlier ones may be about another disk.

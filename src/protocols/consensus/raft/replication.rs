@@ -479,7 +479,7 @@ impl<A: Application> Raft<A> {
             }
         }
         let old = |receiving: &Receiving<A>| receiving.snapshot.position.index <= until;
-        if state.volatile.receiving.as_ref().is_some_and(old) {
+        if state.volatile.receiving.as_deref().is_some_and(old) {
             state.volatile.receiving = None;
         }
         self.compact(state);

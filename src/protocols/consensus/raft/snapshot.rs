@@ -6,6 +6,7 @@
 //! With pipelining, several chunks are in flight. The follower keeps those that arrive early and reports how many
 //! pieces it has without a gap; each heartbeat repeats the first chunk that it lacks.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -337,11 +338,13 @@ impl<A: Application> Raft<A> {
             return;
         };
         let snapshot = &state.durable.snapshot;
-        let sending = progress.sending.get_or_insert_with(|| Sending {
-            snapshot: snapshot.with(A::split(&snapshot.store)),
-            offset: 0,
-            cursor: Cursor::Start,
-            ahead: Vec::new(),
+        let sending = progress.sending.get_or_insert_with(|| {
+            Box::new(Sending {
+                snapshot: snapshot.with(A::split(&snapshot.store)),
+                offset: 0,
+                cursor: Cursor::Start,
+                ahead: Vec::new(),
+            })
         });
         let chunk = self.chunk(
             &sending.snapshot,
@@ -412,10 +415,10 @@ impl<A: Application> Raft<A> {
         let other = |receiving: &Receiving<A>| receiving.snapshot.position != chunk.position;
         // A repeated chunk, even the first, does not restart the transfer: snapshots at one position are
         // equal and have their pieces in the same order, whoever sends them.
-        if volatile.receiving.as_ref().is_none_or(other) {
+        if volatile.receiving.as_deref().is_none_or(other) {
             let mut store = Store::default();
             store.sessions.forget(chunk.forgotten);
-            volatile.receiving = Some(Receiving {
+            volatile.receiving = Some(Box::new(Receiving {
                 offset: 0,
                 early: Vec::new(),
                 snapshot: Snapshot {
@@ -423,7 +426,7 @@ impl<A: Application> Raft<A> {
                     members: chunk.members,
                     store,
                 },
-            });
+            }));
         }
         let Some(receiving) = &mut volatile.receiving else {
             return Err(0);
@@ -527,7 +530,7 @@ impl<A: Application> Leader<A> {
             return;
         };
         let done = |sending: &Sending<A>| sending.snapshot.position.index <= matching;
-        if progress.sending.as_ref().is_some_and(done) {
+        if progress.sending.as_deref().is_some_and(done) {
             progress.sending = None;
             progress.pace = Pace::Probing;
         }
