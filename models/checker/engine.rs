@@ -13,8 +13,8 @@
 //!
 //! States are told apart by 72-bit fingerprints, where stateright and TLC have 64. With *n* states the chance that
 //! two share one is about *n*² / 2⁷³ ([`collision`]), and every report gives it. [`Options::exact`] keeps
-//! whole state vectors instead. Results of properties are remembered by 64-bit hashes, in caches of 2²⁵ entries
-//! at most, which hide a given violation with a chance of 2⁻³⁹; with `exact` only those of recoveries are. Unless
+//! whole state vectors instead. Results of properties are remembered by 64-bit hashes, in caches of 2²⁴ entries
+//! at most, which hide a given violation with a chance of 2⁻⁴⁰; with `exact` only those of recoveries are. Unless
 //! the search is exact, the moves of a node and the forgeries of a Byzantine one are found by 64-bit hashes of what it sees.
 //!
 //! # Traces

@@ -1,19 +1,24 @@
 //! The reductions that skip states: their obligations on random worlds, and their gain on Paxos.
 
 use std::collections::HashSet;
+use std::ops::Range;
+use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use quorate_checker::action::{Action, Cut};
 use quorate_checker::check::Check;
-use quorate_checker::engine::{Options, Outcome, check_dropped, example, ignore_progress, search};
+use quorate_checker::engine::{
+    Options, Outcome, Verdict, check_dropped, example, ignore_progress, search,
+};
+use quorate_checker::ghost::NoGhost;
 use quorate_checker::state::{AnyEnvelope, Envelope, WorldState};
 use quorate_checker::trace::replay;
 use quorate_checker::value::{Shared, fingerprint};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_checker::{fusion, obsolete, persistent_sets, symmetry};
-use quorate_machine::NodeSet;
+use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_models::reference_models::paxos::{
     AGREEMENT, CHOSEN, Chosen, Message, Paxos, Proposers, is_obsolete, may_send, paxos,
 };
@@ -99,6 +104,69 @@ fn the_audit_refutes_what_brute_force_refutes() {
         }
     }
     assert!(20 < verdicts[0] && 20 < verdicts[1], "{verdicts:?}");
+}
+
+/// Two nodes that count in turns, each count in a message of its own.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Counter(NodeId);
+
+/// More than the 8,192 messages for which the engine keeps obsolescence in bits.
+const COUNT_MAX: u64 = 8_300;
+
+impl Machine for Counter {
+    type Call = ();
+    type Message = u64;
+    type Timer = ();
+    type Event = ();
+    type Durable = ();
+    type Volatile = u64;
+
+    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> u64 {
+        if self.0 == NodeId(0) {
+            out.send(NodeId(1), 1);
+        }
+        0
+    }
+
+    fn on_message(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        count: u64,
+        out: &mut Outbox<Self>,
+    ) {
+        if (state.volatile + 1..=COUNT_MAX).contains(&count) {
+            state.volatile = count;
+            out.send(from, count + 1);
+        }
+    }
+
+    fn on_call(&self, _: &mut State<Self>, (): (), _: &mut Outbox<Self>) {}
+
+    fn on_timer(&self, _: &mut State<Self>, (): (), _: &mut Outbox<Self>) {}
+
+    fn delay(&self, (): &()) -> Range<Duration> {
+        Duration::ZERO..Duration::ZERO
+    }
+}
+
+#[test]
+fn obsolete_messages_are_dropped_however_many_are_distinct() {
+    let world = World::new(
+        "counters",
+        vec![Counter(NodeId(0)), Counter(NodeId(1))],
+        NoGhost,
+    )
+    .drop_obsolete(
+        |_, _| true,
+        |sent, to| to.up().is_some_and(|to| *sent.message <= to.volatile),
+    )
+    .always("one message is kept", |state| state.messages().count() == 1);
+    let outcome = search_all(&world);
+    assert_eq!(
+        (outcome.unique as u64, outcome.verdict),
+        (COUNT_MAX + 1, Verdict::Exhausted)
+    );
 }
 
 /// A regression: an event is visible even where it leaves the ghost unchanged.

@@ -32,8 +32,7 @@ pub(super) struct Evaluator<'w> {
     classes: Cache,
     recoveries: Vec<(usize, Recoveries<'w>)>,
     recovering: Option<Recovering<'w>>,
-    /// Buffers: the hashes of cores, and the recoveries that are yet to be looked up.
-    hashes: Vec<u64>,
+    /// Recoveries that are yet to be looked up.
     pending: Vec<Pending>,
 }
 
@@ -88,16 +87,14 @@ impl<'w> Evaluator<'w> {
         symmetry: &mut Symmetry,
         vectors: &[&StateVector],
     ) -> u64 {
-        let (open, mut hashes) = (self.open, std::mem::take(&mut self.hashes));
-        hashes.extend(vectors.iter().map(|vector| {
-            let hash = hash_all(0, &vector[..=space.node_count]);
-            self.cores.prefetch(hash);
-            hash
-        }));
-        for (at, hash) in hashes.drain(..).enumerate() {
+        let hashes = vectors
+            .iter()
+            .map(|it| hash_all(0, &it[..=space.node_count]));
+        let hashes: Vec<_> = hashes.inspect(|hash| self.cores.prefetch(*hash)).collect();
+        let open = self.open;
+        for (at, hash) in hashes.into_iter().enumerate() {
             self.open &= !self.decide_one(space, symmetry, (at, vectors[at]), hash);
         }
-        self.hashes = hashes;
         for pending in self.pending.drain(..) {
             let (place, recoveries) = &mut self.recoveries[pending.recovery];
             if let Some(recovering) = &mut self.recovering
@@ -116,7 +113,7 @@ impl<'w> Evaluator<'w> {
         open & !self.open
     }
 
-    /// The same for the state at an index, whose core has this hash. Its recoveries become pending.
+    /// The same for the state at an index, whose core has this hash, without its [`Pending`] recoveries.
     #[inline]
     fn decide_one(
         &mut self,

@@ -43,7 +43,7 @@ pub(super) fn scale(hash: u64, len: usize) -> usize {
 #[repr(align(64))]
 struct Line([u32; 8], [u32; 8]);
 
-/// No second number.
+/// A number that no pair has as its second.
 const EMPTY: u32 = u32::MAX - 1;
 
 /// A map from pairs of numbers to numbers. Each first number has a few cache lines of its own, of which a lookup reads one.
@@ -66,6 +66,7 @@ impl Memo {
 
     /// Adds a new pair, and returns the value.
     pub(super) fn insert(&mut self, a: u32, b: u32, value: u32) -> u32 {
+        assert!(self.get(a, b).is_none(), "the pair is new");
         (self.0).resize_with(self.0.len().max(a as usize + 1), Box::default);
         Self::put(&mut self.0[a as usize], b, value);
         value
@@ -76,7 +77,8 @@ impl Memo {
         if let Some(Line(keys, values)) = row.get_mut(Self::home(row, b))
             && let Some(at) = keys.iter().position(|key| *key == EMPTY)
         {
-            return (keys[at], values[at]) = (b, value);
+            (keys[at], values[at]) = (b, value);
+            return;
         }
         let wider = vec![Line([EMPTY; 8], [0; 8]); row.len() * 3 / 2 + 1];
         let old = std::mem::replace(row, wider.into());

@@ -48,7 +48,7 @@ impl Default for Source {
     }
 }
 
-/// A step that a node can take.
+/// A step that a node can take, or [`NONE`] for a cut or its healing.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Move {
     /// The change of the fingerprint by the new node and the messages that are dropped.
@@ -119,6 +119,8 @@ impl Moves {
         self.list.push(Move {
             step: NONE,
             after: first,
+            action: NONE,
+            observation: NONE,
             ..Move::default()
         });
         short(self.list.len() - 1)

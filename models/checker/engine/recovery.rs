@@ -2,13 +2,12 @@
 //!
 //! The schedule is that of [`crate::recovery`], which is the oracle in tests. A recovery is deterministic, so
 //! its result is remembered at its start and before each timer, and most recoveries soon join another one. Two
-//! states have the same recovery if they differ only in messages without effect, in the history, or in the
-//! remaining faults.
+//! states have the same recovery if the arrival of their messages leaves the same nodes, and sends and emits the same:
+//! no time has passed then, so the nodes say which timers are due when. The remaining faults never matter.
 //!
 //! The less a goal looks at, the fewer recoveries are distinct: only a goal that looks at the history tells
 //! them apart by it, and so for nodes that are down for good. A goal is evaluated when no message is in flight.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
@@ -169,7 +168,7 @@ impl<'w> Recovering<'w> {
 struct Arrivals {
     /// The fingerprint of the searched node, the messages to it and the permutation.
     key: u64,
-    /// The hash of the node, which has crashed if all do, and of the steps.
+    /// The hash of their result: the node after them, what they send and emit, and the restart before them.
     hash: u64,
     /// The bounds in [`Recoveries::steps`].
     steps: [u32; 2],
@@ -182,7 +181,7 @@ const ARRIVALS: usize = 1 << 14;
 pub(super) struct Recoveries<'w> {
     limit: Within,
     property: &'w Property,
-    /// Hashes of starts from which the recovery succeeds.
+    /// Hashes of what succeeds: starts, starts without some nodes, and new calls.
     good: Cache,
     /// The cost of the timers that fire before the goal, by the hash of a place in a recovery.
     known: Cache<u64, 4>,
@@ -194,8 +193,9 @@ pub(super) struct Recoveries<'w> {
     /// Recent arrivals by their keys, and their steps.
     arrivals: Vec<Arrivals>,
     steps: Vec<u32>,
-    /// The bounds of the steps of each node of the start.
+    /// The bounds of the steps of each node of the start, and the failures to try: none if there are any steps.
     bounds: Vec<[u32; 2]>,
+    failures: &'w [NodeSet],
 }
 
 /// The part of the environment that the goal looks at.
@@ -261,6 +261,7 @@ impl<'w> Recoveries<'w> {
             arrivals: Vec::new(),
             steps: Vec::new(),
             bounds: Vec::new(),
+            failures: &[],
         }
     }
 
@@ -326,8 +327,8 @@ impl<'w> Recoveries<'w> {
             (hash, *bounds) = (arrivals.hash.wrapping_add(hash), arrivals.steps);
             is_quiet &= bounds[0] == bounds[1];
         }
-        let has_failures = is_quiet && !plan.failures.is_empty();
-        let hash = mix(hash, pair(has_failures.into(), history));
+        self.failures = if is_quiet { &plan.failures } else { &[] };
+        let hash = mix(hash, pair(short(self.failures.len()), history));
         self.good.prefetch(hash);
         Some(hash)
     }
@@ -335,7 +336,7 @@ impl<'w> Recoveries<'w> {
     /// Runs the recoveries of the start that was prepared last.
     #[inline(never)]
     fn run(&mut self, recovering: &mut Recovering<'_>, start: &mut Start<'_, '_>) -> bool {
-        let (count, plan) = (start.searched.node_count, &self.property.plan);
+        let count = start.searched.node_count;
         recovering.start.resize(count + 1, 0);
         recovering.start[count] = recovering.import(start, ENVIRONMENT, start.vector[count]);
         let mut arrivals: SmallVec<[_; 8]> = smallvec![0..0; count];
@@ -345,11 +346,7 @@ impl<'w> Recoveries<'w> {
             (recovering.start[place], arrivals[place]) = (node, *first as usize..*end as usize);
         }
         let Recovering { space, start, .. } = recovering;
-        let failures = if arrivals.iter().all(Range::is_empty) {
-            &plan.failures[..]
-        } else {
-            &[]
-        };
+        let failures = self.failures;
         self.schedule.reset(space, start);
         // Few of the recoveries without some nodes are new, and their cache misses overlap.
         let hashes = failures
@@ -561,7 +558,8 @@ impl Schedule<'_> {
         })
     }
 
-    /// The hash of a start, as far as it matters if these nodes fail.
+    /// The hash of a start, as far as it matters if these nodes fail. If a goal sees them for the first time in the recovery
+    /// from that start, the result is remembered by a hash that is never computed again.
     fn hash_without(&self, space: &Space<'_>, failing: NodeSet) -> u64 {
         let words = (0..).zip(&self.nodes).map(|(id, node)| {
             match (failing.contains(NodeId(id)), self.sees_down) {

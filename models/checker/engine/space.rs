@@ -192,7 +192,8 @@ pub(super) struct Space<'w> {
     observations: Vec<u32>,
     /// The number of the first call of each script.
     script_starts: Vec<u32>,
-    /// The step of a node on an input, perhaps marked with [`STUTTERS`], or [`NONE`] if it is impossible.
+    /// The step of a node on an input, perhaps marked with [`STUTTERS`], or [`NONE`] if it is impossible. In a recovery
+    /// an [idle](IDLE) delivery counts as impossible, to save its entry.
     steps: Memo,
     /// Whether a node calls a message obsolete.
     pub(super) obsolete: Obsolescence,
@@ -544,17 +545,15 @@ impl<'w> Space<'w> {
         let step = self.interner.step(node, input).map_or(NONE, |effects| {
             let stutters =
                 effects.after == node && effects.sent.is_empty() && effects.observation == NONE;
-            let marks = if effects.timers.is_empty() {
-                STUTTERS | IDLE
-            } else {
-                STUTTERS
+            let marks = match (stutters, effects.timers.is_empty(), input) {
+                (true, true, Input::Message(_)) if self.interner.world.is_recovering => {
+                    return NONE;
+                }
+                (true, true, _) => STUTTERS | IDLE,
+                (true, false, _) => STUTTERS,
+                (false, ..) => 0,
             };
-            // Recoveries never ask for such a step, and they are a third of theirs.
-            let is_delivery = matches!(input, Input::Message(_));
-            if self.interner.world.is_recovering && is_delivery && stutters && marks & IDLE != 0 {
-                return NONE;
-            }
-            self.add_step(node, input, effects) | if stutters { marks } else { 0 }
+            self.add_step(node, input, effects) | marks
         });
         self.steps.insert(node, input.key(), step)
     }

@@ -1,9 +1,11 @@
 //! Engines compared on the same states: `cargo bench -p quorate-tests --bench engines`.
 //!
-//! Each engine has one thread and is measured in CPU time, which a busy machine disturbs less. Only the last
-//! section, one worker against two, is in wall-clock time and needs an idle machine. Runs of the engines
-//! alternate, the median counts, and every run must find the expected number of states. The times
-//! of 56b6ce3 were recorded on one idle core of another machine, so a ratio to them compares the machines, too.
+//! On the reference models each engine has one thread and is measured in CPU time, which a busy machine disturbs less.
+//! The worlds of the registry and the whole of `cargo model check` are in wall-clock time, and need two idle cores. Runs of the
+//! engines alternate, the median counts, and every run must find the expected number of states.
+//!
+//! The registry is compared with commit 56b6ce3. To run that side by side, build it with `cargo build --release -p quorate-models`
+//! and set `BASELINE` to its `model` program. Otherwise its times are recorded ones, and a ratio compares the machines, too.
 //!
 //! - `-- --quick`: small state spaces, once: a test, not a measurement.
 //! - `-- --large`: two-phase commit with nine resource managers as well.
@@ -14,7 +16,7 @@ mod two_phase;
 
 use std::fmt::Debug;
 use std::hash::Hash;
-
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use cpu_time::ProcessTime;
@@ -40,12 +42,11 @@ struct Engine {
     run: Box<dyn Fn() -> Run>,
 }
 
-/// A state space and the engines that explore it. The first engine is the baseline, unless one is recorded.
+/// A state space and the engines that explore it. The first engine is the baseline.
 struct Space {
     name: String,
-    /// The seconds of 56b6ce3.
-    recorded: Option<f64>,
-    unique: usize,
+    /// The number of states, unless each engine has worlds of its own and checks their counts itself.
+    unique: Option<usize>,
     engines: Vec<Engine>,
 }
 
@@ -72,7 +73,7 @@ fn main() {
     if is_quick {
         compare(&two_phase_commit(6), 1);
         compare(&register(abd::SMALL), 1);
-        compare(&workers("register", "regular", None), 1);
+        compare(&workers("register", "regular", 0.02), 1);
         return;
     }
     compare(&two_phase_commit(8), 3);
@@ -81,13 +82,14 @@ fn main() {
         compare(&two_phase_commit(9), 3);
     }
     for (protocol, world, recorded) in [
-        ("register", "two-writers-two-readers", Some(6.4)),
-        ("raft", "three-terms", Some(21.9)),
-        ("pbft", "three-views", Some(9.9)),
-        ("database", "two-writers", None),
+        ("register", "two-writers-two-readers", 3.8),
+        ("raft", "three-terms", 13.5),
+        ("pbft", "three-views", 4.5),
+        ("database", "two-writers", 5.3),
     ] {
         compare(&workers(protocol, world, recorded), 3);
     }
+    compare(&whole_check(), 3);
 }
 
 fn two_phase_commit(resources: usize) -> Space {
@@ -104,8 +106,7 @@ fn two_phase_commit(resources: usize) -> Space {
     }
     Space {
         name: format!("two-phase commit, {resources} resource managers; CPU time"),
-        recorded: None,
-        unique: two_phase::states(resources),
+        unique: Some(two_phase::states(resources)),
         engines,
     }
 }
@@ -116,14 +117,13 @@ fn register(size: Size) -> Space {
     engines.extend(quorate(move || abd::world(size)));
     Space {
         name: format!("ABD register, {servers} servers, clients that put {puts:?} times; CPU time"),
-        recorded: None,
-        unique: size.states,
+        unique: Some(size.states),
         engines,
     }
 }
 
 /// One worker and two on a world of the registry.
-fn workers(protocol: &str, name: &str, recorded: Option<f64>) -> Space {
+fn workers(protocol: &str, name: &str, recorded: f64) -> Space {
     let registry = registry();
     let found = registry.iter().find(|known| known.name == protocol);
     let check = found.and_then(|protocol| protocol.check(name));
@@ -142,12 +142,64 @@ fn workers(protocol: &str, name: &str, recorded: Option<f64>) -> Space {
         });
         Engine { name, run }
     };
+    let baseline = baseline(&[protocol, "--world", name], unique, recorded);
     Space {
         name: format!("{protocol}, {name}; wall-clock time"),
-        recorded,
-        unique,
-        engines: vec![engine("one worker", 1), engine("two workers", 2)],
+        unique: Some(unique),
+        engines: vec![baseline, engine("one worker", 1), engine("two workers", 2)],
     }
+}
+
+/// `cargo model check` as people run it, in the development profile. It has more worlds and properties than 56b6ce3 had.
+fn whole_check() -> Space {
+    let cargo = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO"));
+        command.current_dir(quorate_models::ROOT).args(arguments);
+        command
+    };
+    let built = cargo(&["build", "-q", "--bin", "model"]).status();
+    assert!(built.is_ok_and(|status| status.success()), "it compiles");
+    let ours = Engine {
+        name: "quorate",
+        run: Box::new(move || check(&mut cargo(&["model", "check"]))),
+    };
+    Space {
+        name: "cargo model check; wall-clock time".to_owned(),
+        unique: None,
+        engines: vec![baseline(&[], 108_357_642, 249.0), ours],
+    }
+}
+
+/// The `check` of 56b6ce3 with these arguments, or the states that it found and the seconds that it took.
+fn baseline(arguments: &[&str], unique: usize, recorded: f64) -> Engine {
+    let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
+    let time = Duration::from_secs_f64(recorded);
+    match std::env::var_os("BASELINE") {
+        Some(program) => Engine {
+            name: "56b6ce3",
+            run: Box::new(move || check(Command::new(&program).arg("check").args(&arguments))),
+        },
+        None => Engine {
+            name: "56b6ce3, recorded",
+            run: Box::new(move || Run { unique, time }),
+        },
+    }
+}
+
+/// Runs the `check` of a `model` program, which fails unless it finds the pinned counts.
+fn check(command: &mut Command) -> Run {
+    let start = Instant::now();
+    let output = (command.args(["--format", "json"]).stderr(Stdio::inherit())).output();
+    let time = start.elapsed();
+    let output = output.unwrap_or_else(|error| panic!("cannot run {command:?}: {error}"));
+    assert!(output.status.success(), "{command:?} failed");
+    #[derive(serde::Deserialize)]
+    struct Report {
+        unique: usize,
+    }
+    let reports: Vec<Report> = serde_json::from_slice(&output.stdout).expect("reports in JSON");
+    let unique = reports.iter().map(|report| report.unique).sum();
+    Run { unique, time }
 }
 
 /// stateright's breadth-first and depth-first search, on one thread.
@@ -212,30 +264,32 @@ impl Engine {
 
 /// Runs the engines in turns, `repeats` times, and prints the median of each.
 fn compare(space: &Space, repeats: usize) {
-    let mut times = vec![Vec::new(); space.engines.len()];
+    let mut runs: Vec<_> = space.engines.iter().map(|_| Vec::new()).collect();
     for _ in 0..repeats {
-        for (engine, times) in space.engines.iter().zip(&mut times) {
-            let Run { unique, time } = (engine.run)();
-            assert_eq!(unique, space.unique, "{}, {}", space.name, engine.name);
-            times.push(time);
+        for (engine, runs) in space.engines.iter().zip(&mut runs) {
+            let run = (engine.run)();
+            let expected = space.unique.unwrap_or(run.unique);
+            assert_eq!(run.unique, expected, "{}, {}", space.name, engine.name);
+            runs.push(run);
         }
     }
-    println!("{}, {} states", space.name, space.unique);
-    println!("  {:22} {:>9} {:>10} {:>7}", "", "s", "states/s", "speed");
-    let mut baseline = space.recorded.map(Duration::from_secs_f64);
-    if let Some(seconds) = space.recorded {
-        println!("  {:22} {seconds:>9.3}", "56b6ce3, recorded");
-    }
-    for (engine, mut times) in space.engines.iter().zip(times) {
-        times.sort();
-        let median = times[repeats / 2].max(Duration::from_millis(1));
-        let seconds = median.as_secs_f64();
-        let rate = space.unique as u128 * 1_000 / median.as_millis();
-        let speed = baseline.get_or_insert(median).div_duration_f64(median);
-        println!(
-            "  {:22} {seconds:>9.3} {rate:>10} {speed:>6.1}x",
-            engine.name
+    println!("{}", space.name);
+    println!(
+        "{:24} {:>10} {:>9} {:>10} {:>6} {:>7}",
+        "", "states", "s", "states/s", "time", "speed"
+    );
+    let mut baseline = None;
+    for (Engine { name, .. }, mut runs) in space.engines.iter().zip(runs) {
+        runs.sort_by_key(|run| run.time);
+        let Run { unique, time } = runs[repeats / 2];
+        let median = time.max(Duration::from_millis(1));
+        let (seconds, rate) = (
+            median.as_secs_f64(),
+            unique as u128 * 1_000 / median.as_millis(),
         );
+        let share = median.div_duration_f64(*baseline.get_or_insert(median));
+        let speed = share.recip();
+        println!("  {name:22} {unique:>10} {seconds:>9.3} {rate:>10} {share:>6.2} {speed:>6.1}x");
     }
     println!();
 }
