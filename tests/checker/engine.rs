@@ -470,14 +470,22 @@ fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
     let plan = Plan {
         seed: 2_995_124_503_428_611_332,
         nodes: 3,
-        clients: vec![],
-        crashes: 0,
-        has_lying_disks: false,
-        cuts: 0,
-        has_byzantine_node: false,
-        drops_obsolete: false,
-        has_assumption: false,
         messages_max: 2,
+        ..Plan::default()
+    };
+    let outcome = search(&plan.world(), Options::default(), &mut ignore_progress);
+    assert_eq!(Counts::from(&outcome), count(plan.world()));
+}
+
+/// Two restarts send different messages, and the arrivals after them leave the same node. Few random worlds have that.
+#[test]
+fn recoveries_differ_by_what_a_restart_sends() {
+    let plan = Plan {
+        seed: 4_378_057_694_035_759_591,
+        nodes: 1,
+        crashes: 1,
+        messages_max: 4,
+        ..Plan::default()
     };
     let outcome = search(&plan.world(), Options::default(), &mut ignore_progress);
     assert_eq!(Counts::from(&outcome), count(plan.world()));

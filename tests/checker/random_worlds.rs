@@ -81,6 +81,12 @@ impl Machine for RandomMachine {
         if self.draw("wakes", &state, 0, 2) == 0 {
             out.set_timer(0);
         }
+        if self.seed % 2 == 1 && self.draw("greets", &state, 0, 2) == 0 {
+            out.send(
+                NodeId(self.draw("whom", &state, 0, self.nodes)),
+                state.durable.0,
+            );
+        }
         state.durable.0 = self.draw("boots", &state, 0, 2);
         *durable = state.durable;
         state.volatile
@@ -170,7 +176,7 @@ fn content(sent: &Envelope<'_, u64>) -> (NodeId, NodeId, u64) {
 }
 
 /// The parameters of a random world.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
@@ -290,6 +296,20 @@ impl Plan {
                     recovery
                         .despite(1, all)
                         .when(|state| state.messages().count() != 0)
+                },
+            )
+            .recovers_with(
+                "the disk of a failed node counts",
+                2,
+                |state| {
+                    state.disks().any(|(id, disk)| disk.0 != id.0 % 2)
+                        || state.running().count() == state.nodes().len()
+                },
+                |recovery| {
+                    recovery
+                        .without_history()
+                        .without_messages()
+                        .despite(1, all)
                 },
             )
             .recovers_with(
