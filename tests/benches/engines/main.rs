@@ -5,7 +5,8 @@
 //! engines alternate, the median counts, and every run must find the expected number of states.
 //!
 //! The registry is compared with commit 56b6ce3. To run that side by side, build it with `cargo build --release -p quorate-models`
-//! and set `BASELINE` to its `model` program. Otherwise its times are recorded ones, and a ratio compares the machines, too.
+//! and set `BASELINE` to its `model` program. Otherwise its times are those recorded on an AMD EPYC, and a ratio compares the
+//! machines, too.
 //!
 //! - `-- --quick`: small state spaces, once: a test, not a measurement.
 //! - `-- --large`: two-phase commit with nine resource managers as well.
@@ -82,10 +83,10 @@ fn main() {
         compare(&two_phase_commit(9), 3);
     }
     for (protocol, world, recorded) in [
-        ("register", "two-writers-two-readers", 3.8),
-        ("raft", "three-terms", 13.5),
-        ("pbft", "three-views", 4.5),
-        ("database", "two-writers", 5.3),
+        ("register", "two-writers-two-readers", 3.6),
+        ("raft", "three-terms", 12.8),
+        ("pbft", "three-views", 5.9),
+        ("database", "two-writers", 4.7),
     ] {
         compare(&workers(protocol, world, recorded), 3);
     }
@@ -166,7 +167,7 @@ fn whole_check() -> Space {
     Space {
         name: "cargo model check; wall-clock time".to_owned(),
         unique: None,
-        engines: vec![baseline(&[], 108_357_642, 249.0), ours],
+        engines: vec![baseline(&[], 108_357_642, 270.0), ours],
     }
 }
 
