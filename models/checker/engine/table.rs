@@ -13,8 +13,8 @@ use super::numbers::{Fingerprint, low};
 pub(super) const BITS: i32 = 72;
 const PARTS: usize = 256;
 const SLOTS: usize = 8;
-/// Lines in one allocation.
-const BLOCK: usize = 4096;
+/// Lines in one allocation: 256 KiB with the room for its alignment. One more, and mimalloc takes a quarter more memory.
+const BLOCK: usize = 4095;
 /// Lookups whose cache misses overlap.
 const AHEAD: usize = 12;
 
@@ -44,7 +44,7 @@ struct Lines {
 impl Default for Table {
     fn default() -> Self {
         let mut lines = Lines::default();
-        lines.widen(BLOCK / PARTS);
+        lines.widen(16);
         Self {
             lines: RwLock::new(lines),
             len: AtomicUsize::new(0),
