@@ -21,7 +21,7 @@ const AHEAD: usize = 12;
 /// A set of fingerprints that threads share: open addressing over cache lines, insertion by compare-and-swap
 /// (Laarman, van de Pol and Weber, "Boosting multi-core reachability performance with shared hash tables", FMCAD 2010).
 ///
-/// It grows in place, so it is never in memory twice, and leaves the allocator no gaps. Beyond a gigabyte it takes 9.1 to
+/// The set grows in place, so it is never in memory twice, and leaves the allocator no gaps. Beyond a gigabyte it takes 9.1 to
 /// 10.1 bytes for each fingerprint.
 pub struct Table {
     lines: RwLock<Lines>,
