@@ -128,7 +128,7 @@ const BLOCKS: Setting = Setting {
     block_size: 1,
     ..PUSH_PULL
 };
-/// In the tree of n0, n3 is a child of n2. Each node has two of the three others in its view.
+/// In the tree of n0, n3 is a child of n2. Each node pushes to two of the three others.
 const TREE: Setting = Setting {
     nodes: 4,
     exchange: None,
@@ -404,12 +404,12 @@ fn worlds() -> Vec<Check> {
             late_exchanges(correct(TREE_AND_EXCHANGE, &["A"], 0))
                 .cuts(Cut::all(4), 1)
                 .named("tree-cut")
-                .describe("four nodes with partial views, any one cut; a put at any node")
+                .describe("four nodes in a tree, any one cut; a put at any node")
         }),
         Check::holds(79_201, 576_217, || {
             late_exchanges(correct(TREE_AND_EXCHANGE, &["A", "B"], 0))
                 .named("tree-writers")
-                .describe("four nodes with partial views; two puts at any nodes")
+                .describe("four nodes in a tree; two puts at any nodes")
         }),
         Check::holds(8_070, 35_739, || {
             late_exchanges(one_contact(correct(TREE_AND_EXCHANGE, &["-"], 0)))

@@ -20,13 +20,13 @@
 //! tombstone is removed once every member is known to have seen all writes up to its time. From then on
 //! nothing that it deleted is new to any node, and a late copy is recognized by its time.
 //!
-//! - **Source.** Demers et al., *Epidemic Algorithms for Replicated Database Maintenance*, PODC 1987: §1.3
-//!   anti-entropy, §2 death certificates; Leitão, Pereira, Rodrigues, *Epidemic Broadcast Trees* (Plumtree),
-//!   SRDS 2007: eager push with lazy repair; van Renesse et al., *Efficient Reconciliation and Flow Control
-//!   for Anti-Entropy Protocols*, LADIS 2008: deltas by origin and time; Golding, *Weak-Consistency Group
-//!   Communication and Membership*, 1992, §5: summary vectors of times, and acknowledgement; Shapiro,
-//!   Preguiça, Baquero, Zawirski, *Conflict-free Replicated Data Types*, SSS 2011: strong eventual
-//!   consistency.
+//! - **Source.** Demers et al., *Epidemic Algorithms for Replicated Database Maintenance*, PODC
+//!   1987: §1.3 anti-entropy, §2 death certificates; El-Ansary et al., *Efficient Broadcast in
+//!   Structured P2P Networks*, IPTPS 2003: trees that each member computes alone; van Renesse et
+//!   al., *Efficient Reconciliation and Flow Control for Anti-Entropy Protocols*, LADIS 2008:
+//!   deltas by origin and time; Golding, *Weak-Consistency Group Communication and Membership*,
+//!   1992, §5: summary vectors of times, and acknowledgement; Shapiro, Preguiça, Baquero, Zawirski,
+//!   *Conflict-free Replicated Data Types*, SSS 2011: strong eventual consistency.
 //! - **Guarantees.** *same writes, same state*: the state of a node is a function of the set of writes that
 //!   it has received. *nothing is lost*: each of them is visible unless superseded, and a write is stored at
 //!   its node before it is acknowledged. *no resurrection*: nothing superseded or deleted becomes visible
@@ -37,15 +37,23 @@
 //!   write after the last fault reaches every running node, with the earlier ones of its origin if they fit a
 //!   batch. With partial views, only while no node has to bypass more than [`Gossip::bypassed_max`]:
 //!   *views are bounded*.
-//! - **Assumes.** The members are known, a [`Group`] of up to 1,000. Different blocks of digests have
-//!   different 64-bit hashes. The siblings of a key fit one message, which in the runtime has 5 MiB. Disks
-//!   keep what they acknowledged. Members crash and restart, and are not Byzantine. Clients return only
-//!   contexts that they were given. No assumption on the network or on time; but while a member is away, no
-//!   tombstone is removed.
-//! - **Leaves out.** *reads of a client do not go back*: a client that moves between nodes may read an older
-//!   value than before (`gossip/moving-client`); see [`crate::storage::causal`] for what that takes. Also
-//!   left out: changing the members; trees that adapt to latency, as Plumtree's do; sampling of unknown
-//!   members, as by `HyParView` (Leitão et al., DSN 2007), whose active view has log N + c members, too.
+//! - **Assumes.** The members are known, a [`Group`] of up to 1,000. Different blocks of digests
+//!   have different 64-bit hashes. The siblings of a key fit one message, which in the runtime has
+//!   5 MiB. Disks keep what they acknowledged. Members crash and restart, and are not Byzantine.
+//!   Clients return only contexts that they were given. No assumption on the network or on time;
+//!   but no tombstone is removed while a member is away, or while a link of the tree that carries
+//!   the acknowledgements is cut.
+//! - **Leaves out.** *reads of a client do not go back*: a client that moves between nodes may read
+//!   an older value than before (`gossip/moving-client`); see [`crate::storage::causal`] for what
+//!   that takes. Also left out: changing the members; sampling of unknown members, as by
+//!   `HyParView` (Leitão et al., DSN 2007), whose active view has log N + c members, too. This is
+//!   not Plumtree (Leitão, Pereira, Rodrigues, *Epidemic Broadcast Trees*, SRDS 2007): there are no
+//!   IHAVE, GRAFT or PRUNE messages, and the trees do not adapt to latency. A node notices a
+//!   missing write only by a later push of the same origin, or by anti-entropy.
+//! - **Limits of the check.** Only `gossip/partial` and `gossip/partial-cut` have partial views.
+//!   Both have one put and last-writer-wins, whereas a deployed cluster keeps siblings and deletes
+//!   keys. The settings of [`Gossip::new`] are checked only with three nodes, in the worlds of
+//!   [`crate::storage::replace`]. Larger clusters are simulated.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;

@@ -258,7 +258,7 @@ impl Gossip {
     }
 
     /// Notes that a push of `peer` skipped writes of `origin`. They may only be late, so the fetch waits for a
-    /// timer, as in Plumtree.
+    /// timer.
     pub(super) fn on_gap(
         volatile: &mut Volatile,
         peer: NodeId,
