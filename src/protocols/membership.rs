@@ -20,9 +20,13 @@
 //!   nodes had crashed or were believed dead.
 //! - **Assumes.** The assumptions of the parts. For the first two guarantees, only that disks keep what they
 //!   acknowledged.
-//! - **Leaves out.** Workers that join later, and workers that leave for good: a dead one still counts
-//!   towards the majority. Reachability between other workers: a node assumes that every worker it believes
-//!   alive sees the same workers. Where this is wrong two sides may decide to run, and the lease admits one.
+//! - **Leaves out.** Workers that join later, and workers that leave for good: a dead one still
+//!   counts towards the majority. Reachability between other workers: a node assumes that every
+//!   worker it believes alive sees the same workers. Where this is wrong two sides may decide to
+//!   run, and the lease admits one. Giving way: if the chosen worker reaches the other workers but
+//!   not the authority, the service runs nowhere until that link heals.
+//! - **Limits of the check.** The worlds have two workers. Writes together with a crash are only in
+//!   the deep world `membership/crash`, which `cargo test` runs only with `DEEP=1`.
 
 pub mod detector;
 pub mod lease;

@@ -17,9 +17,10 @@
 //! | checkpoint | of each state that a correct replica signed, and of one that does not exist |
 //! | answer, reading | each listed reply, to each request |
 //!
-//! Correct replicas refuse everything else at once, so that it changes nothing: forged signatures, invalid
-//! certificates and quorums, new views with other orders. For worlds whose replicas do not check these,
-//! [`Forger::forges`] adds them.
+//! Correct replicas refuse everything else at once, so that it changes nothing: forged signatures,
+//! invalid certificates and quorums, new views with other orders. For worlds whose replicas do not
+//! check these, [`Forger::forges`] adds them. The worlds of correct replicas assume these refusals,
+//! and do not check them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -19,13 +19,22 @@
 //!     ([`crate::values::kv::Records`]). *requests are executed*: after recovery, a silent or faulty primary
 //!     is replaced, and pending requests are executed. *a quorum serves* a new request then, with up to f replicas
 //!     down for good. *requests are executed on every fair run* whose last view has a correct primary.
-//! - **Assumes.** At most f of n replicas are Byzantine, n > 3f, and any number of clients. Signatures cannot
-//!   be forged, and digests do not collide ([`Keys`]). Correct replicas crash, and restart from a disk that
-//!   keeps what it acknowledged.
+//! - **Assumes.** At most f of n replicas are Byzantine, n > 3f, and any number of clients.
+//!   Signatures cannot be forged, and digests do not collide ([`Keys`]). Correct replicas crash,
+//!   and restart from a disk that keeps what it acknowledged. Progress also assumes that no client
+//!   sends a request id whose `since` lies in the future. Such a request is executed as forgotten
+//!   but stays pending if it is sent again, so that idle replicas change views without end.
 //! - **Leaves out.** MACs instead of signatures, and with them the set Q and the acknowledgements in the
 //!   thesis's view change, which replace signatures. Tentative execution (§5.1). Proactive recovery.
 //!   Incremental state transfer (thesis §5.3.2): a state is sent whole, page by page, so a replica that
 //!   lags may catch up with a large one only when the others pause, as they do once they need it.
+//! - **Limits of the check.** Every world of `pbft` has batches of one request; a deployed primary
+//!   orders up to 32. No world transfers a state of more than one page. Byzantine replicas send
+//!   correct replicas only messages that pass verification, so no world checks that an invalid
+//!   signature, certificate or new view is refused. Across a view change, *stable checkpoints are
+//!   correct* and *the log is bounded* are checked with checkpoints only in deep worlds such as
+//!   `pbft/checkpoint-byzantine-first`, which `cargo test` runs only with `DEEP=1`. Four views, and
+//!   a view change among seven replicas, are also only in deep worlds.
 //!
 //! **Reads** are ordered like other requests, or optimistic ([`Reads`], §5.1). An optimistic read asks all
 //! replicas, and needs a quorum of equal answers. A replica answers once it has executed everything that it

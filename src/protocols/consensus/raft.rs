@@ -30,14 +30,26 @@
 //!     communicate in time, a member that was partitioned, crashed or unknowingly removed starts no term.
 //!   - Leases (thesis §6.4.1): *no other leader during a lease*: while a leader has a lease, no other is
 //!     elected.
-//! - **Assumes.** Disks keep what they acknowledged; members crash and restart, but are not Byzantine. Safety
-//!   assumes nothing about the network or about time, except with [`Reads::Lease`]: a leader's clock may lag
-//!   only as far as the configured drift, while a follower's clock measures the shortest election timeout,
-//!   and a lease timer must fire no later than its delay allows. A process that is paused past its timers
-//!   violates that. Liveness (*a leader commits*, *a transfer ends*) needs timely messages.
+//! - **Assumes.** Disks keep what they acknowledged; members crash and restart, but are not
+//!   Byzantine. Safety assumes nothing about the network or about time, except with
+//!   [`Reads::Lease`]: a leader's clock may lag only as far as the configured drift, while a
+//!   follower's clock measures the shortest election timeout, and a lease timer must fire no later
+//!   than its delay allows. A process that is paused past its timers violates that. Liveness (*a
+//!   leader commits*, *a transfer ends*) needs timely messages. With pre-votes, liveness also needs
+//!   quorum checks: without them, a deposed leader that has appended a removal can keep the others
+//!   from ever committing again. A leader accepts the removal of a voter even if the remaining
+//!   voters that run are no majority, and the cluster then stops.
 //! - **Leaves out.** Refusals of votes, which nobody uses: [`Message::Stale`] reports a higher term.
 //!   Addresses: a membership change names nodes, and the runtime knows where they are. Incremental snapshots.
 //!   Learners that request their own promotion.
+//! - **Limits of the check.** The worlds check the options of Raft a few at a time, and no world of
+//!   `raft` has all the settings of [`Raft::new`]. Snapshots are never checked together with
+//!   membership changes, reads, leases, pre-votes or quorum checks, nor pipelining with membership
+//!   changes or leases. The worlds of [`crate::values::keyspace`] do use [`Raft::new`], but take no
+//!   snapshot, change no member and do not ask the properties of Figure 3. Some cases are only in
+//!   deep worlds, which `cargo test` runs only with `DEEP=1`: a client's read under a lease
+//!   (`raft/leases-read`), a crash during a lease (`raft/leases-crash`), and pre-votes among three
+//!   members that may all campaign (`raft/pre-vote-three`).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -27,6 +27,10 @@
 //!
 //! **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log only grows, and
 //! view change and recovery send it in one message, so they fail once it outgrows the 5 MiB that the runtime sends.
+//!
+//! **Limits of the check.** No world has more than two crashes. Five replicas (`vsr/five-replicas`)
+//! and two calls across two view changes (`vsr/conflicting-logs`) are only in deep worlds, which
+//! `cargo test` runs only with `DEEP=1`.
 #![allow(missing_docs, reason = "the other names are those of the paper")]
 
 use alloc::collections::{BTreeMap, VecDeque};

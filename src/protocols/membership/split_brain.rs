@@ -34,6 +34,9 @@
 //! - **Leaves out.** Removing members that are gone for good: a member leaves while it is up. Contending for
 //!   a lease: under [`Strategy::LeaseMajority`] this machine steps aside, and
 //!   [`singleton`](crate::membership::singleton) contends.
+//! - **Limits of the check.** `cargo test` checks crashes and repeated cuts with two nodes, and a
+//!   single cut with three. A crash or a second cut among three nodes, and four nodes, are only in
+//!   deep worlds, which need `DEEP=1`.
 //!
 //! # Corosync
 //!

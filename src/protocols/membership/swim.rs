@@ -43,6 +43,9 @@
 //! - **Leaves out.** Accuracy: any member may be suspected and declared dead by mistake. The paper's final
 //!   deaths (§4.2, where `Confirm` overrides every incarnation): here a later incarnation refutes a death, as
 //!   in memberlist. Lifeguard's negative answers from helpers. Addresses, and forgetting dead members.
+//! - **Limits of the check.** The worlds have at most three members and one helper, and none has
+//!   the parameters of [`Swim::new`]. Those parameters are tested in simulations (`cargo test
+//!   --test simulator many`).
 //!
 //! # Compared with other implementations
 //!

@@ -45,6 +45,11 @@
 //! - **Leaves out.** Ring changes (see [`crate::storage::rebalance`]); digest reads; speculative retry. A
 //!   bound on clock drift, and with it *later writes win* (`database/slow-clock`); a session token restores
 //!   it. With siblings, only a replica coordinates writes, tombstones stay, and there are no transactions.
+//! - **Limits of the check.** Tombstones are collected only in worlds without hints and without a
+//!   ring, whereas a deployed cluster without spares has all three. No world descends a Merkle tree
+//!   below its root or lets a hint expire. A retry that competes with another client at two
+//!   coordinators is only in the deep world `database/retry-two-coordinators`, which `cargo test`
+//!   runs only with `DEEP=1`.
 
 use alloc::boxed::Box;
 use alloc::string::String;

@@ -55,6 +55,11 @@
 //! - **Leaves out.** Aborting a change by a timeout: an operator decides that a pending replica is lost.
 //!   Tombstone collection: a fence needs all replicas of some keys, and those change. Siblings: a node that
 //!   left and joins again could reuse a dot. Sloppy quorums.
+//! - **Limits of the check.** In most worlds a single node stands for the log;
+//!   `rebalance/replicated`, `rebalance/race`, `rebalance/race-crash` and `rebalance/dead-spare`
+//!   have the replicated log that is deployed. No world streams more than one chunk. The crash of a
+//!   node that joins three others is only in the deep world `rebalance/crash`, which `cargo test`
+//!   runs only with `DEEP=1`.
 
 use alloc::vec::Vec;
 use core::ops::Range;

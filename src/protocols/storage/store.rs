@@ -41,11 +41,13 @@
 //!   timer firings. At a [`server`], which forwards calls to its leader, *every call returns* once faults end.
 //! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not Byzantine. No
 //!   assumption on the network or on time: no clock is read, and no lease is held.
-//! - **Leaves out.** Leases, which save a get its round of messages and depend on clocks; writes of several
-//!   keys, for which see [`crate::commit::two_phase_commit`]; removing the records of deleted keys; changing
-//!   the members; one round of messages for several gets; pre-votes, so a member that was cut off deposes the
-//!   leader when it returns; bringing a member up to date that missed both phases of a write, which the next
-//!   write of the key or the next term does.
+//! - **Leaves out.** Leases, which save a get its round of messages and depend on clocks; writes of
+//!   several keys, for which see [`crate::commit::two_phase_commit`]; removing the records of
+//!   deleted keys; changing the members; one round of messages for several gets; pre-votes, so a
+//!   member that was cut off deposes the leader when it returns; bringing a member up to date that
+//!   missed both phases of a write, which the next write of the key or the next term does. Quorum
+//!   checks: a leader that can send but receives nothing does not step down, so no member serves
+//!   until that fault ends.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -10,9 +10,14 @@
 //!   With clocks that differ by at most ε, and a time to live T: *no key expires early*, before T − ε after its
 //!   write was sent; and *no key outlives its deadline*, for a command sent more than T + ε after the write was
 //!   answered. *expired keys stay expired*, whatever the clocks.
-//! - **Assumes.** That bound, for all members that take commands, and no clock that steps by more. A Byzantine
-//!   member of PBFT can make keys expire, just as it can delete them.
+//! - **Assumes.** That bound, for all members that take commands, and no clock that steps by more.
+//!   A Byzantine member of PBFT can make keys expire, just as it can delete them. Members do not
+//!   compare their clocks: one command at one member whose clock is ahead removes every key that
+//!   has expired by that clock.
 //! - **Leaves out.** Other types than strings. Eviction. Expired keys take memory until the next command.
+//! - **Limits of the check.** The worlds get, set with a deadline, increment and watch. Deleting,
+//!   appending, scanning, reading or changing a deadline, and conditional writes are in no world.
+//!   They are tested by `tests/clients/run.sh` against a real Redis server.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

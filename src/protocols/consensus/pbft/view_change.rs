@@ -16,9 +16,10 @@
 //! views: every later view had to start with the executed batch, by the same argument. Hence the certificate
 //! with the highest view names the executed batch.
 //!
-//! **The new primary need not be trusted.** The *new view* message contains V, and each backup derives O from
-//! it again. A backup refuses the view if O differs, if a signature is invalid, or if a certificate does not
-//! prove what it claims.
+//! **The new primary need not be trusted.** The *new view* message contains V, and each backup
+//! derives O from it again. A backup refuses the view if O differs, if a signature is invalid, or
+//! if a certificate does not prove what it claims. No world checks these refusals, because the
+//! worlds send correct replicas only valid new views.
 //!
 //! **A view eventually succeeds** (§4.5.2). Timeouts double with each view that executes nothing, and a
 //! replica follows f + 1 others into a later view without waiting for its timer, because one of them is

@@ -14,10 +14,12 @@
 //!    rejects older cells of other replicas, which may come from delayed anti-entropy messages. One stamp for
 //!    each group replaces a tombstone for each deleted key.
 //!
-//! Two details matter. A replica refuses to raise its fence past a version that it accepted in a transaction
-//! and has not seen chosen, since a later ballot may still choose it. And a group is fenced only up to the
-//! tombstones that were there when the timer last fired, so that the fence does not reject the deletes
-//! themselves.
+//! Two details matter. A replica refuses to raise its fence past a version that it accepted in a
+//! transaction and has not seen chosen, since a later ballot may still choose it. And a group is
+//! fenced only up to the tombstones that were there when the timer last fired, so that the fence
+//! does not reject the deletes themselves. The first detail has a cost: if the coordinator of a
+//! transaction dies between its phases, the sweep does not finish the proposal, and no later
+//! tombstone of the group is collected while the proposal stays open.
 //!
 //! Fences order writes by stamp. Messages from an old epoch of the ring are kept out by the *stage* that they
 //! carry: see [`crate::storage::rebalance`], where tombstones are not collected.
