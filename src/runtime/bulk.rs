@@ -8,6 +8,9 @@
 //! The header has the layout of a part's: the message's number (8 bytes), a round that the answer repeats, or 0
 //! if none is wanted (2), the count of parts (2), the index (2), and 0 for a part or 1 for an answer (2). An answer
 //! lists missing indices (2 each).
+//!
+//! The window is fixed, and there is no congestion control: on a slow link that it shares, this
+//! traffic crowds out TCP connections.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Runs any [`Machine`] as a process: UDP between members, a journal on disk, Redis's protocol for clients.
 //!
-//! A machine decides what a node sends and when. This crate decodes, steps, persists and sends, and adds
-//! nothing to the protocol: the machine is the one that the models check. `README.md` beside this file has
-//! the reading order and the guarantees.
+//! A machine decides what a node sends and when. This crate decodes, steps, persists and sends, and
+//! adds nothing to the protocol: the machine is the same code that the models check, though with
+//! other settings. `README.md` beside this file has the reading order and the guarantees.
 
 #![cfg_attr(
     not(feature = "built-in"),

@@ -1,4 +1,4 @@
-//! Serves clients over TCP in RESP, so that redis-cli and Redis libraries work.
+//! Serves clients over TCP in RESP, for redis-cli and the Redis libraries that `CLIENTS.md` names.
 //!
 //! With `raft` and `pbft`, the commands on strings and keys are those of Redis: see `CLIENTS.md`. The other
 //! protocols take text, one key at a time:
