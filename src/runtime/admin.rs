@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/metrics` | the metrics page: [`super::metrics`] |
 //! | `/healthz` | 200 if the event loop runs a batch within a second, else 503 |
-//! | `/readyz` | 200 if this member believes that a command would be served here, or by the leader that this member names; else 503 and the reason |
+//! | `/readyz` | 200 if this member expects to serve a command, or names a leader; else 503 and why |
 //!
 //! Readiness is judged by what a member receives, so a follower that hears its leader but cannot
 //! send reports that it is ready. The interface is read-only and has no authentication: let it

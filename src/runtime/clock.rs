@@ -1,9 +1,11 @@
 //! The wall clock of a member, and a guard against its steps.
 //!
-//! One stamp from the future carries the hybrid clocks of all members along. They go on as logical clocks,
-//! but until real time has caught up, a write may lose to an earlier one that its coordinator has not seen.
-//! So a member whose clock steps far ahead of its monotonic clock refuses writes until the step is undone or
-//! has lasted. A clock that is wrong from the start is not noticed.
+//! One stamp from the future carries the hybrid clocks of all members along. They go on as logical
+//! clocks, but until real time has caught up, a write may lose to an earlier one that its
+//! coordinator has not seen. So a member whose clock steps far ahead of its monotonic clock refuses
+//! writes until the step is undone or has lasted. A clock that is wrong from the start is not
+//! noticed. Only `database` uses this guard: `raft` and `pbft` take the clock as it is for the
+//! expiry of keys.
 
 use std::cell::Cell;
 use std::sync::LazyLock;

@@ -17,7 +17,7 @@
 //! - **Leaves out.** Other types than strings. Eviction. Expired keys take memory until the next command.
 //! - **Limits of the check.** The worlds get, set with a deadline, increment and watch. Deleting,
 //!   appending, scanning, reading or changing a deadline, and conditional writes are in no world.
-//!   They are tested by `tests/clients/run.sh` against a real Redis server.
+//!   `tests/clients/run.sh` compares most of them with a real Redis server.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
