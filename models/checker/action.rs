@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::state::AnyEnvelope;
+use crate::input::AnyEnvelope;
 use crate::value::{AnyValue, Shared};
 
 /// One step of a world. The adversary chooses among those that are possible.
@@ -90,7 +90,13 @@ impl Cut {
     /// Every cut of `count` nodes of the four kinds, each once: what a world lists when it leaves
     /// the choice to the adversary. A split and a bridge are the same seen from both sides; cutting
     /// one node off is a split of it.
+    ///
+    /// Fewer than two nodes have no cuts. More than 16 have millions, and get an empty list too,
+    /// which [`World::cuts`](crate::world::World::cuts) refuses.
     pub fn all(count: u64) -> Vec<Self> {
+        if !(2..=16).contains(&count) {
+            return Vec::new();
+        }
         let sides = |sizes: std::ops::RangeInclusive<usize>| {
             (1..(1_u64 << count) - 1)
                 .map(move |bits| {

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use quorate_machine::{Input, Machine, NodeId, Outbox, State};
 
+use crate::input::NodeInput;
 use crate::mutant::{Mutation, Variant};
-use crate::node::{AnyMachine, AnyNode, Disk, Effect, NodeInput};
+use crate::node::{AnyMachine, AnyNode, Detail, Disk, Effect};
 use crate::value::AnyValue;
 
 /// The bounds of a machine. Within them it is the machine itself: all its states, and the transitions between them.
@@ -93,19 +94,29 @@ impl AnyMachine for Unbounded {
         self.0.byzantine()
     }
 
-    fn step(&self, _: Disk, me: NodeId, before: &AnyNode, input: &NodeInput<'_>) -> Option<Effect> {
+    fn step(
+        &self,
+        _: Disk,
+        me: NodeId,
+        before: &AnyNode,
+        input: &NodeInput<'_>,
+        detail: Detail,
+    ) -> Option<Effect> {
         let were_lifted = LIFTED.replace(true);
         // Disks lose nothing in a recovery.
-        let effect = self.0.step(Disk::Honest, me, before, input);
+        let effect = self.0.step(Disk::Honest, me, before, input, detail);
         LIFTED.set(were_lifted);
         effect
+    }
+
+    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
+        self.0.still_holds(before, after)
     }
 
     fn delay(&self, timer: &AnyValue) -> Range<Duration> {
         self.0.delay(timer)
     }
 
-    #[cfg(feature = "wire")]
     fn encoded_machine(&self) -> Arc<dyn crate::encoded::EncodedMachine> {
         self.0.encoded_machine()
     }

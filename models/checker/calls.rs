@@ -18,12 +18,13 @@ use crate::state::nobody_waits;
 use crate::value::AnyValue;
 use crate::world::World;
 
-/// Once faults end, each call gets a reply, unless its node has crashed; one that is refused is made again. See
+/// Once faults end, each call gets a reply or is given up, unless its node has crashed; one that is refused is made again. See
 /// [`World::returns_within`].
 pub const RETURNS: &str = "every call returns";
 /// No call gets two answers, or one from a node that was not called.
 pub const RETURNS_ONCE: &str = "a call returns at most once, at its own node";
-/// The world has calls. Each of them adds a property of its own, that it gets a reply in some state.
+/// Some call gets a reply, so [`World::linearizable`] has something to judge. Each call also adds a
+/// property of its own: that this call gets a reply in some state.
 pub const REPLIES: &str = "some call gets a reply";
 /// See [`World::linearizable`].
 pub const LINEARIZABLE: &str = "linearizable";
@@ -61,14 +62,15 @@ pub struct Calls<P: Protocol> {
 }
 
 impl<P: Protocol> Calls<P> {
-    /// The calls that were not refused, with their replies so far.
+    /// The calls that were not refused, with their replies so far. A call whose outcome is unknown
+    /// stays without a reply: it may take effect at any later time, or never.
     pub fn operations(&self) -> Vec<OperationOf<'_, P>> {
         let all = self.history.operations().into_iter();
         let accepted = all.filter_map(|one| {
             let reply = match one.reply {
                 Some(Answer::Refused) => return None,
                 Some(Answer::Reply(reply)) => Some(reply),
-                None => None,
+                Some(Answer::Unknown) | None => None,
             };
             Some(Operation::new(
                 one.id,
@@ -158,8 +160,8 @@ impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
 }
 
 impl<P: Protocol> WorldOf<P> {
-    /// A world of `count` nodes that run `protocol`, with the properties [`RETURNS`], [`RETURNS_ONCE`] and
-    /// [`REPLIES`]. Its network loses, repeats and reorders messages; add clients and other faults.
+    /// A world of `count` nodes that run `protocol`, with the properties [`RETURNS`] and
+    /// [`RETURNS_ONCE`]. Its network loses, repeats and reorders messages; add clients and other faults.
     pub fn of(name: &str, count: usize, protocol: P) -> Self {
         let members = NodeSet::first(count);
         let member = |id| {
@@ -178,13 +180,6 @@ impl<P: Protocol> WorldOf<P> {
         Self::new(name, (0..=64).take(count).map(member).collect(), calls)
             .describe(&format!("{count} nodes of {protocol:?}"))
             .always_observed(RETURNS_ONCE, |world| !world.ghost.has_stray_answer)
-            .sometimes_observed(REPLIES, |world| {
-                world
-                    .ghost
-                    .operations()
-                    .iter()
-                    .any(|one| one.reply.is_some())
-            })
             .returns_within(PATIENCE)
     }
 
@@ -225,6 +220,10 @@ impl<P: Protocol> WorldOf<P> {
             check_function(S::default(), apply, |_| (), operations, limits)
         });
         self.with(|world| world.specification = Some(Arc::new(Arc::clone(&check))))
+            .sometimes_observed(REPLIES, |world| {
+                let operations = world.ghost.operations();
+                operations.iter().any(|one| one.reply.is_some())
+            })
             .always_observed(LINEARIZABLE, move |world| {
                 let operations = world.ghost.operations();
                 let replies: Vec<_> = operations

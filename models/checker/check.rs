@@ -1,23 +1,33 @@
 //! Checks: a world or a mutant, what is expected of it, and everything that can be asked about it.
 
-use std::net::SocketAddr;
+mod audit;
+mod second_opinion;
+mod witness;
+
 use std::ops::ControlFlow;
 
 use serde::Serialize;
-use stateright::{Checker as _, Model as _};
 
 use crate::action::Action;
 use crate::counterexample::Counterexample;
 use crate::engine::{
-    Options, Outcome, Stop, TransitionCount, Verdict, Watch, Workers, check_dropped, collision,
-    ignore_progress, search, search_with,
+    Finding, Options, Outcome, Stop, TransitionCount, Verdict, Watch, Workers, check_dropped,
+    collision, ignore_progress, search, search_with,
 };
+use crate::error::CheckError;
+use crate::guard::guarded;
 use crate::property::Kind;
 use crate::random_walk::{Walked, Walks, walk};
-use crate::reference::{Reference, by_stateright};
 use crate::trace::{self, Source};
 use crate::world::{AnyWorld, NO_PANIC};
 use crate::{brute_force, fusion, obsolete, persistent_sets, symmetry};
+pub use second_opinion::Confirmation;
+pub use witness::Trace;
+
+/// The number of [samples](Options::samples) that the checks of one command share ...
+const SAMPLES: usize = 5_000;
+/// ... and the least that each check gets.
+const SAMPLES_MIN: usize = 50;
 
 /// The expected result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -36,8 +46,8 @@ pub enum Expected {
     Violates {
         /// The property.
         property: &'static str,
-        /// The least number of steps.
-        steps: usize,
+        /// The least number of steps, if it is pinned.
+        steps: Option<usize>,
     },
 }
 
@@ -51,6 +61,18 @@ pub enum Depth {
     Deep,
 }
 
+/// A search that can check a world.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
+#[serde(rename_all = "snake_case")]
+pub enum Engine {
+    /// quorate's own search.
+    Quorate,
+    /// stateright's breadth-first search, without symmetry and fused steps. quorate's search runs
+    /// too, and the two must agree.
+    Stateright,
+}
+
 /// A world and its expected result. The world is built when it is needed.
 pub struct Check {
     make: Box<dyn Fn() -> AnyWorld + Send + Sync>,
@@ -58,7 +80,7 @@ pub struct Check {
     pub expected: Expected,
     /// The size.
     pub depth: Depth,
-    /// The counts are compared with those of brute force and of stateright in every `cargo test`.
+    /// True if every `cargo test` compares the counts with those of brute force.
     pub is_cross_checked: bool,
 }
 
@@ -71,6 +93,8 @@ pub struct Report {
     pub world: String,
     /// The expected result.
     pub expected: Expected,
+    /// The search that gave the verdict.
+    pub engine: Engine,
     /// Distinct states.
     pub unique: usize,
     /// Transitions, and the initial state.
@@ -91,6 +115,13 @@ pub struct Report {
     pub verdict: String,
     /// The property that was violated or never reached.
     pub refuted: Option<&'static str>,
+    /// Every property that the search found violated, the one with the shortest trace first. Unless
+    /// the search [keeps going](Settings::keeps_going), it stops after the level of the first.
+    pub violated: Vec<&'static str>,
+    /// Every `sometimes` property that is false in all states. Empty if states were left out.
+    pub unreached: Vec<&'static str>,
+    /// The reductions and assumptions that the verdict rests on, each with how far it was audited.
+    pub premises: Vec<String>,
     /// The shortest trace to the violation.
     pub trace: Option<String>,
     /// The same as data.
@@ -100,7 +131,7 @@ pub struct Report {
 }
 
 /// The settings of a search.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Settings {
     /// The options of each engine; when it stops is up to the expected result.
     pub options: Options,
@@ -108,6 +139,27 @@ pub struct Settings {
     pub workers: Workers,
     /// Search on after a violation.
     pub keeps_going: bool,
+}
+
+impl Settings {
+    /// The settings for each of so many checks. The checks share a budget for the tests that are
+    /// made on samples, so a world is tested further when it is checked alone.
+    pub fn one_of(checks: usize) -> Self {
+        Self {
+            options: Options {
+                samples: (SAMPLES / checks.max(1)).max(SAMPLES_MIN),
+                ..Options::default()
+            },
+            workers: Workers::default(),
+            keeps_going: false,
+        }
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self::one_of(1)
+    }
 }
 
 impl Check {
@@ -120,12 +172,14 @@ impl Check {
         Self::new(Expected::Holds { unique, generated }, Box::new(make))
     }
 
-    /// Expects `property` to be violated, in no fewer than so many steps.
+    /// Expects `property` to be violated, by a shortest trace of so many steps. Pass `None` for
+    /// `steps` as long as their number is not known: `check` prints it.
     pub fn violates<W: Into<AnyWorld> + 'static>(
         property: &'static str,
-        steps: usize,
+        steps: impl Into<Option<usize>>,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
+        let steps = steps.into();
         Self::new(Expected::Violates { property, steps }, Box::new(make))
     }
 
@@ -145,7 +199,7 @@ impl Check {
         }
     }
 
-    /// The same check, whose counts are compared with those of brute force and of stateright: for small worlds.
+    /// The same check, whose counts are compared with those of brute force: for small worlds.
     #[must_use]
     pub fn cross_checked(self) -> Self {
         Self {
@@ -159,8 +213,13 @@ impl Check {
         expected: Expected,
         make: Box<dyn Fn() -> W + Send + Sync>,
     ) -> Self {
+        let make = move || {
+            let mut world: AnyWorld = make().into();
+            world.expects_violation = matches!(expected, Expected::Violates { .. });
+            world
+        };
         Self {
-            make: Box::new(move || make().into()),
+            make: Box::new(make),
             expected,
             depth: Depth::Default,
             is_cross_checked: false,
@@ -174,11 +233,6 @@ impl Check {
             Expected::Unpinned | Expected::Holds { .. } => world,
             Expected::Violates { property, .. } => world.only(&[property]),
         }
-    }
-
-    /// The same world for its states alone, whatever its properties: some take longer than the search.
-    fn counted(&self) -> AnyWorld {
-        self.world().only(&[NO_PANIC])
     }
 
     /// The name, unique within a protocol.
@@ -201,8 +255,14 @@ impl Check {
         }
     }
 
-    fn counterexample(&self, world: &AnyWorld) -> Option<Vec<Action>> {
-        let options = self.options(Options::default());
+    /// False for a deep world that is pinned to hold: the search for a counterexample may take hours.
+    pub(crate) fn may_have_counterexample(&self) -> bool {
+        self.depth == Depth::Default || !matches!(self.expected, Expected::Holds { .. })
+    }
+
+    /// The violated property of a world, and a shortest path to the violation.
+    pub(crate) fn violation(&self, world: &AnyWorld) -> Option<(&'static str, Vec<Action>)> {
+        let options = self.options(Settings::default().options);
         counterexample(world, &search(world, options, &mut ignore_progress))
     }
 
@@ -210,15 +270,29 @@ impl Check {
     ///
     /// # Errors
     ///
-    /// If the world is not [valid](AnyWorld::validate), or other processes cannot be reached or do not do the same.
+    /// If the world is not [valid](AnyWorld::validate), or a [rule](crate::error::Rule) is broken
+    /// that the verdict would rest on; or as [`search_with`].
     pub fn run(
         &self,
         protocol: &str,
         settings: &Settings,
         watch: &mut Watch<'_>,
-    ) -> Result<Report, String> {
+    ) -> Result<Report, CheckError> {
         let world = self.world();
         world.validate()?;
+        let (report, _) = self.search(protocol, &world, true, settings, watch)?;
+        Ok(report)
+    }
+
+    /// Searches a valid form of this check's world, which may have other counts than the pinned ones.
+    fn search(
+        &self,
+        protocol: &str,
+        world: &AnyWorld,
+        has_pinned_counts: bool,
+        settings: &Settings,
+        watch: &mut Watch<'_>,
+    ) -> Result<(Report, Verdict), CheckError> {
         let mut options = self.options(settings.options);
         if settings.keeps_going {
             options.stop = Stop::Never;
@@ -227,47 +301,80 @@ impl Check {
         if let Some(folder) = &mut workers.checkpoint {
             folder.push(format!("{protocol}.{}", world.name()).replace(['/', '\\'], "-"));
         }
-        let outcome = search_with(&world, options, &workers, watch)?;
+        let outcome = search_with(world, options, &workers, watch)?;
+        // A counterexample is replayed without any reduction, so only "holds" rests on them.
+        let budget = audit::Budget {
+            dropped: options.samples * 4,
+            symmetric: options.samples.div_ceil(25),
+        };
+        let premises = if outcome.trace.is_some() || world.expects_violation {
+            Vec::new()
+        } else {
+            audit::premises(world, budget)?
+        };
+        let verdict = outcome.verdict.clone();
+        let mut report = guarded(|| self.report(protocol, world, outcome, has_pinned_counts))?;
+        report.premises = premises;
+        if options.exact {
+            report.collision = 0.0;
+        }
+        Ok((report, verdict))
+    }
+
+    fn report(
+        &self,
+        protocol: &str,
+        world: &AnyWorld,
+        outcome: Outcome,
+        has_pinned_counts: bool,
+    ) -> Report {
+        let violation = counterexample(world, &outcome);
+        let violation = violation.as_ref();
+        let counts = has_pinned_counts.then_some((outcome.unique, outcome.generated));
+        let steps = violation.map(|(_, path)| path.len());
         let refuted = match outcome.verdict {
             Verdict::Refuted { property } => Some(property),
             Verdict::Exhausted | Verdict::Bounded { .. } => None,
         };
-        let path = counterexample(&world, &outcome);
-        let path = path.as_ref();
-        let trace = refuted
-            .zip(path)
-            .map(|(property, path)| trace::page(protocol, &world, property, path, Source::Search));
-        let counts = Some((outcome.unique, outcome.generated));
-        let mismatch = self.mismatch(&outcome.verdict, counts, path).or_else(|| {
-            uncovered(&world, &outcome).filter(|_| self.expected != Expected::Unpinned)
-        });
-        Ok(Report {
+        let (sometimes, mut others): (Vec<&Finding>, Vec<_>) =
+            (outcome.findings.iter()).partition(|finding| finding.kind == Kind::Sometimes);
+        others.retain(|finding| finding.steps.is_some());
+        others.sort_by_key(|finding| (Some(finding.property) != refuted, finding.steps));
+        let is_complete = outcome.waiting == 0 && outcome.cut_off == 0;
+        let unreached = sometimes
+            .iter()
+            .filter(|it| is_complete && it.steps.is_none());
+        let sizes = outcome.sizes;
+        Report {
             protocol: protocol.into(),
             world: world.name().into(),
             expected: self.expected,
+            engine: Engine::Quorate,
             unique: outcome.unique,
             generated: outcome.generated,
             depth: outcome.depth,
             cut_off: outcome.cut_off,
             seconds: outcome.elapsed.as_secs_f64(),
-            collision: if settings.options.exact {
-                0.0
-            } else {
-                collision(
-                    outcome.unique,
-                    outcome.sizes.nodes + outcome.sizes.messages + outcome.sizes.environments,
-                )
-            },
-            coverage: outcome.coverage,
+            collision: collision(
+                outcome.unique,
+                sizes.nodes + sizes.messages + sizes.environments,
+            ),
             properties: world.properties().len(),
             verdict: outcome.verdict.to_string(),
             refuted,
-            trace,
-            counterexample: refuted.zip(path).and_then(|(property, path)| {
-                Counterexample::new(protocol, &world, property, path, Source::Search)
+            violated: others.iter().map(|finding| finding.property).collect(),
+            unreached: unreached.map(|finding| finding.property).collect(),
+            premises: Vec::new(),
+            trace: violation.map(|(property, path)| {
+                trace::page(protocol, world, property, path, Source::Search)
             }),
-            mismatch,
-        })
+            counterexample: violation.and_then(|(property, path)| {
+                Counterexample::new(protocol, world, property, path, Source::Search)
+            }),
+            mismatch: (self.mismatch(&outcome.verdict, counts, steps))
+                .or_else(|| self.vacuity(world, &outcome)),
+            coverage: outcome.coverage,
+        }
     }
 
     /// The difference from the expected result: the verdict, the counts where they are comparable, or the steps.
@@ -275,7 +382,7 @@ impl Check {
         &self,
         verdict: &Verdict,
         counts: Option<(usize, usize)>,
-        path: Option<&Vec<Action>>,
+        found_steps: Option<usize>,
     ) -> Option<String> {
         match (self.expected, verdict) {
             (Expected::Unpinned, Verdict::Exhausted) => None,
@@ -293,7 +400,7 @@ impl Check {
                 "a boundary cut {cut_off} transitions off, and {waiting} states were not expanded"
             )),
             (Expected::Unpinned | Expected::Holds { .. }, Verdict::Refuted { property }) => {
-                Some(match path {
+                Some(match found_steps {
                     Some(_) => format!("expected to hold, but {property:?} is violated"),
                     None => format!(
                         "{property:?} never happens: add the clients or faults that lead to it"
@@ -301,15 +408,40 @@ impl Check {
                 })
             }
             (Expected::Violates { property, steps }, Verdict::Refuted { .. }) => {
-                let found = path.map_or(0, Vec::len);
+                let (steps, found) = (steps?, found_steps.unwrap_or(0));
                 (found != steps).then(|| {
                     format!("expected {property:?} violated in {steps} steps, found {found}")
                 })
             }
-            (Expected::Violates { property, .. }, Verdict::Exhausted | Verdict::Bounded { .. }) => {
+            (Expected::Violates { property, .. }, Verdict::Exhausted) => {
                 Some(format!("expected a violation of {property:?}, which holds"))
             }
+            (Expected::Violates { property, .. }, Verdict::Bounded { .. }) => Some(format!(
+                "expected a violation of {property:?}, and found none in the states that were searched"
+            )),
         }
+    }
+
+    /// The reason why an exhausted world shows less than it seems to, if there is one.
+    fn vacuity(&self, world: &AnyWorld, outcome: &Outcome) -> Option<String> {
+        if outcome.verdict != Verdict::Exhausted {
+            return None;
+        }
+        if self.expected != Expected::Unpinned {
+            return uncovered(world, outcome);
+        }
+        let is_fault = |kind: &str| {
+            ["crash", "restart", "cut", "heal"]
+                .iter()
+                .any(|it| kind.starts_with(it))
+        };
+        let mut kinds = outcome.coverage.iter();
+        let is_idle = kinds.all(|count| count.times == 0 || is_fault(&count.kind));
+        is_idle.then(|| {
+            "no call, message or timer ever changes a state: add a client with `.client([..])`, \
+             or start something in `on_start`"
+                .to_owned()
+        })
     }
 
     /// Walks through the world at random. Returns the findings, and the trace of a violation.
@@ -325,47 +457,6 @@ impl Check {
         let trace = violated
             .map(|(property, path)| trace::page(protocol, &world, property, path, Source::Walk));
         (found, trace)
-    }
-
-    /// Searches the world by stateright's own breadth-first search, and compares as well. With reductions the count
-    /// is not the expected one, since stateright knows none.
-    pub fn run_by_stateright(&self, protocol: &str) -> Report {
-        let world = self.world();
-        let found = by_stateright(self.world().without_symmetry());
-        let refuted = found.refuted.as_ref();
-        let verdict = refuted.map_or(Verdict::Exhausted, |(property, _)| Verdict::Refuted {
-            property,
-        });
-        let is_comparable =
-            !world.is_symmetric() && !world.is_fused() && !world.has_persistent_sets();
-        let counts = is_comparable.then_some((found.unique, found.generated));
-        let mismatch = self.mismatch(&verdict, counts, refuted.map(|(_, path)| path));
-        // It does not look at runs.
-        let of_runs = world.properties().iter();
-        let of_runs = of_runs.filter(|property| property.kind == Kind::Eventually);
-        let mismatch = mismatch.filter(|_| refuted.is_some() || of_runs.count() == 0);
-        Report {
-            protocol: protocol.into(),
-            world: world.name().into(),
-            expected: self.expected,
-            unique: found.unique,
-            generated: found.generated,
-            depth: found.depth,
-            cut_off: 0,
-            seconds: found.seconds,
-            collision: collision(0, found.unique),
-            coverage: Vec::new(),
-            properties: world.properties().len(),
-            verdict: verdict.to_string(),
-            refuted: refuted.map(|(property, _)| *property),
-            counterexample: refuted.and_then(|(property, path)| {
-                Counterexample::new(protocol, &world, property, path, Source::Search)
-            }),
-            trace: refuted.map(|(property, path)| {
-                trace::page(protocol, &world, property, path, Source::Search)
-            }),
-            mismatch,
-        }
     }
 
     /// Counts the states with and without each reduction, up to a budget for each count.
@@ -385,34 +476,7 @@ impl Check {
         }
     }
 
-    /// Checks that this very world may drop what it drops, in up to `states_max` states, and that it is as symmetric as it says,
-    /// in a hundredth as many. Returns how far that went.
-    ///
-    /// # Errors
-    ///
-    /// The obligation that fails, and a state in which it does.
-    pub fn audit(&self, states_max: usize) -> Result<String, String> {
-        let (world, mut done) = (self.world(), Vec::new());
-        if let Some(obsolete) = &world.obsolete {
-            done.push(if !obsolete.are_inert {
-                "dropped messages: not audited, since the world uses `drop_redundant`"
-            } else if check_dropped(&world, states_max)? {
-                "obsolete messages: in every state"
-            } else {
-                "obsolete messages: in the first states and on random walks"
-            });
-        }
-        if world.is_symmetric() {
-            symmetry::check_on_walks(&world, states_max.div_ceil(100))?;
-            done.push("symmetry: on random walks");
-        }
-        if done.is_empty() {
-            done.push("nothing to audit");
-        }
-        Ok(done.join("; "))
-    }
-
-    /// Compares the expected counts with those of brute force, and the engine without reductions with stateright.
+    /// Compares the pinned counts with those of brute force.
     ///
     /// # Errors
     ///
@@ -421,13 +485,8 @@ impl Check {
         let Expected::Holds { unique, generated } = self.expected else {
             return Err("only a world that holds has counts".to_owned());
         };
-        let [theirs, ours] = self.reference();
-        if theirs != ours {
-            return Err(format!(
-                "stateright finds {theirs:?} without reductions, the engine {ours:?}"
-            ));
-        }
-        let counts = brute_force::count(self.counted());
+        // Properties change no count, and some take longer than the search.
+        let counts = brute_force::count(self.world().only(&[NO_PANIC]));
         let brute_force = (counts.unique, counts.generated);
         if brute_force != (unique, generated) {
             return Err(format!(
@@ -438,59 +497,29 @@ impl Check {
         Ok(())
     }
 
-    /// The distinct states and transitions that stateright's own search finds, and those that the engine does, with
-    /// every permutation of every state.
-    fn reference(&self) -> [(usize, usize); 2] {
-        let world = || {
-            let world = self.counted().without_symmetry();
-            world.without_fusion().without_persistent_sets()
-        };
-        let theirs = Reference::new(world()).checker().spawn_bfs().join();
-        let ours = search(&world(), Options::default(), &mut ignore_progress);
-        [
-            (theirs.unique_state_count(), theirs.state_count()),
-            (ours.unique, ours.generated),
-        ]
-    }
-
-    /// The place of the counterexample in stateright's Explorer, after `#/steps/`.
-    pub fn link(&self) -> Option<String> {
-        let world = self.world();
-        let path = self.counterexample(&world)?;
-        Some(trace::link(&world, &path))
-    }
-
-    /// Serves stateright's Explorer, and does not return.
-    pub fn explore(&self, address: SocketAddr) {
-        let _ = Reference::new(self.world()).checker().serve(address);
-    }
-
     /// The counterexample, for processes that replay it.
-    #[cfg(feature = "wire")]
-    pub fn script(&self) -> Option<crate::replay::Script> {
+    ///
+    /// # Errors
+    ///
+    /// As [`Check::run`].
+    pub fn script(&self) -> Result<Option<crate::replay::Script>, CheckError> {
         let world = self.world();
-        let path = self.counterexample(&world)?;
-        Some(crate::replay::script(&world, &path))
+        world.validate()?;
+        guarded(|| Some(crate::replay::script(&world, &self.violation(&world)?.1)))
     }
 }
 
-/// The path to the violation that a search found.
-fn counterexample(world: &AnyWorld, outcome: &Outcome) -> Option<Vec<Action>> {
+/// The property that a search found violated, and the path to the violation.
+fn counterexample(world: &AnyWorld, outcome: &Outcome) -> Option<(&'static str, Vec<Action>)> {
     let Verdict::Refuted { property } = outcome.verdict else {
         return None;
     };
-    Some(symmetry::violating_path(
-        world,
-        property,
-        outcome.trace.as_ref()?,
-    ))
+    let path = symmetry::violating_path(world, property, outcome.trace.as_ref()?);
+    Some((property, path))
 }
 
 /// The kinds of actions that never changed anything in an exhausted world, or did though it was declared that they never do.
 fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
-    if outcome.verdict != Verdict::Exhausted {
-        return None;
-    }
     let wrong = outcome
         .coverage
         .iter()

@@ -17,12 +17,17 @@ use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcomm
 use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
 
-use crate::check::{Check, Count, Depth, Expected, Protocol, Report, Settings};
-use crate::engine::{Options, Processes, Progress, Workers, ignore_progress};
+use crate::check::{Check, Count, Depth, Engine, Expected, Protocol, Report, Settings};
+use crate::engine::{Options, Processes, Progress, Workers};
+use crate::error::CheckError;
+use crate::explorer::{Explorer, Violation};
 use crate::export::{Listed, SCHEMA, WalkReport, export, json, render};
 use crate::growth::growing_fields;
+use crate::guard::guarded;
 use crate::random_walk::Walks;
-use crate::trace::{quoted, set_program, wrap};
+use crate::record::Recorder;
+use crate::trace::{self, Source, quoted, set_program, wrap};
+use crate::watchdog::resident_megabytes;
 use crate::world::AnyWorld;
 
 /// Checks distributed protocols in every reachable state of finite worlds, and shows how seeded bugs violate them.
@@ -45,13 +50,15 @@ enum Command {
     },
     /// Search every state, and compare the result with the expected one.
     Check(CheckArguments),
-    /// Print the shortest trace to the violation of a seeded bug.
-    #[command(alias = "story")]
+    /// Print a shortest counterexample; for a world that holds, a run in which all calls return.
     Trace {
         /// The protocol.
         protocol: String,
-        /// The seeded bug.
-        mutant: String,
+        /// The world or the seeded bug.
+        world: String,
+        /// Print the trace to this property: an example of a `sometimes`, a violation of any other.
+        #[arg(long, value_name = "NAME")]
+        property: Option<String>,
         /// The output format.
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
@@ -72,14 +79,13 @@ enum Command {
         #[arg(long, conflicts_with = "mutant")]
         world: Option<String>,
         /// The seeded bug.
-        #[arg(long, alias = "flaw")]
+        #[arg(long)]
         mutant: Option<String>,
         /// The address to listen at.
         #[arg(long, default_value = "127.0.0.1:3000")]
         address: SocketAddr,
     },
     /// Walk at random through a world that is too large to exhaust. Finds bugs, and proves nothing.
-    #[command(alias = "simulate")]
     RandomWalk {
         /// The protocol.
         protocol: String,
@@ -87,7 +93,7 @@ enum Command {
         #[arg(long, conflicts_with = "mutant")]
         world: Option<String>,
         /// The seeded bug.
-        #[arg(long, alias = "flaw")]
+        #[arg(long)]
         mutant: Option<String>,
         /// The seed: two runs with one seed are the same.
         #[arg(long, default_value_t = 1)]
@@ -103,7 +109,6 @@ enum Command {
         format: Format,
     },
     /// Count the states of each world with and without its reductions.
-    #[command(alias = "factors")]
     Reductions {
         /// The protocols [default: all]
         protocols: Vec<String>,
@@ -114,7 +119,7 @@ enum Command {
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
-    /// Check that each world may drop the messages that it drops, and is as symmetric as it says.
+    /// Test determinism, symmetry and dropped messages on more samples than `check` does.
     Audit {
         /// The protocols [default: all]
         protocols: Vec<String>,
@@ -133,12 +138,12 @@ struct CheckArguments {
     /// The protocols [default: all]
     protocols: Vec<String>,
     /// Check this world or seeded bug only.
-    #[arg(long, aliases = ["flaw", "mutant"])]
+    #[arg(long, visible_alias = "mutant")]
     world: Option<String>,
     /// Check the deep worlds too, which take minutes each.
     #[arg(long)]
     deep: bool,
-    /// Search on after a violation, to count all states.
+    /// Search on after a violation, and name every property that is violated.
     #[arg(long)]
     keep_going: bool,
     /// Keep whole states instead of their fingerprints, so that no two are ever taken for one. One thread searches each world.
@@ -166,20 +171,15 @@ struct CheckArguments {
     /// The search engine.
     #[arg(long, value_enum, default_value_t = Engine::Quorate)]
     engine: Engine,
+    /// Keep the commit, date, counts and time of each successful search in this JSON file.
+    #[arg(long, value_name = "FILE", conflicts_with = "engine")]
+    record: Option<PathBuf>,
     /// Print how often each kind of action changed something.
     #[arg(long)]
     coverage: bool,
     /// The output format.
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Engine {
-    /// Our own.
-    Quorate,
-    /// stateright's breadth-first search, on one thread: the reference. It knows no reductions.
-    Stateright,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -191,7 +191,7 @@ enum Format {
 }
 
 /// Runs the command line on these protocols. Exit codes: 0 if every result is as expected, 1 if one is not, 2 for
-/// bad arguments.
+/// bad arguments, and for a mistake in a world or a protocol that leaves a check without a verdict.
 pub fn main(registry: &[Protocol]) -> ExitCode {
     execute(registry, &parser(registry).get_matches())
 }
@@ -238,10 +238,13 @@ pub fn execute_with(registry: &[Protocol], matches: &ArgMatches, atlas: Atlas) -
     let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
     let arguments = Arguments::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
     let check_all = || Command::Check(CheckArguments::parse_from([program()]));
-    run(registry, arguments.command.unwrap_or_else(check_all), atlas).unwrap_or_else(|problem| {
-        eprintln!("{}: {problem}", program());
-        ExitCode::from(2)
-    })
+    let done = guarded(|| run(registry, arguments.command.unwrap_or_else(check_all), atlas));
+    done.unwrap_or_else(|error| Err(error.into()))
+        .unwrap_or_else(|problem| {
+            clear();
+            eprintln!("{}: {problem}", program());
+            ExitCode::from(2)
+        })
 }
 
 /// The command line of a world: all of `main`.
@@ -308,9 +311,10 @@ fn run(registry: &[Protocol], command: Command, atlas: Atlas) -> Result<ExitCode
         Command::Check(arguments) => check(registry, &arguments),
         Command::Trace {
             protocol,
-            mutant,
+            world,
+            property,
             format,
-        } => trace(select(registry, &protocol, Some(mutant))?, format),
+        } => trace(select(registry, &protocol, Some(world))?, property, format),
         Command::Explore {
             protocol,
             world,
@@ -431,6 +435,7 @@ struct Totals {
     states: usize,
     mutants: usize,
     mismatches: usize,
+    by_stateright: usize,
     collision: f64,
 }
 
@@ -443,6 +448,7 @@ impl Totals {
             }
             Expected::Violates { .. } => self.mutants += 1,
         }
+        self.by_stateright += usize::from(report.engine == Engine::Stateright);
         self.mismatches += usize::from(report.mismatch.is_some());
         self.collision = self.collision.max(report.collision);
     }
@@ -472,6 +478,13 @@ impl Totals {
         if self.mutants > 0 {
             println!("Seeded bugs: {}. Every one is caught.", self.mutants);
         }
+        if self.by_stateright > 0 {
+            println!(
+                "stateright searched {} of these {all}, and agrees with quorate's engine, which \
+                 alone checks `eventually`.",
+                self.by_stateright
+            );
+        }
         if self.collision > 0.0 {
             println!(
                 "States are compared by hashes: the chance of a missed one is at most {:.1e} per world.",
@@ -482,22 +495,15 @@ impl Totals {
 }
 
 fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, String> {
-    let settings = settings(arguments)?;
+    let jobs = jobs(registry, arguments)?;
+    let settings = settings(arguments, jobs.len())?;
+    let record = arguments.record.as_deref();
+    let recorder = record
+        .map(|file| Recorder::open(file, settings.workers.threads))
+        .transpose()?;
     let stopped = stop_on_interrupt()?;
     let is_text = arguments.format == Format::Text;
     let (mut totals, mut reports) = (Totals::default(), Vec::new());
-    let mut jobs = Vec::new();
-    for protocol in chosen(registry, &arguments.protocols)? {
-        match &arguments.world {
-            Some(name) => jobs.push((protocol, find_check(protocol, name)?)),
-            None => jobs.extend(
-                protocol
-                    .checks()
-                    .filter(|check| check.depth == Depth::Default || arguments.deep)
-                    .map(|check| (protocol, check)),
-            ),
-        }
-    }
     // Threads that share a world each compute its steps, so that pays only where they would be idle, or memory is short.
     let states = |(_, check): &Job<'_>| {
         if let Expected::Holds { unique, .. } = check.expected {
@@ -537,7 +543,9 @@ fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, 
                     print_row(&report, arguments.coverage);
                 }
                 totals.add(&report);
+                let recorded = recorder.as_ref().map_or(Ok(()), |it| it.add(&report));
                 reports.push(report);
+                recorded
             },
         )?;
     }
@@ -553,13 +561,32 @@ fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, 
 
 type Job<'a> = (&'a Protocol, &'a Check);
 
+/// The checks that the arguments ask for.
+fn jobs<'a>(registry: &'a [Protocol], arguments: &CheckArguments) -> Result<Vec<Job<'a>>, String> {
+    let mut jobs = Vec::new();
+    for protocol in chosen(registry, &arguments.protocols)? {
+        if let Some(name) = &arguments.world {
+            jobs.push((protocol, find_check(protocol, name)?));
+        } else {
+            let is_wanted = |check: &&Check| check.depth == Depth::Default || arguments.deep;
+            jobs.extend(
+                protocol
+                    .checks()
+                    .filter(is_wanted)
+                    .map(|check| (protocol, check)),
+            );
+        }
+    }
+    Ok(jobs)
+}
+
 /// Runs checks side by side, and hands on their reports in order.
 fn run_all(
     jobs: &[Job<'_>],
     engine: Engine,
     settings: &Settings,
     stopped: &AtomicBool,
-    take: &mut dyn FnMut(&Protocol, Report),
+    take: &mut dyn FnMut(&Protocol, Report) -> Result<(), String>,
 ) -> Result<(), String> {
     let (mut settings, lanes) = (settings.clone(), settings.workers.threads.min(jobs.len()));
     settings.workers.threads /= lanes;
@@ -584,10 +611,11 @@ fn run_all(
             early.insert(at, report);
             while let Some(report) = early.remove(&next) {
                 clear();
-                take(
-                    jobs[next].0,
-                    report.inspect_err(|_| stopped.store(true, Ordering::Relaxed))?,
-                );
+                let (protocol, check) = jobs[next];
+                report
+                    .map_err(|error| no_verdict(protocol, check, &error))
+                    .and_then(|report| take(protocol, report))
+                    .inspect_err(|_| stopped.store(true, Ordering::Relaxed))?;
                 next += 1;
             }
             taken.store(next, Ordering::Relaxed);
@@ -596,7 +624,11 @@ fn run_all(
     })
 }
 
-fn settings(arguments: &CheckArguments) -> Result<Settings, String> {
+fn no_verdict(protocol: &Protocol, check: &Check, error: &CheckError) -> String {
+    format!("{}/{} has no verdict: {error}", protocol.name, check.name())
+}
+
+fn settings(arguments: &CheckArguments, checks: usize) -> Result<Settings, String> {
     let settings = Settings {
         keeps_going: arguments.keep_going,
         options: Options {
@@ -605,7 +637,7 @@ fn settings(arguments: &CheckArguments) -> Result<Settings, String> {
             memory: arguments
                 .memory
                 .map(|megabytes| megabytes.saturating_mul(1_000_000)),
-            ..Options::default()
+            ..Settings::one_of(checks).options
         },
         workers: Workers {
             threads: arguments.workers.map_or_else(
@@ -636,8 +668,8 @@ fn run_one(
     engine: Engine,
     settings: &Settings,
     stopped: &AtomicBool,
-    is_shown: &dyn Fn() -> bool,
-) -> Result<Report, String> {
+    is_shown: &(dyn Fn() -> bool + Sync),
+) -> Result<Report, CheckError> {
     let name = check.name();
     let mut due = Duration::ZERO;
     let mut watch = |progress: &Progress| {
@@ -651,15 +683,13 @@ fn run_one(
         scope.spawn(move || {
             let is_long = ended.recv_timeout(LONG) == Err(RecvTimeoutError::Timeout);
             if is_long && check.expected == Expected::Unpinned {
-                warn_of_growth(&check.world());
+                // The search reports whatever goes wrong in these walks.
+                let _ = guarded(|| warn_of_growth(&check.world()));
             }
         });
         match engine {
             Engine::Quorate => check.run(protocol.name, settings, &mut watch),
-            Engine::Stateright => check
-                .world()
-                .validate()
-                .map(|()| check.run_by_stateright(protocol.name)),
+            Engine::Stateright => check.run_by_stateright(protocol.name, settings, &mut watch),
         }
     })
 }
@@ -711,24 +741,29 @@ pub fn thousands(number: usize) -> String {
 
 fn print_row(report: &Report, coverage: bool) {
     let seconds = report.seconds;
-    let row = match report.expected {
-        Expected::Unpinned | Expected::Holds { .. } => format!(
+    let row = match (report.expected, &report.counterexample) {
+        (Expected::Violates { property, .. }, Some(counterexample)) => {
+            let steps = counterexample.steps();
+            let plural = if steps == 1 { "" } else { "s" };
+            format!("{steps:2} step{plural:1}  violates \"{property}\"")
+        }
+        (Expected::Unpinned | Expected::Holds { .. } | Expected::Violates { .. }, _) => format!(
             "{:>11} states {seconds:>7.2} s  {:2} properties  {}",
             thousands(report.unique),
             report.properties,
             report.verdict
         ),
-        Expected::Violates { property, steps } => {
-            let plural = if steps == 1 { "" } else { "s" };
-            format!("{steps:2} step{plural:1}  violates \"{property}\"")
-        }
     };
     print_wrapped(&format!("    {:32} ", report.world), &row);
+    if !report.premises.is_empty() {
+        print_wrapped("      rests on: ", &report.premises.join("; "));
+    }
     if let Some(mismatch) = &report.mismatch {
         print_wrapped("      MISMATCH: ", mismatch);
-    }
-    if let (Some(_), Some(trace)) = (&report.mismatch, &report.trace) {
-        println!("\n{}", trace.trim_end());
+        print_further_failures(report);
+        if let Some(trace) = &report.trace {
+            println!("\n{}", trace.trim_end());
+        }
     }
     if report.expected == Expected::Unpinned && report.mismatch.is_none() {
         for idle in report.coverage.iter().filter(|count| count.times == 0) {
@@ -738,6 +773,19 @@ fn print_row(report: &Report, coverage: bool) {
     if coverage {
         let fired = report.coverage.iter().map(ToString::to_string);
         print_wrapped("      ", &fired.collect::<Vec<_>>().join(", "));
+    }
+}
+
+/// Names the properties that fail besides the one in the mismatch.
+fn print_further_failures(report: &Report) {
+    let is_further = |property: &&&str| Some(**property) != report.refuted;
+    for property in report.violated.iter().filter(is_further) {
+        println!("      also violated: {property:?}");
+        let command = trace::command(&report.protocol, &report.world, property, Source::Property);
+        command.inspect(|command| println!("        {command}"));
+    }
+    for property in report.unreached.iter().filter(is_further) {
+        println!("      also never happens: {property:?}");
     }
 }
 
@@ -782,14 +830,6 @@ fn show(world: &str, expected: Expected, progress: &Progress, due: &mut Duration
         progress.depth,
         resident_megabytes()
     );
-}
-
-/// The memory of this process in megabytes, where the system reports it.
-fn resident_megabytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kilobytes = line.and_then(|line| line.trim().split(' ').next()?.parse::<u64>().ok());
-    kilobytes.unwrap_or(0) / 1024
 }
 
 fn clear() {
@@ -859,10 +899,14 @@ fn audit(
         };
         for check in checks {
             check.world().validate()?;
-            let done = check.audit(states_max).unwrap_or_else(|refutation| {
-                code = ExitCode::FAILURE;
-                format!("REFUTED: {refutation}")
-            });
+            let done = match check.audit(states_max) {
+                Ok(premises) if premises.is_empty() => "no rule is broken".to_owned(),
+                Ok(premises) => format!("no rule is broken; rests on {}", premises.join("; ")),
+                Err(refutation) => {
+                    code = ExitCode::FAILURE;
+                    format!("REFUTED: {refutation}")
+                }
+            };
             println!(
                 "{:44} {done}",
                 format!("{}/{}", protocol.name, check.name())
@@ -884,16 +928,31 @@ fn factor(count: Option<Count>, reduced: usize) -> String {
     format!("{sign}{times:.2}x")
 }
 
-fn trace((protocol, check): (&Protocol, &Check), format: Format) -> Result<ExitCode, String> {
-    let mutant = check.name();
-    let report = check.run(protocol.name, &Settings::default(), &mut ignore_progress)?;
-    let printed = match format {
-        Format::Text => report.trace,
-        Format::Json => report.counterexample.as_ref().map(json),
+fn trace(
+    (protocol, check): (&Protocol, &Check),
+    property: Option<String>,
+    format: Format,
+) -> Result<ExitCode, String> {
+    let name = check.name();
+    let trace = match &property {
+        Some(property) => check.trace_to(protocol.name, property),
+        None => check.trace(protocol.name),
     };
-    let printed =
-        printed.ok_or_else(|| format!("every property holds in {mutant}: there is no trace"))?;
-    println!("{}", printed.trim_end());
+    let trace = trace.map_err(|error| no_verdict(protocol, check, &error))?;
+    let trace = trace.ok_or_else(|| match property {
+        Some(property) => format!(
+            "there is no trace to {property:?}: no state of {name} violates it or, for a \
+             `sometimes`, reaches it"
+        ),
+        None => format!(
+            "there is no trace: no violation and no finished run without a crash was found in \
+             {name}; ask for one of its properties with --property"
+        ),
+    })?;
+    match format {
+        Format::Text => println!("{}", trace.text.trim_end()),
+        Format::Json => println!("{}", json(&trace.data)),
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -959,17 +1018,33 @@ fn walk(
     Ok(ExitCode::SUCCESS)
 }
 
-fn explore((_, check): (&Protocol, &Check), address: SocketAddr) -> Result<ExitCode, String> {
-    // stateright panics where it cannot listen.
-    TcpListener::bind(address).map_err(|error| {
-        format!("cannot listen at {address}: {error}; choose another --address")
-    })?;
-    let steps = check.link().map(|link| format!("#/steps/{link}"));
-    println!("{}: {}", check.name(), check.summary());
+fn explore(
+    (protocol, check): (&Protocol, &Check),
+    address: SocketAddr,
+) -> Result<ExitCode, String> {
+    let cannot_listen =
+        |error| format!("cannot listen at {address}: {error}; choose another --address");
+    let listener = TcpListener::bind(address).map_err(cannot_listen)?;
+    // With port 0 the system has chosen one.
+    let address = listener.local_addr().map_err(cannot_listen)?;
+    let world = check.world();
+    let violation = check
+        .may_have_counterexample()
+        .then(|| check.violation(&world))
+        .flatten();
+    let violation = violation.map(|(property, path)| Violation {
+        property,
+        link: trace::link(&world, &path),
+    });
+    let steps = violation.as_ref().map(|it| format!("#/steps/{}", it.link));
+    let title = format!("{}/{}: {}", protocol.name, world.name(), world.summary());
+    let explorer = Explorer::start(listener, title.clone(), world, violation)
+        .map_err(|error| format!("cannot start the Explorer: {error}"))?;
+    println!("{title}");
     println!(
         "http://{address}/{} (Ctrl-C to stop)",
         steps.unwrap_or_default()
     );
-    check.explore(address);
+    explorer.serve();
     Ok(ExitCode::SUCCESS)
 }

@@ -8,7 +8,7 @@ use crate::property::{Kind, Property};
 use crate::recovery::{self, Recorded};
 use crate::state::{AnyNode, WorldState};
 use crate::step::Step;
-use crate::trace::{self, Source, consequences, sentence_in};
+use crate::trace::{self, Source};
 use crate::world::AnyWorld;
 
 /// A path to a violation, with the effects of each step. Its content is read by serializing it.
@@ -49,6 +49,11 @@ impl Named {
 }
 
 impl Counterexample {
+    /// The number of steps that the search found, without those of a prefix or a recovery.
+    pub fn steps(&self) -> usize {
+        self.steps.len()
+    }
+
     /// The data of [`trace::page`]. Nothing if the world has no such property.
     pub fn new(
         protocol: &str,
@@ -59,14 +64,14 @@ impl Counterexample {
     ) -> Option<Self> {
         let property = world.properties().iter().find(|p| p.name == property)?;
         let mut state = world.booted();
-        let shortest = source == Source::Search;
+        let shortest = source != Source::Walk;
         Some(Self {
             protocol: protocol.to_owned(),
             world: world.name.clone(),
             summary: world.summary.clone(),
             property: Named::new(property),
             shortest,
-            command: trace::command(protocol, world).filter(|_| shortest),
+            command: trace::command(protocol, world.name(), property.name, source),
             assumption: world.assumption.as_ref().map(|it| it.words.to_owned()),
             nodes: state.nodes.iter().map(AnyNode::print).collect(),
             prefix: follow(world, &mut state, &world.begin().1),
@@ -77,36 +82,10 @@ impl Counterexample {
         })
     }
 
-    /// Runs the steps of a trace that was kept as text, without a search. Nothing unless they give this very text
-    /// again. That no trace is shorter, and that a cycle is fair, is taken from the text.
+    /// The data of a trace that was kept as text: see [`trace::parse`].
     pub fn replay(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Option<Self> {
-        let violated = world.properties().iter().find(|p| p.name == property)?;
-        let squeeze = |text: &str| text.split_whitespace().collect::<String>();
-        let kept = squeeze(text);
-        // Two actions may print alike, so there may be several paths to try.
-        let mut waiting = vec![(world.initial(), Vec::new())];
-        while let Some((state, path)) = waiting.pop() {
-            let number = path.len() + 1;
-            if !text.contains(&format!("\n{number:>2}  ")) {
-                let page = trace::page(protocol, world, property, &path, Source::Search);
-                if page == text && !world.satisfies(violated, &state) {
-                    return Self::new(protocol, world, property, &path, Source::Search);
-                }
-                continue;
-            }
-            for action in world.actions(&state) {
-                let line = format!("{number}{}", sentence_in(world, &state, &action));
-                if kept.contains(&squeeze(&line))
-                    && let Some(next) = world.apply(&state, &action)
-                    && kept.contains(&squeeze(
-                        &(line + &consequences(world, &state, &action, &next).concat()),
-                    ))
-                {
-                    waiting.push((next, [&path[..], &[action]].concat()));
-                }
-            }
-        }
-        None
+        let path = trace::parse(protocol, world, property, text)?;
+        Self::new(protocol, world, property, &path, Source::Search)
     }
 }
 

@@ -62,11 +62,14 @@ use std::ops::ControlFlow;
 use std::time::Instant;
 
 use crate::action::Action;
+use crate::error::CheckError;
+use crate::guard::{guarded, raise};
 use crate::property::Kind;
 pub use crate::value::variant;
 use crate::world::AnyWorld;
 pub use coverage::TransitionCount;
 pub use dropped::check_dropped;
+use interner::not_replayable;
 pub use outcome::{Finding, Options, Outcome, Progress, Stop, Verdict, Watch, collision};
 pub use processes::Processes;
 use search::Search;
@@ -76,22 +79,35 @@ pub use workers::Workers;
 
 const READABLE: &str = "states on disk can be read back";
 
-/// Explores `world` on this thread. Calls `watch` regularly, which may stop the search.
+/// Explores `world` with one worker. Calls `watch` regularly, which may stop the search.
 ///
 /// # Panics
 ///
-/// If states on disk ([`Options::memory`]) cannot be read back.
+/// With the error of [`search_with`], if there is one.
 pub fn search(world: &AnyWorld, options: Options, watch: &mut Watch<'_>) -> Outcome {
-    search_with(world, options, &Workers::default(), watch).expect(READABLE)
+    search_with(world, options, &Workers::default(), watch).unwrap_or_else(|error| raise(error))
 }
 
 /// Runs [`search()`] with several workers.
 ///
+/// A handler that does not return within ten seconds is named on standard error, and ends the
+/// process with status 2: nothing else can stop its thread.
+///
 /// # Errors
 ///
-/// If states on disk cannot be read back; if a checkpoint cannot be written, is damaged, or is of another search;
-/// if other processes cannot be reached, are lost, or do not check the same world with the same build.
+/// If the protocol breaks a [`Rule`](crate::error::Rule), or a property panics; if states on disk cannot be read
+/// back; if a checkpoint cannot be written, is damaged, or is of another search; if other processes cannot be
+/// reached, are lost, or do not check the same world with the same build.
 pub fn search_with(
+    world: &AnyWorld,
+    options: Options,
+    workers: &Workers,
+    watch: &mut Watch<'_>,
+) -> Result<Outcome, CheckError> {
+    guarded(|| search_unguarded(world, options, workers, watch))?.map_err(CheckError::Search)
+}
+
+fn search_unguarded(
     world: &AnyWorld,
     options: Options,
     workers: &Workers,
@@ -117,7 +133,7 @@ pub fn search_with(
             // A reduced step may stand for several.
             None => search
                 .trace(at, search.space.takes_single_steps().then_some(steps))?
-                .expect("the trace exists"),
+                .unwrap_or_else(|| not_replayable(world)),
         };
         outcome.findings[at].steps = Some(path.len());
         outcome.trace = Some(actions(world, &path));
@@ -168,7 +184,7 @@ fn actions(world: &AnyWorld, path: &[usize]) -> Vec<Action> {
     for at in path {
         let action = world.actions(&state).swap_remove(*at);
         let next = world.apply(&state, &action);
-        state = next.expect("the path can be replayed");
+        state = next.unwrap_or_else(|| not_replayable(world));
         actions.push(action);
     }
     actions

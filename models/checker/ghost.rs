@@ -202,6 +202,10 @@ impl AnyGhost {
         self.0.fingerprint()
     }
 
+    pub(crate) fn is_same_allocation(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     pub(crate) fn call_id(&self, call: &AnyValue) -> Option<CallId> {
         self.0.call_id(call)
     }

@@ -84,9 +84,8 @@ fn sizes(state: &WorldState) -> Sizes {
         }
     }
     for sent in state.network.iter() {
-        let name = Some(variant(&sent.message)).filter(|name| name.starts_with(char::is_uppercase));
-        let path = name.map_or("messages".into(), |name| format!("messages {name}"));
-        *sizes.entry(path).or_default() += 1;
+        let path = format!("messages {}", variant(&sent.message));
+        *sizes.entry(path.trim_end().into()).or_default() += 1;
     }
     sizes
 }

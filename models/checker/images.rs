@@ -4,33 +4,21 @@ use std::collections::{HashMap, HashSet};
 
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::action::{Action, Cut};
+use crate::action::Action;
 use crate::ghost::AnyGhost;
-use crate::node::AnyNode;
+use crate::node::{AnyNode, Effect};
 use crate::permutation::Permutation;
 use crate::signature::{Permute, Signature};
 use crate::state::{AnyEnvelope, Client, Environment, Failure, WorldState};
-use crate::value::{Shared, fingerprint};
+use crate::value::{AnyValue, Shared, fingerprint};
 use crate::world::AnyWorld;
 
 impl Permutation {
-    /// The cut that is to the permuted nodes what `cut` is to them.
-    ///
-    /// # Panics
-    ///
-    /// If the world does not list it.
+    /// The index of the cut that is to the permuted nodes what `cut` is to the original ones.
     fn cut(&self, world: &AnyWorld, cut: usize) -> usize {
         let cuts = &world.faults.cuts;
-        let all = || NodeSet::first(world.len()).iter();
-        let blocks = |cut: &Cut, from, to| cut.blocks(from, to);
-        let is = |other: &Cut| {
-            all().all(|from| {
-                all().all(|to| {
-                    blocks(&cuts[cut], from, to) == other.blocks(self.node(from), self.node(to))
-                })
-            })
-        };
-        (cuts.iter().position(is)).expect("the list of cuts has every permutation of each")
+        let image = self.find_cut(cuts, &cuts[cut]);
+        image.expect("a valid world lists every permutation of each cut")
     }
 
     /// The image of an environment, whose ghost is this one.
@@ -50,10 +38,13 @@ impl Permutation {
             clients: clients.collect(),
             ghost,
             adversary,
-            // The message of a panic may name nodes, and nothing says where.
-            failure: (environment.failure.as_ref())
-                .map(|failure| Failure::new(self.node(failure.node), failure.bug.clone())),
+            failure: (environment.failure.as_ref()).map(|failure| self.failure(failure)),
         }
+    }
+
+    fn failure(&self, failure: &Failure) -> Shared<Failure> {
+        // The message of a panic may name nodes, and nothing says where.
+        Failure::new(self.node(failure.node), failure.bug.clone())
     }
 }
 
@@ -77,6 +68,23 @@ impl AnyWorld {
             from: permutation.node(envelope.from),
             message: self.permuter().message(permutation, &envelope.message),
         })
+    }
+
+    pub(crate) fn permuted_timer(&self, permutation: &Permutation, timer: &AnyValue) -> AnyValue {
+        self.permuter().timer(permutation, timer)
+    }
+
+    pub(crate) fn permuted_effect(&self, permutation: &Permutation, effect: &Effect) -> Effect {
+        let envelope = |sent: &Shared<AnyEnvelope>| self.permuted_envelope(permutation, sent);
+        let timer = |timer| self.permuted_timer(permutation, timer);
+        let event = |event| self.permuter().event(permutation, event);
+        Effect {
+            after: self.permuted_node(permutation, &effect.after),
+            sent: effect.sent.iter().map(envelope).collect(),
+            timers: effect.timers.iter().map(timer).collect(),
+            events: effect.events.iter().map(event).collect(),
+            failure: (effect.failure.as_ref()).map(|failure| permutation.failure(failure)),
+        }
     }
 
     pub(crate) fn node_signature(
@@ -162,7 +170,7 @@ impl<'a> Images<'a> {
             Action::Deliver(envelope) => Action::Deliver(self.envelope(envelope)),
             Action::Fire { node, timer } => Action::Fire {
                 node: permutation.node(*node),
-                timer: self.world.permuter().timer(permutation, timer),
+                timer: self.world.permuted_timer(permutation, timer),
             },
             Action::Crash(node) => Action::Crash(permutation.node(*node)),
             Action::Restart { node, lost } => Action::Restart {

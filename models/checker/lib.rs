@@ -12,21 +12,25 @@ pub mod brute_force;
 pub mod calls;
 pub mod causality;
 pub mod check;
-pub mod checked;
 #[cfg(feature = "cli")]
 pub mod cli;
 pub mod counterexample;
 mod diagram;
-#[cfg(feature = "wire")]
 mod encoded;
+mod encoding;
 pub mod engine;
+pub mod error;
+#[cfg(feature = "cli")]
+mod explorer;
 #[cfg(feature = "cli")]
 pub mod export;
 pub mod fusion;
 pub mod ghost;
 pub mod growth;
+mod guard;
 mod images;
-#[cfg(feature = "wire")]
+mod input;
+mod inspector;
 pub mod laws;
 mod memo;
 pub mod mutant;
@@ -38,9 +42,10 @@ pub mod persistent_sets;
 pub mod prelude;
 pub mod property;
 pub mod random_walk;
+#[cfg(feature = "cli")]
+pub mod record;
 pub mod recovery;
 pub mod reference;
-#[cfg(feature = "wire")]
 pub mod replay;
 mod signature;
 pub mod state;
@@ -50,6 +55,7 @@ pub mod timed;
 pub mod trace;
 mod transitions;
 pub mod value;
+mod watchdog;
 pub mod world;
 
 #[cfg(feature = "cli")]

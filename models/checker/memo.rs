@@ -10,7 +10,8 @@ use hashbrown::HashMap;
 use quorate_machine::NodeId;
 
 use crate::ghost::AnyGhost;
-use crate::node::{AnyMachine, AnyNode, Disk, Effect, NodeInput};
+use crate::input::NodeInput;
+use crate::node::{AnyMachine, AnyNode, Detail, Disk, Effect};
 use crate::state::AnyEnvelope;
 use crate::value::{AnyValue, Shared, fingerprint};
 
@@ -119,7 +120,7 @@ impl Memo {
             id,
             node,
         } = at;
-        let compute = || Known::new(node, machine.step(disk, id, node, input));
+        let compute = || Known::new(node, machine.step(disk, id, node, input, Detail::Quick));
         if !self.enabled {
             return take(&compute());
         }

@@ -139,11 +139,16 @@ impl<M: Machine> Variant<M> {
         layers.collect()
     }
 
+    /// The value of the local invariant, if a layer replaces that of the correct machine.
+    fn own_invariant(&self, state: &State<M>) -> Option<bool> {
+        self.layers.iter().rev().find_map(|layer| match layer {
+            Layer::Bug(change) => Some(change.holds(&self.correct, state).unwrap_or(true)),
+            Layer::Bound(change) => change.holds(&self.correct, state),
+        })
+    }
+
     fn handle(&self, state: &mut State<Self>, input: Input<M>, out: &mut Outbox<Self>) {
-        let mut inner = State {
-            durable: state.durable.clone(),
-            volatile: state.volatile.clone(),
-        };
+        let mut inner = unwrapped(state);
         let mut outbox = Outbox::default();
         run(
             &self.correct,
@@ -253,15 +258,23 @@ impl<M: Machine> Machine for Variant<M> {
         }
     }
 
-    fn holds(&self, State { durable, volatile }: &State<Self>) -> bool {
-        let (durable, volatile) = (durable.clone(), volatile.clone());
-        let state = State { durable, volatile };
-        let mut layers = self.layers.iter().rev();
-        let own = layers.find_map(|layer| match layer {
-            Layer::Bug(change) => Some(change.holds(&self.correct, &state).unwrap_or(true)),
-            Layer::Bound(change) => change.holds(&self.correct, &state),
-        });
-        own.unwrap_or_else(|| self.correct.holds(&state))
+    fn holds(&self, state: &State<Self>) -> bool {
+        let state = unwrapped(state);
+        (self.own_invariant(&state)).unwrap_or_else(|| self.correct.holds(&state))
+    }
+
+    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
+        let after = unwrapped(after);
+        (self.own_invariant(&after))
+            .unwrap_or_else(|| self.correct.still_holds(&unwrapped(before), &after))
+    }
+}
+
+/// The same state as one of the correct machine.
+fn unwrapped<M: Machine>(state: &State<Variant<M>>) -> State<M> {
+    State {
+        durable: state.durable.clone(),
+        volatile: state.volatile.clone(),
     }
 }
 

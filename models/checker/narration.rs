@@ -4,6 +4,7 @@ use quorate_machine::NodeId;
 
 use crate::action::Action;
 use crate::mutant::as_correct;
+use crate::node::Effect;
 use crate::state::{Bug, Failure, WorldState};
 use crate::value::AnyValue;
 use crate::world::AnyWorld;
@@ -76,14 +77,26 @@ pub(crate) fn deviation(world: &AnyWorld, last: &WorldState, action: &Action) ->
         let differs = correct.after != effect.after;
         return differs.then(|| "The correct machine goes to another state here.".to_owned());
     }
-    let events = correct.events.iter();
-    let mut words: Vec<String> = events
-        .map(|event| format!("{node} emits {event:?}"))
-        .collect();
-    let sent = correct.sent.iter();
-    words.extend(sends(sent.map(|sent| (sent.from, sent.to, &sent.message))));
-    Some(match words.join("; ").as_str() {
+    Some(match output_clauses(node, &correct).join("; ").as_str() {
         "" => "The correct machine sends and emits nothing here.".to_owned(),
         words => format!("The correct machine does this instead: {words}."),
     })
+}
+
+fn output_clauses(node: NodeId, effect: &Effect) -> Vec<String> {
+    let events = effect.events.iter();
+    let events = events.map(|event| format!("{node} emits {event:?}"));
+    let sent = effect.sent.iter();
+    let sent = sends(sent.map(|sent| (sent.from, sent.to, &sent.message)));
+    events.chain(sent).collect()
+}
+
+/// All that others can see of a step of `node`, as one clause.
+pub(crate) fn outputs(node: NodeId, effect: &Effect) -> String {
+    let mut clauses = output_clauses(node, effect);
+    clauses.extend(effect.failure.as_deref().map(failure));
+    if clauses.is_empty() {
+        return format!("{node} sends and emits nothing");
+    }
+    clauses.join(" and ")
 }

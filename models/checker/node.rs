@@ -4,18 +4,21 @@
 //! in this file: one step, equality, hashing and printing.
 
 use std::any::Any;
-use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fmt::{self, Debug};
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_machine::{Input, Machine, NodeId, Output, State, Step, boot, step};
 
-use crate::value::{AnyValue, Hashed, Shared};
+use crate::encoding::{Encoding, JournalFault, encoding, replay_journal, round_trip};
+use crate::guard::quietly;
+use crate::input::{AnyEnvelope, NodeInput};
+use crate::value::{AnyValue, Hashed, Shared, fingerprint};
+use crate::watchdog::Running;
 
 /// A node of a world.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -58,6 +61,16 @@ impl<M: Machine> Node<M> {
         }
     }
 
+    /// The content of the disk if it has lost its last `lost` writes.
+    fn disk_without(&self, lost: usize) -> Option<&M::Durable> {
+        match self {
+            Self::Up { unflushed, .. } | Self::Down { unflushed, .. } if lost > 0 => {
+                unflushed.get(unflushed.len().checked_sub(lost)?)
+            }
+            Self::Up { .. } | Self::Down { .. } | Self::Byzantine => self.durable(),
+        }
+    }
+
     /// The timers that are set, in order.
     pub fn timers(&self) -> &[M::Timer] {
         match self {
@@ -89,8 +102,14 @@ trait ErasedNode: Any + Send + Sync {
     fn timers(&self) -> Vec<AnyValue>;
     fn crashed(&self) -> Option<AnyNode>;
     fn print(&self) -> Printed;
-    #[cfg(feature = "wire")]
     fn encode(&self) -> Option<[Vec<u8>; 2]>;
+    fn parts(&self) -> [&dyn Debug; 2];
+    fn part_fingerprints(&self) -> [u64; 2];
+    fn equal_parts(&self, other: &AnyNode) -> [bool; 2];
+    fn encodings(&self) -> [Encoding; 2];
+    fn round_trip_disk(&self) -> Result<(), String>;
+    fn round_trip_memory(&self) -> Result<(), String>;
+    fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault>;
 }
 
 impl<M: Machine> ErasedNode for Hashed<Node<M>> {
@@ -143,12 +162,58 @@ impl<M: Machine> ErasedNode for Hashed<Node<M>> {
         }
     }
 
-    #[cfg(feature = "wire")]
     fn encode(&self) -> Option<[Vec<u8>; 2]> {
         let durable = self.value.durable()?;
         let state = self.value.up().map(|up| (&up.durable, &up.volatile));
         let state = state.map(|state| crate::value::encode(&state));
         Some([crate::value::encode(durable), state.unwrap_or_default()])
+    }
+
+    fn parts(&self) -> [&dyn Debug; 2] {
+        match &self.value {
+            Node::Up { state, .. } => [&state.durable, &state.volatile],
+            Node::Down { durable, .. } => [durable, &()],
+            Node::Byzantine => [&(), &()],
+        }
+    }
+
+    fn part_fingerprints(&self) -> [u64; 2] {
+        let memory = self.value.up().map(|state| &state.volatile);
+        [fingerprint(&self.value.durable()), fingerprint(&memory)]
+    }
+
+    fn equal_parts(&self, other: &AnyNode) -> [bool; 2] {
+        let (one, other) = (&self.value, other.typed::<M>());
+        let states = one.up().zip(other.up());
+        [
+            one.durable() == other.durable(),
+            states.is_some_and(|(one, other)| one.volatile == other.volatile),
+        ]
+    }
+
+    fn encodings(&self) -> [Encoding; 2] {
+        let memory = self.value.up().map(|state| &state.volatile);
+        [
+            self.value.durable().map_or(Ok(Vec::new()), encoding),
+            memory.map_or(Ok(Vec::new()), encoding),
+        ]
+    }
+
+    fn round_trip_disk(&self) -> Result<(), String> {
+        (self.value.durable()).map_or(Ok(()), |disk| round_trip(disk).map(drop))
+    }
+
+    fn round_trip_memory(&self) -> Result<(), String> {
+        (self.value.up()).map_or(Ok(()), |state| round_trip(&state.volatile).map(drop))
+    }
+
+    fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault> {
+        let old = since.and_then(|(node, lost)| node.typed::<M>().disk_without(lost));
+        match (old, self.value.durable()) {
+            (Some(old), Some(new)) => replay_journal(old, new),
+            (None, Some(new)) => replay_journal(&M::Durable::default(), new),
+            (_, None) => Ok(()),
+        }
     }
 }
 
@@ -238,9 +303,49 @@ impl AnyNode {
     }
 
     /// The encodings of the disk and, if the node runs, of its whole state.
-    #[cfg(feature = "wire")]
     pub fn encode(&self) -> Option<[Vec<u8>; 2]> {
         self.0.encode()
+    }
+}
+
+/// The questions of the [inspector](crate::inspector). A part that the node lacks counts as empty.
+impl AnyNode {
+    pub(crate) fn is_same_allocation(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// The disk and the memory, for printing.
+    pub(crate) fn parts(&self) -> [&dyn Debug; 2] {
+        self.0.parts()
+    }
+
+    /// The content hashes of the disk and of the memory.
+    pub(crate) fn part_fingerprints(&self) -> [u64; 2] {
+        self.0.part_fingerprints()
+    }
+
+    /// Whether `Eq` calls the disks of two nodes equal, and their memories.
+    pub(crate) fn equal_parts(&self, other: &Self) -> [bool; 2] {
+        self.0.equal_parts(other)
+    }
+
+    /// The encodings of the disk and of the memory.
+    pub(crate) fn encodings(&self) -> [Encoding; 2] {
+        self.0.encodings()
+    }
+
+    pub(crate) fn round_trip_disk(&self) -> Result<(), String> {
+        self.0.round_trip_disk()
+    }
+
+    pub(crate) fn round_trip_memory(&self) -> Result<(), String> {
+        self.0.round_trip_memory()
+    }
+
+    /// Replays the changes that lead to this node's disk: `since` the disk of an earlier node, less
+    /// so many lost writes, or else since the empty disk.
+    pub(crate) fn replay_journal(&self, since: Option<(&Self, usize)>) -> Result<(), JournalFault> {
+        self.0.replay_journal(since)
     }
 }
 
@@ -262,39 +367,6 @@ impl Hash for AnyNode {
 impl Debug for AnyNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {:016x}", self.fingerprint())
-    }
-}
-
-/// A message on its way. Of one receiver and sender, the order is that of the messages.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct AnyEnvelope {
-    /// The receiver.
-    pub to: NodeId,
-    /// The sender.
-    pub from: NodeId,
-    /// The message.
-    pub message: AnyValue,
-}
-
-/// A message on its way, with its type.
-#[derive(Clone, Copy, Debug)]
-pub struct Envelope<'a, T> {
-    /// The receiver.
-    pub to: NodeId,
-    /// The sender.
-    pub from: NodeId,
-    /// The message.
-    pub message: &'a T,
-}
-
-impl AnyEnvelope {
-    /// The envelope, by whoever knows the type of the message.
-    pub(crate) fn typed<T: 'static>(&self) -> Envelope<'_, T> {
-        Envelope {
-            to: self.to,
-            from: self.from,
-            message: self.message.typed(),
-        }
     }
 }
 
@@ -331,19 +403,17 @@ pub enum Disk {
     Lying,
 }
 
-/// An input of one node.
-pub(crate) enum NodeInput<'a> {
-    /// The node starts from its disk, less this many of the last writes.
-    Boot { lost: usize },
-    /// The application calls.
-    Call(&'a AnyValue),
-    /// A message arrives.
-    Message(&'a Shared<AnyEnvelope>),
-    /// A timer fires.
-    Timer(&'a AnyValue),
+/// How much of a step is computed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Detail {
+    /// A message that leaves the state equal, and has no outputs, gives the old node back.
+    Quick,
+    /// The new node is always built, so that it can be inspected without trusting its `Eq`.
+    Full,
 }
 
 /// The result of one step of one node.
+#[derive(PartialEq)]
 pub(crate) struct Effect {
     /// The node after it.
     pub(crate) after: AnyNode,
@@ -370,11 +440,13 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
         me: NodeId,
         before: &AnyNode,
         input: &NodeInput<'_>,
+        detail: Detail,
     ) -> Option<Effect>;
+    /// [`Machine::still_holds`]; true unless both nodes run.
+    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool;
     /// [`Machine::delay`].
     fn delay(&self, timer: &AnyValue) -> Range<Duration>;
     /// The machine for a process that replays a trace.
-    #[cfg(feature = "wire")]
     fn encoded_machine(&self) -> Arc<dyn crate::encoded::EncodedMachine>;
 }
 
@@ -396,15 +468,21 @@ impl<M: Machine> AnyMachine for M {
         me: NodeId,
         before: &AnyNode,
         input: &NodeInput<'_>,
+        detail: Detail,
     ) -> Option<Effect> {
-        compute(self, disk, me, before, input)
+        let _running = Running::new(me, input);
+        compute(self, disk, me, before, input, detail)
+    }
+
+    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
+        let states = before.typed::<M>().up().zip(after.typed::<M>().up());
+        states.is_none_or(|(before, after)| Machine::still_holds(self, before, after))
     }
 
     fn delay(&self, timer: &AnyValue) -> Range<Duration> {
         Machine::delay(self, timer.typed())
     }
 
-    #[cfg(feature = "wire")]
     fn encoded_machine(&self) -> Arc<dyn crate::encoded::EncodedMachine> {
         Arc::new(self.clone())
     }
@@ -421,14 +499,12 @@ fn compute<M: Machine>(
     me: NodeId,
     before: &AnyNode,
     input: &NodeInput<'_>,
+    detail: Detail,
 ) -> Option<Effect> {
     // The content of the disk before, what it may fall back to, and the timers that are set.
     let (durable, mut unflushed, timers, begin) = match (before.typed(), input) {
-        (Node::Down { durable, unflushed }, NodeInput::Boot { lost }) => {
-            let durable = match lost.checked_sub(1) {
-                None => durable,
-                Some(_) => unflushed.get(unflushed.len().checked_sub(*lost)?)?,
-            };
+        (node @ Node::Down { .. }, NodeInput::Boot { lost }) => {
+            let durable = node.disk_without(*lost)?;
             (durable, Vec::new(), Vec::new(), Begin::Boot)
         }
         (
@@ -462,8 +538,8 @@ fn compute<M: Machine>(
         Err(words) => return Some(Effect::failed(before, me, words)),
     };
     // Most messages change nothing. The node was hashed, and its invariants were checked, when it came about.
-    let is_message = matches!(input, NodeInput::Message(_));
-    if is_message && outputs.is_empty() && before.typed::<M>().up() == Some(&state) {
+    let may_be_idle = detail == Detail::Quick && matches!(input, NodeInput::Message(_));
+    if may_be_idle && outputs.is_empty() && before.typed::<M>().up() == Some(&state) {
         return Some(Effect::none(before));
     }
     if disk == Disk::Lying && state.durable != *durable {
@@ -519,6 +595,15 @@ fn collect<M: Machine>(
 }
 
 impl Effect {
+    /// True if a world cannot tell the two effects apart. Its network keeps no order of sending,
+    /// and the message of a panic may name a node.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        self.after == other.after
+            && BTreeSet::from_iter(&self.sent) == BTreeSet::from_iter(&other.sent)
+            && self.events == other.events
+            && self.failure.is_some() == other.failure.is_some()
+    }
+
     fn none(before: &AnyNode) -> Self {
         Self {
             after: before.clone(),
@@ -551,29 +636,5 @@ fn attempt<M: Machine>(
         };
         let Ok(outputs) = sealed.persist(|_| Ok::<(), Infallible>(()));
         (state, outputs)
-    })
-}
-
-/// Runs `attempt`; a panic becomes its message, and prints nothing, since the trace will show it.
-fn quietly<T>(attempt: &mut dyn FnMut() -> T) -> Result<T, String> {
-    thread_local! {
-        static QUIET: Cell<bool> = const { Cell::new(false) };
-    }
-    static HOOK: Once = Once::new();
-    HOOK.call_once(|| {
-        let loud = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |info| {
-            if !QUIET.get() {
-                loud(info);
-            }
-        }));
-    });
-    let before = QUIET.replace(true);
-    let result = catch_unwind(AssertUnwindSafe(attempt));
-    QUIET.set(before);
-    result.map_err(|payload| {
-        let words = payload.downcast_ref::<String>().map(String::as_str);
-        let words = words.or_else(|| payload.downcast_ref::<&str>().copied());
-        words.unwrap_or("a panic without a message").to_owned()
     })
 }

@@ -8,6 +8,8 @@
 use quorate_machine::{NodeId, NodeSet, Value};
 use serde_content::{Data, Number, Serializer};
 
+use crate::action::Cut;
+
 pub(crate) type Content = serde_content::Value<'static>;
 
 /// A permutation of the nodes of a world.
@@ -49,6 +51,18 @@ impl Permutation {
     /// The image of a set of nodes.
     pub fn set(&self, nodes: NodeSet) -> NodeSet {
         nodes.iter().map(|id| self.node(id)).collect()
+    }
+
+    /// The index among `cuts` of the image of `cut`, if it is listed.
+    pub(crate) fn find_cut(&self, cuts: &[Cut], cut: &Cut) -> Option<usize> {
+        let all = NodeSet::first(self.0.len());
+        cuts.iter().position(|other| {
+            all.iter().all(|from| {
+                let agrees =
+                    |to| cut.blocks(from, to) == other.blocks(self.node(from), self.node(to));
+                all.iter().all(agrees)
+            })
+        })
     }
 
     /// The image of a value: every node in it is permuted.

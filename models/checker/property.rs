@@ -9,7 +9,8 @@ use std::time::Duration;
 use quorate_machine::{Machine, NodeSet};
 
 use crate::ghost::Ghost;
-use crate::node::{AnyEnvelope, AnyNode, Node};
+use crate::input::AnyEnvelope;
+use crate::node::{AnyNode, Node};
 use crate::state::{Client, Observed, Parts, Snapshot, WithoutMessages};
 use crate::value::AnyValue;
 

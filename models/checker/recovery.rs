@@ -27,8 +27,9 @@ use std::time::Duration;
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::action::Action;
+use crate::input::NodeInput;
 use crate::narration::{deviation, sentence_in};
-use crate::node::{NodeInput, Status};
+use crate::node::Status;
 use crate::property::{Kind, Plan, Probe, Property, Within};
 use crate::state::{AnyEnvelope, Client, WorldState};
 use crate::step::Step;

@@ -1,11 +1,13 @@
 //! The reference search: a world as a [`stateright::Model`], for stateright's checkers and its Explorer.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
-use stateright::{Checker as _, Expectation, Model, Path, Property};
+use stateright::{Checker as _, Expectation, HasDiscoveries, Model, Path, Property};
 
 use crate::action::Action;
+use crate::engine::{Progress, Verdict, Watch};
 use crate::property::Kind;
 use crate::state::WorldState;
 use crate::world::AnyWorld;
@@ -16,6 +18,10 @@ pub struct Reference {
     world: AnyWorld,
     /// The properties that were decided, a bit for the place of each: stateright 0.31 overwrites a discovery with every later one.
     decided: AtomicU64,
+    /// The transitions across the boundary, which stateright drops without counting them.
+    cut_off: AtomicUsize,
+    /// Once this is true, no state has actions. stateright has no other way to stop a search.
+    is_stopped: AtomicBool,
 }
 
 impl Reference {
@@ -24,6 +30,8 @@ impl Reference {
         Self {
             world: world.into(),
             decided: AtomicU64::new(0),
+            cut_off: AtomicUsize::new(0),
+            is_stopped: AtomicBool::new(false),
         }
     }
 
@@ -51,6 +59,16 @@ fn nth<const N: usize>(model: &Reference, state: &WorldState) -> bool {
     model.satisfies(N, state)
 }
 
+macro_rules! conditions {
+    ($($place:literal)*) => { [$(nth::<$place>),*] };
+}
+
+/// One condition for each of the properties that a valid world can have.
+const CONDITIONS: [fn(&Reference, &WorldState) -> bool; 64] = conditions!(
+    0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31
+    32 33 34 35 36 37 38 39 40 41 42 43 44 45 46 47 48 49 50 51 52 53 54 55 56 57 58 59 60 61 62 63
+);
+
 impl Model for Reference {
     type State = WorldState;
     type Action = Action;
@@ -60,7 +78,9 @@ impl Model for Reference {
     }
 
     fn actions(&self, state: &WorldState, actions: &mut Vec<Action>) {
-        self.world.each_action(state, |action| actions.push(action));
+        if !self.is_stopped.load(Ordering::Relaxed) {
+            self.world.each_action(state, |action| actions.push(action));
+        }
     }
 
     fn next_state(&self, last: &WorldState, action: Action) -> Option<WorldState> {
@@ -81,18 +101,7 @@ impl Model for Reference {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let places: [fn(&Self, &WorldState) -> bool; 20] = [
-            nth::<0>, nth::<1>, nth::<2>, nth::<3>, nth::<4>, nth::<5>, nth::<6>, nth::<7>,
-            nth::<8>, nth::<9>, nth::<10>, nth::<11>, nth::<12>, nth::<13>, nth::<14>, nth::<15>,
-            nth::<16>, nth::<17>, nth::<18>, nth::<19>,
-        ];
-        let properties = self.world.properties();
-        assert!(
-            properties.len() <= places.len(),
-            "a world has at most {} properties, two of them built in",
-            places.len()
-        );
-        let properties = properties.iter().zip(places);
+        let properties = self.world.properties().iter().zip(CONDITIONS);
         let properties = properties.filter_map(|(property, condition)| {
             let expectation = match property.kind {
                 Kind::Always | Kind::Recovers { .. } => Expectation::Always,
@@ -110,7 +119,11 @@ impl Model for Reference {
     }
 
     fn within_boundary(&self, state: &WorldState) -> bool {
-        self.world.is_within_boundary(state)
+        let is_within = self.world.is_within_boundary(state);
+        if !is_within {
+            self.cut_off.fetch_add(1, Ordering::Relaxed);
+        }
+        is_within
     }
 }
 
@@ -118,33 +131,75 @@ impl Model for Reference {
 pub(crate) struct Found {
     pub(crate) unique: usize,
     pub(crate) generated: usize,
-    pub(crate) depth: usize,
     pub(crate) seconds: f64,
-    /// The property that was violated or never reached, and the path.
-    pub(crate) refuted: Option<(&'static str, Vec<Action>)>,
+    /// If the search was stopped, `waiting` is 1: stateright does not tell how many states wait.
+    pub(crate) verdict: Verdict,
+    /// True if the verdict is REFUTED by a state, and not by a `sometimes` that was never reached.
+    pub(crate) has_violation: bool,
 }
 
-/// Searches by stateright's breadth-first search, on one thread.
-pub(crate) fn by_stateright(world: AnyWorld) -> Found {
+/// Searches by stateright's breadth-first search, until a property is violated, `watch` says so,
+/// or about `transitions_max` transitions were taken.
+pub(crate) fn search(
+    world: AnyWorld,
+    threads: usize,
+    transitions_max: Option<usize>,
+    watch: &mut Watch<'_>,
+) -> Found {
     let started = Instant::now();
-    let mut properties = world.properties().to_vec();
-    // As in the engine, a violation comes before what never happens.
-    properties.sort_by_key(|property| property.kind == Kind::Sometimes);
-    let checker = Reference::new(world).checker().spawn_bfs().join();
-    let mut discovered = checker.discoveries();
-    let refuted = properties.into_iter().find_map(|property| {
-        let found = discovered.remove(property.name);
-        match property.kind {
-            Kind::Always | Kind::Recovers { .. } => Some((property.name, found?.into_actions())),
-            Kind::Sometimes => found.is_none().then(|| (property.name, Vec::new())),
-            Kind::Eventually => None,
+    let mut builder = Reference::new(world).checker().threads(threads.max(1));
+    if let Some(transitions_max) = transitions_max {
+        builder = builder.target_state_count(transitions_max);
+    }
+    let mut checker = builder.finish_when(HasDiscoveries::AnyFailures).spawn_bfs();
+    let threads = checker.handles();
+    while !threads.iter().all(JoinHandle::is_finished) {
+        std::thread::sleep((started.elapsed() / 20).min(Duration::from_millis(100)));
+        let progress = Progress {
+            unique: checker.unique_state_count(),
+            resumed: 0,
+            depth: checker.max_depth(),
+            elapsed: started.elapsed(),
+        };
+        if watch(&progress).is_break() {
+            checker.model().is_stopped.store(true, Ordering::Relaxed);
         }
-    });
+    }
+    for thread in threads {
+        thread.join().expect("stateright's search does not panic");
+    }
+    let (model, discovered) = (checker.model(), checker.discoveries());
+    let first = |is_wanted: &dyn Fn(Kind, bool) -> bool| {
+        let mut properties = model.world.properties().iter();
+        let found = properties.find(|it| is_wanted(it.kind, discovered.contains_key(it.name)));
+        found.map(|property| property.name)
+    };
+    let violated = first(&|kind, is_discovered| kind != Kind::Sometimes && is_discovered);
+    let unreached = first(&|kind, is_discovered| kind == Kind::Sometimes && !is_discovered);
+    // stateright calls a search done even if a limit has ended it, so the limits are asked instead.
+    let was_stopped = model.is_stopped.load(Ordering::Relaxed)
+        || transitions_max.is_some_and(|most| most <= checker.state_count());
+    let cut_off = model.cut_off.load(Ordering::Relaxed);
     Found {
         unique: checker.unique_state_count(),
         generated: checker.state_count(),
-        depth: checker.max_depth(),
         seconds: started.elapsed().as_secs_f64(),
-        refuted,
+        verdict: Verdict::new(violated, unreached, cut_off, usize::from(was_stopped)),
+        has_violation: violated.is_some(),
     }
+}
+
+/// True if stateright can take these actions in the world's `Model`, and the model's `always`
+/// property of this name is false in the state that they lead to.
+pub(crate) fn is_counterexample(world: AnyWorld, property: &str, actions: &[Action]) -> bool {
+    let model = Reference::new(world);
+    let path = Path::from_actions(&model, model.world.initial(), actions);
+    let property = model
+        .properties()
+        .into_iter()
+        .find(|it| it.name == property);
+    path.zip(property).is_some_and(|(path, property)| {
+        property.expectation == Expectation::Always
+            && !(property.condition)(&model, path.last_state())
+    })
 }

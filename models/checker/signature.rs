@@ -16,6 +16,7 @@ pub(crate) trait Permute: Send + Sync {
     fn node(&self, permutation: &Permutation, node: &AnyNode) -> AnyNode;
     fn message(&self, permutation: &Permutation, message: &AnyValue) -> AnyValue;
     fn timer(&self, permutation: &Permutation, timer: &AnyValue) -> AnyValue;
+    fn event(&self, permutation: &Permutation, event: &AnyValue) -> AnyValue;
     fn node_signature(&self, signature: &Signature<'_>, place: NodeId, node: &AnyNode) -> u64;
     fn message_signature(&self, signature: &Signature<'_>, message: &AnyValue) -> u64;
 }
@@ -67,6 +68,10 @@ impl<M: Machine> Permute for Typed<M> {
 
     fn timer(&self, permutation: &Permutation, timer: &AnyValue) -> AnyValue {
         AnyValue::new(permutation.value::<M::Timer>(timer.typed()))
+    }
+
+    fn event(&self, permutation: &Permutation, event: &AnyValue) -> AnyValue {
+        AnyValue::new(permutation.value::<M::Event>(event.typed()))
     }
 
     fn node_signature(&self, signature: &Signature<'_>, place: NodeId, node: &AnyNode) -> u64 {

@@ -12,7 +12,8 @@ use std::ops::Deref;
 use quorate_machine::{Machine, NodeId, State};
 
 use crate::ghost::{AnyGhost, Ghost};
-pub use crate::node::{AnyEnvelope, AnyNode, Bug, Envelope, Failure, Node};
+pub use crate::input::{AnyEnvelope, Envelope};
+pub use crate::node::{AnyNode, Bug, Failure, Node};
 use crate::value::Shared;
 
 /// Every message that was ever sent, and is not obsolete: loss, repetition and reordering at once.
@@ -178,6 +179,14 @@ impl<'a> Parts<'a> {
         &self.messages
     }
 
+    pub(crate) fn to_state(&self) -> WorldState {
+        WorldState {
+            nodes: self.nodes().iter().copied().cloned().collect(),
+            network: Shared::new(self.messages().iter().copied().cloned().collect()),
+            environment: self.environment.clone(),
+        }
+    }
+
     /// True if a condition has asked for the messages since the last call.
     pub(crate) fn were_messages_read(&self) -> bool {
         self.were_read.take()
@@ -284,21 +293,6 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
 
     /// The state itself, to go on from it in another world.
     pub fn to_state(&self) -> WorldState {
-        WorldState {
-            nodes: self
-                .parts
-                .nodes()
-                .iter()
-                .map(|node| (*node).clone())
-                .collect(),
-            network: Shared::new(
-                self.parts
-                    .messages()
-                    .iter()
-                    .map(|sent| (*sent).clone())
-                    .collect(),
-            ),
-            environment: self.parts.environment.clone(),
-        }
+        self.parts.to_state()
     }
 }

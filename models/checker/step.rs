@@ -4,9 +4,10 @@ use quorate_machine::NodeId;
 use serde::Serialize;
 
 use crate::action::Action;
+use crate::input::NodeInput;
 use crate::mutant::as_correct;
 use crate::narration::{failure, sentence_in};
-use crate::node::{Effect, NodeInput, Printed};
+use crate::node::{Effect, Printed};
 use crate::state::{AnyNode, WorldState};
 use crate::value::AnyValue;
 use crate::world::AnyWorld;

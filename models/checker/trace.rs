@@ -24,10 +24,24 @@ pub fn set_program(command: &str) -> &'static str {
     PROGRAM.get_or_init(|| command.to_owned())
 }
 
-/// The command that prints the trace of a world.
-pub(crate) fn command(protocol: &str, world: &AnyWorld) -> Option<String> {
-    let (protocol, name) = (quoted(protocol), quoted(world.name()));
-    Some(format!("{} trace {protocol} {name}", PROGRAM.get()?))
+/// The command that prints a trace again, if there is one.
+pub(crate) fn command(
+    protocol: &str,
+    world: &str,
+    property: &str,
+    source: Source,
+) -> Option<String> {
+    let command = format!(
+        "{} trace {} {}",
+        PROGRAM.get()?,
+        quoted(protocol),
+        quoted(world)
+    );
+    match source {
+        Source::Search => Some(command),
+        Source::Property => Some(format!("{command} --property {}", quoted(property))),
+        Source::Walk => None,
+    }
 }
 
 /// A word as an argument in a POSIX shell.
@@ -105,6 +119,8 @@ pub fn difference(last: &WorldState, next: &WorldState) -> String {
 pub enum Source {
     /// An exhaustive search, level by level: the path is a shortest one.
     Search,
+    /// The same, for one property that was asked for by its name.
+    Property,
     /// A random walk.
     Walk,
 }
@@ -203,6 +219,39 @@ pub fn page(
     page.0
 }
 
+/// The path of a counterexample that was kept as the text of its [`page`], found without a search.
+/// Nothing unless the path gives this very text again. That no trace is shorter, and that a cycle
+/// is fair, is taken from the text.
+pub fn parse(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Option<Vec<Action>> {
+    let violated = world.properties().iter().find(|p| p.name == property)?;
+    let squeeze = |text: &str| text.split_whitespace().collect::<String>();
+    let kept = squeeze(text);
+    // Two actions may print alike, so there may be several paths to try.
+    let mut waiting = vec![(world.initial(), Vec::new())];
+    while let Some((state, path)) = waiting.pop() {
+        let number = path.len() + 1;
+        if !text.contains(&format!("\n{number:>2}  ")) {
+            let page = page(protocol, world, property, &path, Source::Search);
+            if page == text && !world.satisfies(violated, &state) {
+                return Some(path);
+            }
+            continue;
+        }
+        for action in world.actions(&state) {
+            let line = format!("{number}{}", sentence_in(world, &state, &action));
+            if kept.contains(&squeeze(&line))
+                && let Some(next) = world.apply(&state, &action)
+                && kept.contains(&squeeze(
+                    &(line + &consequences(world, &state, &action, &next).concat()),
+                ))
+            {
+                waiting.push((next, [&path[..], &[action]].concat()));
+            }
+        }
+    }
+    None
+}
+
 fn head(
     page: &mut Page,
     protocol: &str,
@@ -225,15 +274,17 @@ fn head(
         count => format!("{count} steps"),
     };
     let least = match source {
-        Source::Search if cycle.is_some() => "no way into such a cycle is shorter",
-        Source::Search => "none is shorter",
+        Source::Search | Source::Property if cycle.is_some() => {
+            "no way into such a cycle is shorter"
+        }
+        Source::Search | Source::Property => "none is shorter",
         Source::Walk => "all of them needed, but others may be shorter",
     };
     page.line(
         "# ",
         &format!("\"{property}\" is {outcome}; {count}, {least}"),
     );
-    if let (Source::Search, Some(command)) = (source, command(protocol, world)) {
+    if let Some(command) = command(protocol, name, property, source) {
         let _ = writeln!(page.0, "# {command}");
     }
     page.blank();

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::action::Action;
+use crate::error::CheckError;
+use crate::guard::raise;
+use crate::input::NodeInput;
 use crate::memo::{At, End};
-use crate::node::{Effect, NodeInput, Status};
+use crate::node::{Detail, Effect, Status};
 use crate::state::{Adversary, AnyEnvelope, Client, Environment, Failure, WorldState};
 use crate::value::{AnyValue, Shared};
 use crate::world::{AnyWorld, IsObsolete};
@@ -25,20 +28,32 @@ impl AnyWorld {
     pub(crate) fn begin(&self) -> (WorldState, Vec<Action>) {
         let mut state = self.booted();
         let mut prefix = Vec::new();
-        let possible = self.is_assumed(&state.environment.ghost);
-        assert!(possible, "the assumption is false from the start");
+        let refuse = |mistake: String| -> ! {
+            raise(CheckError::InvalidWorld(format!(
+                "in {}, {mistake}",
+                self.name
+            )))
+        };
+        if !self.is_assumed(&state.environment.ghost) {
+            refuse("the condition of `.assuming(..)` is false from the start: correct it".into());
+        }
         for begins in &self.prefix {
-            let mut found = Vec::new();
-            self.each_action(&state, |action| {
-                if action.sentence(&self.faults.cuts).starts_with(begins) {
-                    found.push(action);
-                }
-            });
+            let sentence = |action: &Action| action.sentence(&self.faults.cuts);
+            let mut found = self.actions(&state);
+            found.retain(|action| sentence(action).starts_with(begins));
             let [action] = found.as_slice() else {
-                panic!("{} actions begin with {begins:?}", found.len());
+                let possible: Vec<String> = self.actions(&state).iter().map(sentence).collect();
+                refuse(format!(
+                    "{} actions begin with {begins:?}: give `.begins_after(..)` the start of \
+                     exactly one of {possible:?}",
+                    found.len()
+                ));
             };
-            let next = self.apply(&state, action);
-            state = next.unwrap_or_else(|| panic!("{begins:?} changes nothing"));
+            state = self.apply(&state, action).unwrap_or_else(|| {
+                refuse(format!(
+                    "{begins:?} changes nothing: remove it from `.begins_after(..)`"
+                ))
+            });
             prefix.append(&mut found);
         }
         (state, prefix)
@@ -50,6 +65,10 @@ impl AnyWorld {
         for id in (0..self.machines.len() as u64).map(NodeId) {
             if let Some(next) = self.happen(&state, id, &NodeInput::Boot { lost: 0 }) {
                 state = next;
+            }
+            // The boot of the next node would overwrite the failure.
+            if state.environment.failure.is_some() {
+                break;
             }
         }
         state
@@ -338,7 +357,7 @@ impl AnyWorld {
         input: &NodeInput<'_>,
     ) -> Option<Effect> {
         let at = self.at(last, node)?;
-        at.machine.step(at.disk, at.id, at.node, input)
+        (at.machine).step(at.disk, at.id, at.node, input, Detail::Quick)
     }
 
     /// Calls `visit` with every action that is possible, in a fixed order. Some may change nothing:

@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use foldhash::quality::{FixedState, FoldHasher};
 
+use crate::encoding::{Encoding, encoding, round_trip};
+
 /// The content hash of a value: a pure function of it, equal in every run, thread and build.
 ///
 /// It is as good as the `Hash` of the value is prefix-free. Every search can be repeated by full equality
@@ -114,8 +116,8 @@ pub struct AnyValue(Arc<dyn Erased>);
 trait Erased: Any + fmt::Debug + Send + Sync {
     fn compare(&self, other: &dyn Any) -> Ordering;
     fn hash_into(&self, hasher: &mut dyn Hasher);
-    #[cfg(feature = "wire")]
-    fn encode(&self) -> Vec<u8>;
+    fn encoding(&self) -> Encoding;
+    fn round_trip(&self) -> Result<(), String>;
 }
 
 impl<T: quorate_machine::Value> Erased for T {
@@ -128,17 +130,21 @@ impl<T: quorate_machine::Value> Erased for T {
         self.hash(&mut hasher);
     }
 
-    #[cfg(feature = "wire")]
-    fn encode(&self) -> Vec<u8> {
-        encode(self)
+    fn encoding(&self) -> Encoding {
+        encoding(self)
+    }
+
+    fn round_trip(&self) -> Result<(), String> {
+        round_trip(self).map(drop)
     }
 }
 
 /// The encoding of a value on the wire and in journals.
-#[cfg(feature = "wire")]
 pub(crate) fn encode(value: &impl serde::Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("plain data in memory always has an encoding")
+    encoding(value).expect(ENCODABLE)
 }
+
+const ENCODABLE: &str = "the search has tested that the value has an encoding";
 
 impl AnyValue {
     /// Forgets the type of a value.
@@ -157,9 +163,17 @@ impl AnyValue {
     }
 
     /// The encoding of the value on the wire.
-    #[cfg(feature = "wire")]
     pub fn encode(&self) -> Vec<u8> {
-        self.0.encode()
+        self.encoding().expect(ENCODABLE)
+    }
+
+    pub(crate) fn encoding(&self) -> Encoding {
+        self.0.encoding()
+    }
+
+    /// Encodes and decodes the value. The error says how it failed to come back equal.
+    pub(crate) fn round_trip(&self) -> Result<(), String> {
+        self.0.round_trip()
     }
 }
 
@@ -199,6 +213,7 @@ impl fmt::Debug for AnyValue {
 }
 
 /// The name of an enum variant and of the variant inside it: `Vote Granted` for `Vote(Granted { .. })`.
+/// Empty for a value without a name, such as a number or a tuple: all those are of one kind.
 pub fn variant(value: &dyn fmt::Debug) -> String {
     let text = format!("{value:?}");
     let mut words = Vec::new();
@@ -213,9 +228,5 @@ pub fn variant(value: &dyn fmt::Debug) -> String {
             break;
         }
     }
-    if words.is_empty() {
-        text
-    } else {
-        words.join(" ")
-    }
+    words.join(" ")
 }

@@ -15,8 +15,9 @@
 //! actor where properties see it, and hashes its timers so that distinct states collide. So an [`AnyWorld`] is a
 //! [`stateright::Model`] of its own, for stateright's checkers and its Explorer.
 
+mod validation;
+
 use std::any::Any;
-use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Deref;
@@ -53,6 +54,27 @@ pub trait Byzantine<M: Machine>: Send + Sync {
     ) -> Vec<(NodeId, M::Message)>;
 }
 
+/// The forger of [`World::byzantine_any_of`].
+struct AnyOf<T> {
+    receivers: NodeSet,
+    messages: Vec<T>,
+}
+
+impl<M: Machine> Byzantine<M> for AnyOf<M::Message> {
+    fn forge(
+        &self,
+        _: NodeId,
+        _: &mut dyn Iterator<Item = Envelope<'_, M::Message>>,
+    ) -> Vec<(NodeId, M::Message)> {
+        let to_one = |to| {
+            self.messages
+                .iter()
+                .map(move |message| (to, message.clone()))
+        };
+        self.receivers.iter().flat_map(to_one).collect()
+    }
+}
+
 type Forge = Arc<dyn Fn(NodeId, &[&AnyEnvelope]) -> Vec<(NodeId, AnyValue)> + Send + Sync>;
 
 /// The faults of a world.
@@ -65,6 +87,17 @@ pub(crate) struct Faults {
     pub(crate) cut_budget: u32,
     pub(crate) byzantine: NodeSet,
     pub(crate) forge: Option<Forge>,
+}
+
+/// The numbers of faults in a world.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FaultBudget {
+    /// The most crashes in one run.
+    pub crashes: u32,
+    /// The most partitions in one run.
+    pub cuts: u32,
+    /// The number of Byzantine nodes.
+    pub byzantine: usize,
 }
 
 /// Whether a message is obsolete at one of its ends.
@@ -131,6 +164,12 @@ pub struct AnyWorld {
     pub(crate) is_recovering: bool,
     /// The [`Specification`](crate::calls::Specification), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
+    /// True for the world of a seeded bug, whose steps and reductions are not tested against the
+    /// [rules](crate::error::Rule). A bug may break them on purpose, say by erasing the disk, and the
+    /// only result that is accepted from such a world is a counterexample, which is replayed.
+    pub(crate) expects_violation: bool,
+    /// The mistakes that the builder noticed. [`AnyWorld::validate`] reports the first.
+    mistakes: Vec<String>,
 }
 
 /// Everything but the memo tables.
@@ -160,6 +199,8 @@ impl Clone for AnyWorld {
             recovery_machines: self.recovery_machines.clone(),
             is_recovering: self.is_recovering,
             specification: self.specification.clone(),
+            expects_violation: self.expects_violation,
+            mistakes: self.mistakes.clone(),
             recovering: OnceLock::new(),
             memo: Memo::default(),
         }
@@ -167,6 +208,9 @@ impl Clone for AnyWorld {
 }
 
 /// Nodes, clients, faults, a ghost and the properties asked of them.
+///
+/// No method of the builder panics. A mistake, such as two properties with one name, is reported
+/// when the world is checked: see [`AnyWorld::validate`].
 pub struct World<M: Machine, G: Ghost<M>> {
     /// In a box, since each of thousands of calls of a builder moves it.
     any: Box<AnyWorld>,
@@ -236,20 +280,12 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Adds a client that makes these calls, each after the one before has returned or was lost in a crash. The
     /// adversary chooses the node of each.
-    ///
-    /// # Panics
-    ///
-    /// If a call id is used twice.
     #[must_use]
     pub fn client(self, calls: impl IntoIterator<Item: Into<M::Call>>) -> Self {
         self.script(None, calls.into_iter().map(Into::into).collect())
     }
 
     /// Adds a client that calls these nodes alone, whatever the contacts of the world are.
-    ///
-    /// # Panics
-    ///
-    /// As [`World::client`].
     #[must_use]
     pub fn client_at(
         self,
@@ -334,6 +370,24 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             world.faults.byzantine = nodes;
             world.faults.forge = Some(Arc::new(forge));
         })
+    }
+
+    /// These nodes are Byzantine, and may send any of these messages to any node at any time.
+    ///
+    /// That is the whole power of a Byzantine node in a protocol without signatures, if `messages`
+    /// are all that there are. Where it matters what the node has seen, use [`World::byzantine`].
+    #[must_use]
+    pub fn byzantine_any_of(
+        self,
+        nodes: impl Into<NodeSet>,
+        messages: impl IntoIterator<Item = M::Message>,
+    ) -> Self {
+        let nodes = nodes.into();
+        let forger = AnyOf {
+            receivers: NodeSet::first(self.len()).difference(nodes),
+            messages: messages.into_iter().collect(),
+        };
+        self.byzantine(nodes, forger)
     }
 
     // Bounds.
@@ -428,27 +482,27 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Fuses invisible steps with what comes of them: the votes that make a quorum are one step with its effect.
     ///
-    /// Messages and events are the same as without. Intermediate states of nodes are not, so only properties of the
-    /// environment remain, and no recovery. A reduction, which rests on a network and Byzantine nodes that forget nothing:
+    /// Messages and events are the same as without. Intermediate states of nodes are not, so a world with a
+    /// recovery, or a property of its nodes, is refused: see [`World::only_observed`]. A reduction, which rests on a network and Byzantine nodes that forget nothing:
     /// [`crate::fusion::obligations`] checks it. stateright's checkers ignore it, and traces show every step.
     #[must_use]
     pub fn fuse_invisible_steps(self) -> Self {
-        self.with(|world| world.fuse(Steps::Fused))
+        self.with(|world| world.steps = Steps::Fused)
     }
 
     /// The same although the network may still be cut, which is unsound: messages that could have arrived before are
     /// lost. It exists for its obligations to refute it.
     #[must_use]
     pub fn fuse_invisible_steps_despite_cuts(self) -> Self {
-        self.with(|world| world.fuse(Steps::FusedDespiteCuts))
+        self.with(|world| world.steps = Steps::FusedDespiteCuts)
     }
 
     /// Expands first a node to which nothing new will ever come: independent steps commute, so one order is enough.
     /// `may_send` says whether a node may ever again send something new to another, whatever happens to it; it may
     /// overestimate, never underestimate.
     ///
-    /// The runs to each final state remain, but not every state on the way, so only properties of the environment
-    /// remain, and they must stay violated once they are. A reduction (persistent sets: Godefroid, LNCS 1032, 1996), whose
+    /// The runs to each final state remain, but not every state on the way, so properties must be [of the
+    /// environment](World::only_observed), and must stay violated once they are. A reduction (persistent sets: Godefroid, LNCS 1032, 1996), whose
     /// obligations [`crate::persistent_sets::obligations`] checks. It excludes [`World::symmetric`]; stateright's checkers ignore it.
     #[must_use]
     pub fn persistent_sets(
@@ -457,7 +511,6 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ) -> Self {
         self.with(|world| {
             world.may_send = Some(Arc::new(move |node, to| may_send(node.typed(), to)));
-            world.properties.retain(Property::is_of_environment);
         })
     }
 
@@ -466,10 +519,6 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///
     /// A reduction, whose obligations [`crate::symmetry::obligations`] checks in every state of the same world without it.
     /// stateright's checkers ignore it.
-    ///
-    /// # Panics
-    ///
-    /// If one of the nodes is in such a set already, or there is no such node.
     #[must_use]
     pub fn symmetric(self, nodes: NodeSet) -> Self {
         self.with(|world| world.declare_symmetric(nodes, Arc::new(Typed::<M>::default())))
@@ -616,17 +665,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Runs recoveries with these machines: for bounds that are settings, or are otherwise not lifted by themselves.
-    ///
-    /// # Panics
-    ///
-    /// If there is not one for each node.
     #[must_use]
     pub fn recovery_machines(self, machines: Vec<M>) -> Self {
-        assert_eq!(
-            machines.len(),
-            self.len(),
-            "a recovery needs one machine for each node"
-        );
         self.with(|world| world.recovery_machines = Some(erase(machines)))
     }
 
@@ -674,13 +714,17 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Keeps these properties alone.
-    ///
-    /// # Panics
-    ///
-    /// If a name is none of a property.
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
         *self.any = self.any.only(names);
+        self
+    }
+
+    /// Keeps only the `always` and `sometimes` properties of the environment, such as those of
+    /// [`World::always_observed`]. Fused steps and persistent sets allow no others.
+    #[must_use]
+    pub fn only_observed(mut self) -> Self {
+        *self.any = self.any.only_observed();
         self
     }
 
@@ -760,6 +804,8 @@ impl AnyWorld {
             recovery_machines: None,
             is_recovering: false,
             specification: None,
+            expects_violation: false,
+            mistakes: Vec::new(),
             recovering: OnceLock::new(),
             memo: Memo::default(),
         };
@@ -780,23 +826,16 @@ impl AnyWorld {
     /// Forgets what was derived from this world, which is about to change.
     fn changing(&mut self) -> &mut Self {
         self.recovering.take();
+        self.memo = Memo::default();
         self
     }
 
     fn add_client(&mut self, contacts: Option<NodeSet>, calls: Vec<AnyValue>) {
         self.scripts.push(calls);
         self.own_contacts.push(contacts);
-        let calls = self.scripts.iter().flatten();
-        let ids: Vec<CallId> = calls.filter_map(|call| self.ghost.call_id(call)).collect();
-        let distinct: BTreeSet<CallId> = ids.iter().copied().collect();
-        assert_eq!(ids.len(), distinct.len(), "two calls share an id");
     }
 
-    fn add_property(&mut self, name: &'static str, kind: Kind, condition: Condition) {
-        assert!(
-            self.properties.iter().all(|property| property.name != name),
-            "two properties are called {name:?}"
-        );
+    pub(crate) fn add_property(&mut self, name: &'static str, kind: Kind, condition: Condition) {
         self.properties.push(Property {
             name,
             kind,
@@ -812,50 +851,6 @@ impl AnyWorld {
     fn set_plan(&mut self, plan: Plan, probes: Vec<AnyValue>) {
         self.probes = probes;
         self.properties.last_mut().expect("a recovery").plan = plan;
-    }
-
-    /// Checks that the world has nodes, and names no others.
-    ///
-    /// # Errors
-    ///
-    /// One sentence that says what to change.
-    pub fn validate(&self) -> Result<(), String> {
-        let (name, all) = (&self.name, NodeSet::first(self.len()));
-        match self.len() {
-            0 => return Err(format!("{name} has no nodes: give it at least one")),
-            65.. => {
-                return Err(format!(
-                    "{name} has more than 64 nodes: give it fewer, best 3 to 5"
-                ));
-            }
-            _ => {}
-        }
-        let check = |who: &str, nodes: NodeSet| {
-            let is_valid = !nodes.is_empty() && nodes.is_subset(all);
-            let mistake = || format!("in {name}, {who} {nodes}: choose from its nodes, {all}");
-            is_valid.then_some(()).ok_or_else(mistake)
-        };
-        for (client, own) in self.own_contacts.iter().enumerate() {
-            check(
-                &format!("client {client} calls"),
-                own.unwrap_or(self.contacts),
-            )?;
-        }
-        if self.faults.crashes > 0 {
-            check("the nodes that crash are", self.faults.can_crash)?;
-        }
-        for Property { name, plan, .. } in &self.properties {
-            if self.len() > 1 && plan.failures.contains(&all) {
-                return Err(format!(
-                    "{name:?} lets all nodes stay down: leave one for the clients"
-                ));
-            }
-            let contacts = plan.probe.iter().map(|probe| &probe.contacts);
-            for nodes in plan.failures.iter().chain(contacts) {
-                check(&format!("{name:?} names"), *nodes)?;
-            }
-        }
-        Ok(())
     }
 
     /// The world in which recoveries run: the same without bounds.
@@ -875,23 +870,7 @@ impl AnyWorld {
         })
     }
 
-    fn fuse(&mut self, steps: Steps) {
-        self.steps = steps;
-        self.properties.retain(Property::is_of_environment);
-    }
-
     fn declare_symmetric(&mut self, nodes: NodeSet, permute: Arc<dyn Permute>) {
-        let known = self.symmetric.iter().flat_map(|kind| kind.iter());
-        let mut known: NodeSet = known.collect();
-        assert!(
-            nodes.iter().all(|node| known.insert(node)),
-            "a node is in one set of symmetric nodes"
-        );
-        let all = NodeSet::first(self.machines.len());
-        assert!(
-            nodes.is_subset(all),
-            "{nodes} are not all nodes of this world"
-        );
         self.symmetric.push(nodes);
         self.permute = Some(permute);
     }
@@ -909,28 +888,14 @@ impl AnyWorld {
             .difference(self.faults.byzantine)
     }
 
+    /// True if some timers [fire only in recoveries](World::fires_only_in_recovery).
+    pub(crate) fn defers_timers(&self) -> bool {
+        self.late.is_some()
+    }
+
     /// True if the timer may fire before a recovery.
     pub(crate) fn may_fire(&self, timer: &AnyValue) -> bool {
         self.late.as_ref().is_none_or(|late| !late(timer))
-    }
-
-    /// Panics if the reductions of this world exclude each other or one of its properties.
-    pub(crate) fn check_reductions(&self) {
-        if self.steps == Steps::Single && self.may_send.is_none() {
-            return;
-        }
-        assert!(
-            self.properties.iter().all(Property::is_of_environment),
-            "with fused steps or persistent sets, properties are of the environment"
-        );
-        assert!(
-            self.boundary.is_none(),
-            "with fused steps or persistent sets, a world has no boundary"
-        );
-        assert!(
-            self.may_send.is_none() || self.symmetric.is_empty(),
-            "persistent sets and symmetry exclude each other"
-        );
     }
 
     /// The same world without persistent sets.
@@ -961,11 +926,12 @@ impl AnyWorld {
         self
     }
 
-    /// The same world with invisible steps fused: see [`World::fuse_invisible_steps`].
+    /// The same world with [invisible steps fused](World::fuse_invisible_steps), and with
+    /// [only the properties](World::only_observed) that allow this.
     #[must_use]
     pub fn fused(mut self) -> Self {
-        self.fuse(Steps::Fused);
-        self
+        self.steps = Steps::Fused;
+        self.only_observed()
     }
 
     /// Computes every step anew, so that no result rests on a content hash. Slow: for brute-force checks.
@@ -976,23 +942,40 @@ impl AnyWorld {
     }
 
     /// Keeps these properties alone: see [`World::only`].
-    ///
-    /// # Panics
-    ///
-    /// If a name is none of a property.
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
-        for name in names {
-            assert!(
-                self.properties
-                    .iter()
-                    .any(|property| property.name == *name),
-                "no property of this world is called {name:?}"
-            );
+        let known: Vec<&str> = self.properties.iter().map(|it| it.name).collect();
+        for name in names.iter().filter(|name| !known.contains(name)) {
+            let mistake = format!("no property is called {name:?}: choose from {known:?}");
+            self.mistakes.push(mistake);
         }
         self.properties
             .retain(|property| names.contains(&property.name));
         self
+    }
+
+    /// Keeps only the properties of the environment: see [`World::only_observed`].
+    #[must_use]
+    pub fn only_observed(mut self) -> Self {
+        self.properties.retain(Property::is_of_environment);
+        self
+    }
+
+    /// Keeps only the `always` and `sometimes` properties.
+    #[must_use]
+    pub fn without_progress(mut self) -> Self {
+        (self.properties)
+            .retain(|property| matches!(property.kind, Kind::Always | Kind::Sometimes));
+        self
+    }
+
+    /// The faults that the adversary may cause, besides those of the network.
+    pub fn fault_budget(&self) -> FaultBudget {
+        FaultBudget {
+            crashes: self.faults.crashes,
+            cuts: self.faults.cut_budget,
+            byzantine: self.faults.byzantine.len(),
+        }
     }
 
     /// True if invisible steps are fused.
@@ -1057,7 +1040,6 @@ impl AnyWorld {
     }
 
     /// The machine of a node, for a process that replays a trace.
-    #[cfg(feature = "wire")]
     pub fn encoded_machine(&self, node: usize) -> Option<Arc<dyn crate::encoded::EncodedMachine>> {
         self.machines
             .get(node)

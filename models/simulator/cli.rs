@@ -350,7 +350,7 @@ fn replay_trace(registry: &[check::Protocol], trace: &Path) -> Result<(), String
         check::Expected::Unpinned => "the property".into(),
         check::Expected::Violates { property, .. } => format!("{property:?}"),
     };
-    let script = check.script().ok_or_else(none)?;
+    let script = check.script()?.ok_or_else(none)?;
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
     let command = |arguments: &NodeArguments| {
         let mut command = std::process::Command::new(&program);

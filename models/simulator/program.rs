@@ -31,7 +31,11 @@ pub trait Main: Sized {
 impl<P: Protocol> Main for WorldOf<P> {
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
         runtime::begin(quorate_checker::cli::program());
-        let workload = match self.validate().and_then(|()| workload(&self)) {
+        let workload = match self
+            .validate()
+            .map_err(String::from)
+            .and_then(|()| workload(&self))
+        {
             Ok(workload) => workload,
             Err(mistake) => return runtime::fail(runtime::INVALID, &mistake),
         };
@@ -65,12 +69,6 @@ fn workload<P: Protocol>(world: &WorldOf<P>) -> Result<Workload, String> {
         let calls =
             calls.map_err(|why| format!("a call is no JSON ({why}): use a list of pairs"))?;
         scripts.push((contacts, calls));
-    }
-    if scripts.is_empty() {
-        return Err(format!(
-            "{} has no calls: add some with `.client([..])`",
-            world.name()
-        ));
     }
     let failures = world
         .properties()
@@ -153,6 +151,8 @@ pub fn main(checks: &[check::Protocol]) -> ExitCode {
     let program = quorate_checker::cli::program();
     runtime::begin(program);
     let workload = Workload::of(registry::Protocol::default());
+    let has_no_calls = workload.is_some_and(|it| it.scripts.is_empty());
+    let workload = workload.filter(|_| !has_no_calls);
     let call = format!(
         "'{}' --config try/n0.toml",
         workload.map_or("null", |it| it.call(0, 0))
@@ -186,6 +186,13 @@ pub fn main(checks: &[check::Protocol]) -> ExitCode {
         .is_some_and(Command::has_subcommand)
     {
         return quorate_checker::cli::execute(checks, &matches);
+    }
+    if let (true, Some(name @ ("simulate-cluster" | "nemesis"))) =
+        (has_no_calls, matches.subcommand_name())
+    {
+        let mistake =
+            format!("`{name}` judges the replies to calls: add some with `.client([..])`");
+        return runtime::fail(runtime::INVALID, &mistake);
     }
     match Command::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         Command::Member(command) => command.run(),

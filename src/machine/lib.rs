@@ -86,7 +86,9 @@ impl<T> Value for T where
 /// State that survives a crash. The default is the empty disk, which the first boot finds.
 ///
 /// Law: for any two values `old` and `new` that one execution reaches in this order, applying
-/// `new.changes_since(&old)` to `old`, in order, gives `new`. A property test checks it for every machine.
+/// `new.changes_since(&old)` to `old`, in order, gives `new`. So does applying
+/// `new.changes_since(&Self::default())` to the empty disk, which is how a journal is compacted.
+/// The checker tests both for every step that it searches.
 #[diagnostic::on_unimplemented(
     message = "declare `{Self}` inside `state! {{ .. }}` with `#[derive(Default)]`, or implement `Durable` for it"
 )]

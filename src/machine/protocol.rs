@@ -37,7 +37,8 @@ pub trait Protocol: Data {
         let _ = node;
     }
 
-    /// Handles a call. This node owes it one [`Node::reply`] or [`Node::refuse`], now or later, unless it crashes.
+    /// Handles a call. This node owes it one [`Node::reply`], [`Node::refuse`] or [`Node::give_up`],
+    /// now or later, unless the node crashes.
     /// `id` is unique among the calls of all nodes and restarts; only a refused call may come again with its id.
     /// The order of ids means nothing.
     fn on_call(&self, node: &mut Node<Self>, id: CallId, call: Self::Call);
@@ -100,6 +101,15 @@ impl<P: Protocol> Node<P> {
         self.out.emit(Numbered(id, Answer::Refused));
     }
 
+    /// Tells the client of a call that its outcome is unknown: the call may have taken effect, may
+    /// take effect later, or never. Use it after a timeout, when a refusal would be a lie.
+    ///
+    /// The checker counts the call as returned, so a protocol that always gives up after some fault
+    /// does not violate "every call returns".
+    pub fn give_up(&mut self, id: CallId) {
+        self.out.emit(Numbered(id, Answer::Unknown));
+    }
+
     /// Sets a timer, which fires once. If it is set already, its delay starts anew.
     pub fn set_timer(&mut self, timer: P::Timer) {
         self.out.set_timer(timer);
@@ -135,6 +145,8 @@ pub enum Answer<R> {
     Reply(R),
     /// The call has no effect.
     Refused,
+    /// The call may have taken effect, may take effect later, or never.
+    Unknown,
 }
 
 /// A node of a [`Protocol`] as a [`Machine`], which the checker and the runtime take.

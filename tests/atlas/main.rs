@@ -1,5 +1,7 @@
 //! The JSON of the checker against its schema, and the atlas that is made of it.
 
+mod commands;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -215,23 +217,48 @@ fn pages_step_search_and_fit_a_phone_in_a_browser() {
         format!("<script>{}</script>{frames}", include_str!("reader.js")),
     )
     .unwrap();
+    let Some(output) = browse(&page.to_string_lossy()) else {
+        return;
+    };
+    let log = String::from_utf8(output.stderr).unwrap();
+    let console: Vec<_> = log
+        .lines()
+        .filter(|line| line.contains(":CONSOLE") && line.contains("file://"))
+        .collect();
+    assert!(
+        matches!(console[..], [only] if only.contains("\"passed\"")),
+        "{console:#?}"
+    );
+}
+
+/// Opens a page in a headless browser. Its output is the document, and its errors are the console.
+/// Nothing if there is no browser, and `CHROMIUM` names none.
+fn browse(page: &str) -> Option<Output> {
+    let profile = tempfile::tempdir().unwrap();
     let named = std::env::var("CHROMIUM");
     let mut browser = Command::new(named.as_deref().unwrap_or("chromium"));
-    browser.args("--headless --disable-gpu --no-first-run --disable-background-networking --disable-component-update --allow-file-access-from-files --enable-logging=stderr --dump-dom".split(' '));
-    browser.args((page.metadata().unwrap().uid() == 0).then_some("--no-sandbox"));
-    browser.arg(format!("--user-data-dir={}", folder.path().display()));
-    match browser.arg(&page).output() {
-        Err(error) if named.is_err() => eprintln!("the pages are not tested: chromium: {error}"),
-        output => {
-            let log = String::from_utf8(output.unwrap().stderr).unwrap();
-            let console: Vec<_> = log
-                .lines()
-                .filter(|line| line.contains(":CONSOLE") && line.contains("file://"))
-                .collect();
-            assert!(
-                matches!(console[..], [only] if only.contains("\"passed\"")),
-                "{console:#?}"
-            );
+    browser.args([
+        "--headless",
+        "--disable-gpu",
+        "--no-first-run",
+        "--disable-background-networking",
+        "--disable-component-update",
+        "--allow-file-access-from-files",
+        "--enable-logging=stderr",
+        "--dump-dom",
+    ]);
+    // The Explorer fetches its states after the page has loaded.
+    browser.args(
+        page.starts_with("http")
+            .then_some("--virtual-time-budget=4000"),
+    );
+    browser.args((profile.path().metadata().unwrap().uid() == 0).then_some("--no-sandbox"));
+    browser.arg(format!("--user-data-dir={}", profile.path().display()));
+    match browser.arg(page).output() {
+        Err(error) if named.is_err() => {
+            eprintln!("the pages are not tested: chromium: {error}");
+            None
         }
+        output => Some(output.unwrap()),
     }
 }

@@ -8,12 +8,12 @@ use std::process::{Child, Command, Stdio};
 
 use proptest::prelude::*;
 use quorate_checker::brute_force::{Counts, count};
-use quorate_checker::check::{Count, Settings};
-use quorate_checker::checked::Checked;
+use quorate_checker::check::{Count, Engine, Settings};
 use quorate_checker::engine::{
-    Options, Outcome, Processes, Progress, Stop, Workers, example, ignore_progress, search,
-    search_with,
+    Options, Outcome, Processes, Progress, Stop, Verdict, Workers, example, ignore_progress,
+    search, search_with,
 };
+use quorate_checker::error::CheckError;
 use quorate_checker::property::Kind;
 use quorate_checker::reference::Reference;
 use quorate_checker::trace::replay;
@@ -235,13 +235,15 @@ fn if_a_process_is_lost_the_other_ends_without_a_verdict() {
     let printed = String::from_utf8_lossy(&left.stdout);
     let error = String::from_utf8_lossy(&left.stderr);
     assert!(
-        printed.contains("verdict: Err(\"another process is lost"),
+        printed.contains("verdict: Err(Search(\"another process is lost"),
         "{printed}{error}"
     );
 }
 
 #[test]
 fn stateright_gives_the_same_verdicts() {
+    let mut on_two_threads = Settings::default();
+    on_two_threads.workers.threads = 2;
     let protocol = register::protocol();
     for name in [
         "two-replicas",
@@ -250,7 +252,9 @@ fn stateright_gives_the_same_verdicts() {
         "no-retries",
     ] {
         let check = protocol.check(name).expect("a check of the register");
-        let theirs = check.run_by_stateright(protocol.name);
+        let theirs = check.run_by_stateright(protocol.name, &on_two_threads, &mut ignore_progress);
+        let theirs = theirs.expect("the world is valid");
+        assert_eq!(theirs.engine, Engine::Stateright);
         let ours = check.run(protocol.name, &Settings::default(), &mut ignore_progress);
         let ours = ours.expect("no other process is needed");
         assert_eq!(theirs.mismatch, None, "{name}");
@@ -362,7 +366,7 @@ fn resume(
         memory: Some(10_000),
         ..Options::default()
     };
-    search_with(world, options, &workers, &mut ignore_progress)
+    search_with(world, options, &workers, &mut ignore_progress).map_err(String::from)
 }
 
 #[test]
@@ -429,14 +433,12 @@ fn a_property_that_panics_ends_all_workers() {
         threads: 3,
         ..Workers::default()
     };
-    let searching = std::thread::spawn(move || {
-        search_with(&world, Options::default(), &workers, &mut ignore_progress).is_ok()
-    });
-    assert!(searching.join().is_err());
+    let outcome = search_with(&world, Options::default(), &workers, &mut ignore_progress);
+    assert!(matches!(outcome, Err(CheckError::Panicked { .. })));
 }
 
 #[test]
-fn the_engine_is_a_checker_of_stateright_with_shortest_discoveries() {
+fn the_engine_has_the_counts_of_stateright_and_shortest_examples() {
     let world = || {
         two_phase(3).sometimes("all commit", |state| {
             let stages = state.running().map(|(_, node)| &node.volatile);
@@ -444,24 +446,16 @@ fn the_engine_is_a_checker_of_stateright_with_shortest_discoveries() {
         })
     };
     let theirs = Reference::new(world()).checker().spawn_bfs().join();
-    let ours = Checked::new(world(), Options::default()).join();
-    assert!(ours.is_done());
-    ours.assert_properties();
-    assert_eq!(ours.unique_state_count(), theirs.unique_state_count());
-    assert_eq!(ours.state_count(), theirs.state_count());
-    assert_eq!(ours.max_depth(), theirs.max_depth());
-    let path = ours.discovery("all commit").expect("all may commit");
+    let ours = search(&world(), Options::default(), &mut ignore_progress);
+    assert_eq!(ours.verdict, Verdict::Exhausted);
+    assert_eq!(ours.unique, theirs.unique_state_count());
+    assert_eq!(ours.generated, theirs.state_count());
+    assert_eq!(ours.depth, theirs.max_depth());
+    let path = example(&world(), "all commit").expect("all may commit");
     // Three prepare, the manager receives three messages and decides, three receive the decision.
-    assert_eq!(path.clone().into_actions().len(), 10);
+    assert_eq!(path.len(), 10);
     let their_path = theirs.discovery("all commit").expect("all may commit");
-    assert!(path.into_actions().len() <= their_path.into_actions().len());
-
-    let few = Options {
-        states_max: Some(100),
-        ..Options::default()
-    };
-    let stopped = Checked::new(world(), few);
-    assert!(!stopped.is_done(), "a search that was stopped is not done");
+    assert!(path.len() <= their_path.into_actions().len());
 }
 
 /// The new call of a recovery causes messages without end, which a call at the next contact may or may not stop.

@@ -6,6 +6,7 @@ mod collections;
 mod engine;
 mod histories;
 mod liveness;
+mod mistakes;
 mod own_protocol;
 mod random_walk;
 mod random_worlds;

@@ -1,11 +1,11 @@
 //! Worlds of a `Protocol`: the default properties can fail, and mistakes are explained.
 
 use quorate_checker::calls::{RETURNS_ONCE, TOLERATES};
-use quorate_checker::check::{Report, Settings};
+use quorate_checker::check::{Engine, Report, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::growth::growing_fields;
 use quorate_checker::prelude::*;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::world::{AnyWorld, Disk};
 
 state! {
     /// A node asks n0, every 100 ms, which is ready 2 s after its start.
@@ -95,7 +95,9 @@ fn check(world: impl Into<AnyWorld>) -> Result<Report, String> {
     let check = Check::unpinned(move || world.clone());
     let report = check.run("echo", &Settings::default(), &mut ignore_progress)?;
     if report.refuted.is_none() || report.trace.is_some() {
-        assert_eq!(check.run_by_stateright("echo").refuted, report.refuted);
+        let theirs = check.run_by_stateright("echo", &Settings::default(), &mut ignore_progress)?;
+        assert_eq!(theirs.engine, Engine::Stateright);
+        assert_eq!(theirs.mismatch, report.mismatch);
     }
     Ok(report)
 }
@@ -179,11 +181,205 @@ fn a_mistake_in_a_world_gets_one_sentence() {
         (of(2).crashes(0..3, 1), "choose from its nodes"),
         (of(2).tolerates(0..3, 1), "choose from its nodes"),
         (of(2).tolerates(0..2, 2), "leave one"),
-        (of(2), "never happens: add"),
+        (
+            of(2).linearizable(|(): &mut (), ()| 0),
+            "never happens: add",
+        ),
+        (
+            of(2).timers_fire_if(|_, _| false),
+            "ever changes a state: add a client",
+        ),
+        (of(2).disk(Disk::Lying), "only in a crash: add"),
+        (of(2).cuts(Cut::all(0), 1), "the list of cuts is empty"),
+        (of(2).cuts(Cut::all(64), 1), "the list of cuts is empty"),
+        (of(2).cuts(vec![Cut::Isolate(NodeId(2))], 1), "cuts no link"),
+        (of(2).always(RETURNS, |_| true), "two properties are called"),
+        (
+            of(2).only(&["liveness"]),
+            "no property is called \"liveness\"",
+        ),
+        (of(2).recovery_machines(Vec::new()), "one for each node"),
+        (of(2).begins_after(&["n7 crashes"]), "0 actions begin with"),
+        (
+            of(2).assuming("pigs fly", |_| false),
+            "false from the start",
+        ),
+        (of(2).symmetric(NodeSet::first(3)), "choose from its nodes"),
+        (
+            of(2)
+                .symmetric(NodeSet::first(2))
+                .symmetric(NodeSet::first(2)),
+            "declare each node once",
+        ),
+        (
+            world(Echo::Correct).symmetric(NodeSet::first(2)),
+            "client 0 calls only {n1}",
+        ),
+        (
+            of(2)
+                .cuts(vec![Cut::Mute(NodeId(0).into())], 1)
+                .symmetric(NodeSet::first(2)),
+            "is not listed with the two swapped",
+        ),
+        (
+            (0..64).fold(of(2), |world, n| {
+                world.always(n.to_string().leak(), |_| true)
+            }),
+            "keep at most 64",
+        ),
     ] {
         let said = check(world)
             .map_or_else(Some, |report| report.mismatch)
             .unwrap();
         assert!(said.contains(sentence), "{said}");
     }
+}
+
+#[test]
+fn a_search_that_keeps_going_names_every_property_that_fails() {
+    let check = Check::unpinned(|| {
+        world(Echo::RepliesTwice)
+            .always("n0 is never ready", |world| {
+                !world
+                    .running()
+                    .any(|(id, node)| id.0 == 0 && node.volatile.is_ready)
+            })
+            .sometimes("a retry is counted", |world| {
+                world.running().any(|(_, node)| node.volatile.retries > 0)
+            })
+    });
+    let run = |keeps_going| {
+        let settings = Settings {
+            keeps_going,
+            ..Settings::default()
+        };
+        check.run("echo", &settings, &mut ignore_progress).unwrap()
+    };
+    assert_eq!(run(false).violated, ["n0 is never ready"]);
+    assert!(run(false).unreached.is_empty());
+    assert_eq!(run(true).violated, ["n0 is never ready", RETURNS_ONCE]);
+    assert_eq!(run(true).unreached, ["a retry is counted"]);
+    let trace = check.trace_to("echo", RETURNS_ONCE).unwrap().unwrap();
+    assert_eq!(trace.text.matches("n1 emits Reply(0) [call 1]").count(), 2);
+}
+
+#[test]
+fn a_seeded_bug_needs_no_number_of_steps() {
+    let run = |check: Check| check.run("echo", &Settings::default(), &mut ignore_progress);
+    let violates = |property, echo| run(Check::violates(property, None, move || world(echo)));
+    let caught = violates(RETURNS_ONCE, Echo::RepliesTwice).unwrap();
+    assert_eq!(caught.mismatch, None);
+    assert_eq!(caught.counterexample.unwrap().steps(), 5);
+    let missed = violates(RETURNS_ONCE, Echo::Correct).unwrap();
+    assert!(missed.mismatch.unwrap().contains("which holds"));
+    let misspelled = violates("returns once", Echo::RepliesTwice).unwrap_err();
+    assert!(
+        misspelled.to_string().contains(RETURNS_ONCE),
+        "{misspelled}"
+    );
+}
+
+#[test]
+fn a_world_that_holds_has_traces_to_its_replies_and_to_each_sometimes() {
+    let check = Check::unpinned(|| world(Echo::RefusesAtFirst));
+    // The shortest run in which both calls end has two refusals, and would convince nobody.
+    let run = check.trace("echo").unwrap().unwrap().text;
+    assert!(run.contains("\"all calls return\" is reached"), "{run}");
+    assert!(
+        run.contains("Reply(0) [call 2]") && !run.contains("Refused"),
+        "{run}"
+    );
+    let example = check.trace_to("echo", "() [call 1] gets a reply").unwrap();
+    assert_eq!(example.unwrap().data.steps(), 5);
+    assert!(check.trace_to("echo", RETURNS_ONCE).unwrap().is_none());
+}
+
+#[test]
+fn a_world_without_calls_is_checked_and_has_a_trace() {
+    let quiet = || World::of("echo", 2, Echo::Correct);
+    assert_eq!(check(quiet()).unwrap().mismatch, None);
+    let run = Check::unpinned(quiet).trace("echo").unwrap().unwrap();
+    assert_eq!(run.text.matches("timer fires: Ready").count(), 2);
+}
+
+#[test]
+fn messages_without_a_name_are_one_kind_of_action() {
+    let coverage = check(world(Echo::Correct)).unwrap().coverage;
+    let kinds: Vec<&str> = coverage.iter().map(|count| count.kind.as_str()).collect();
+    assert_eq!(
+        kinds,
+        [
+            "call",
+            "crash",
+            "deliver",
+            "fire Ready",
+            "fire Retry",
+            "restart"
+        ]
+    );
+}
+
+#[test]
+fn stateright_does_not_call_a_bounded_world_exhausted() {
+    let bounded = world(Echo::CountsRetries)
+        .within(|world| world.running().all(|(_, node)| node.volatile.retries < 2));
+    assert_eq!(check(bounded).unwrap().verdict, "BOUNDED");
+}
+
+state! {
+    /// A counter at n0, to which n1 forwards an increment once. After a timeout, n1 gives the call
+    /// up or, wrongly, refuses it.
+    struct Forwarder { gives_up: bool }
+    enum Forwarded { Increment(CallId), Count(CallId, usize) }
+}
+
+impl Protocol for Forwarder {
+    type Call = ();
+    type Reply = usize;
+    type Message = Forwarded;
+    type Timer = CallId;
+    type Disk = Vec<CallId>;
+    type Memory = BTreeSet<CallId>;
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        node.memory.insert(id);
+        node.send(NodeId(0), Forwarded::Increment(id));
+        node.set_timer(id);
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Forwarded) {
+        match message {
+            Forwarded::Increment(id) if !node.disk.contains(&id) => {
+                node.disk.push(id);
+                node.send(from, Forwarded::Count(id, node.disk.len()));
+            }
+            Forwarded::Count(id, count) if node.memory.remove(&id) => node.reply(id, count),
+            Forwarded::Increment(_) | Forwarded::Count(..) => {}
+        }
+    }
+
+    fn on_timer(&self, node: &mut Node<Self>, id: CallId) {
+        match (node.memory.remove(&id), self.gives_up) {
+            (true, true) => node.give_up(id),
+            (true, false) => node.refuse(id),
+            (false, _) => {}
+        }
+    }
+}
+
+#[test]
+fn a_call_whose_outcome_is_unknown_may_take_effect_later_and_a_refused_one_may_not() {
+    let refuted = |gives_up| {
+        let world = World::of("forwarder", 2, Forwarder { gives_up })
+            .client_at(NodeId(1), [(), ()])
+            .linearizable(|count: &mut usize, ()| {
+                *count += 1;
+                *count
+            });
+        check(world.only(&[LINEARIZABLE, RETURNS_ONCE]))
+            .unwrap()
+            .refuted
+    };
+    assert_eq!(refuted(true), None);
+    assert_eq!(refuted(false), Some(LINEARIZABLE));
 }

@@ -116,7 +116,8 @@ impl Machine for RandomMachine {
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        self.draw("holds", state, 0, 200) != 0
+        // A violation at the first boot would end the world before anything happens.
+        state.volatile == Memory::default() || self.draw("holds", state, 0, 200) != 0
     }
 }
 

@@ -237,10 +237,17 @@ fn every_reduction_of_paxos_is_sound() {
 
 #[test]
 fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
-    let audit = |states, make: fn() -> PaxosWorld| Check::unpinned(make).audit(states);
+    let audit = |states, make: fn() -> PaxosWorld| {
+        let premises = Check::unpinned(make).audit(states);
+        premises.map(|all| all.join("; ")).map_err(String::from)
+    };
     let sound = || with_symmetry(relevant(Proposers::Correct));
     assert!(audit(3_646, sound).unwrap().contains("in every state"));
-    assert!(audit(3_645, sound).unwrap().contains("in the first states"));
+    assert!(
+        audit(3_645, sound)
+            .unwrap()
+            .contains("dropped (audited on samples)")
+    );
     let unlike = || paxos(2, 3, Proposers::Correct).symmetric(NodeSet::first(5));
     assert!(audit(1_000, unlike).is_err());
     let at_boot = || paxos(2, 3, Proposers::Correct).drop_obsolete(|_, _| true, |_, _| true);

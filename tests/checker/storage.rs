@@ -81,6 +81,7 @@ fn variants_have_the_names_of_their_debug_output() {
     assert_eq!(variant(&Outer::Inner(inner())), "Inner Deep");
     assert_eq!(variant(&Outer::Number(3)), "Number");
     assert_eq!(variant(&Outer::Named { inner: inner() }), "Named");
-    assert_eq!(variant(&()), "()");
-    assert_eq!(variant(&7_u8), "7");
+    assert_eq!(variant(&()), "");
+    assert_eq!(variant(&7_u8), "");
+    assert_eq!(variant(&(Outer::Plain, 7)), "");
 }

@@ -210,7 +210,7 @@ fn doc_comments_begin_with_a_noun_or_a_verb() {
     });
 }
 
-/// Words that once stood for terms of the field. Only the hidden aliases of commands keep them.
+/// Words that once stood for terms of the field.
 const RETIRED: &str =
     "flawed sabotage story exhibit traitor liar treason slander heir reign theatre calm";
 
@@ -224,7 +224,7 @@ fn retired_words_stay_out() {
                 .split(' ')
                 .any(|old| old == word.trim_end_matches('s'))
         };
-        !line.contains("alias") && !line.contains(RETIRED) && words.any(is_retired)
+        !line.contains(RETIRED) && words.any(is_retired)
     });
 }
 

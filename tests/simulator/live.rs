@@ -33,7 +33,10 @@ fn processes_replay_traces() {
 fn a_process_that_differs_from_the_trace_is_found() {
     let registry = quorate_models::registry();
     let register = find(&registry, "register").unwrap();
-    let script = find_check(register, "no-write-back").unwrap().script();
+    let script = find_check(register, "no-write-back")
+        .unwrap()
+        .script()
+        .unwrap();
     let command = |arguments: &NodeArguments| {
         let mut command = Command::new(SIMULATOR);
         command

@@ -16,7 +16,7 @@ use super::space::{Forgeries, Origin, Space};
 use super::state_vectors::StateVectors;
 use super::successors::Successors;
 use crate::random_walk::WALK;
-use crate::state::WorldState;
+use crate::state::{AnyEnvelope, WorldState};
 use crate::value::Shared;
 use crate::world::AnyWorld;
 
@@ -254,7 +254,10 @@ impl Space<'_> {
             network: Shared::new(network.cloned().collect()),
             environment: interner.environment_content(environment).clone(),
         };
-        let envelope = interner.envelope_content(envelope);
-        format!("after messages were dropped, {envelope:?} {fault} in\n{state:?}")
+        let AnyEnvelope { to, from, message } = &**interner.envelope_content(envelope);
+        format!(
+            "after messages were dropped as obsolete, {message:?} from {from} to {to} {fault} in \
+             this state:\n{state:?}"
+        )
     }
 }

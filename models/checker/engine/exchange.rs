@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::level::{Chunk, Level};
 use super::numbers::{ENVELOPE, ENVIRONMENT, Fingerprint, Input, KINDS, NODE, NONE, short};
 use super::space::{Origin, Space, each_part};
+use crate::error::Rule;
 
 /// States, the definitions of the numbers that are new to the receiver, and the sum of their fingerprints.
 #[derive(Clone, Serialize, Deserialize)]
@@ -313,7 +314,13 @@ impl Decoder {
             }
             (rest == 0).then_some(()).ok_or(Mismatch)
         };
-        unpack().map_err(|Mismatch| "a step had two different results: machines must be pure, and all processes of one build".into())
+        unpack().map_err(|Mismatch| {
+            let advice = Rule::Deterministic.advice();
+            format!(
+                "a step had different results at two workers: it is not deterministic, or the \
+                 processes are not of one build.\n{advice}"
+            )
+        })
     }
 }
 

@@ -11,7 +11,11 @@ use super::interned::Interned;
 
 use super::numbers::{ActionId, ENVELOPE, Input, NODE, NONE};
 use crate::action::{Action, Cut};
-use crate::node::{AnyNode, NodeInput, Status};
+use crate::error::Rule;
+use crate::guard::raise;
+use crate::input::NodeInput;
+use crate::inspector::Inspector;
+use crate::node::{AnyNode, Detail, Status};
 use crate::permutation::Permutation;
 use crate::property::{Condition, Kind, Pairs, Property, Scope};
 use crate::recovery;
@@ -55,6 +59,8 @@ struct Observation {
 /// The content of all numbers of one search.
 pub(super) struct Interner<'w> {
     pub(super) world: &'w AnyWorld,
+    /// Tests the steps, if a verdict will rest on them.
+    pub(super) inspector: Option<Inspector<'w>>,
     nodes: Interned<Placed>,
     envelopes: Interned<Sent>,
     /// Messages in the order of their content, and the index there of each.
@@ -77,6 +83,7 @@ impl<'w> Interner<'w> {
     pub(super) fn new(world: &'w AnyWorld) -> Self {
         Self {
             world,
+            inspector: None,
             nodes: Interned::default(),
             envelopes: Interned::default(),
             ranked: Vec::new(),
@@ -151,6 +158,9 @@ impl<'w> Interner<'w> {
     }
 
     fn number_environment(&mut self, environment: Environment) -> u32 {
+        if let Some(inspector) = &mut self.inspector {
+            inspector.inspect_ghost(&environment.ghost);
+        }
         let fingerprint = placed(fingerprint_of(&environment), ENVIRONMENTS);
         self.environments.put(fingerprint, environment)
     }
@@ -205,7 +215,7 @@ impl<'w> Interner<'w> {
     }
 
     /// A call by its number: the scripts are numbered one after the other, then the probes.
-    fn call(&self, call: u32) -> &AnyValue {
+    fn call(&self, call: u32) -> &'w AnyValue {
         let mut calls = self
             .world
             .scripts
@@ -251,7 +261,9 @@ impl<'w> Interner<'w> {
 
     /// The fixed facts of the world.
     pub(super) fn rules(&self) -> Rules {
-        self.world.check_reductions();
+        if let Err(error) = self.world.validate_reductions() {
+            raise(error);
+        }
         let AnyWorld { faults, .. } = self.world;
         let node_count = self.world.len();
         let scripts = self.world.scripts.iter();
@@ -364,8 +376,12 @@ impl<'w> Interner<'w> {
                 });
             }
         };
-        let disk = self.world.faults.disk;
-        let effect = self.world.machines[place].step(disk, me, content, &input)?;
+        let effect = if let Some(inspector) = &mut self.inspector {
+            inspector.step(me, content, &input)?
+        } else {
+            let disk = self.world.faults.disk;
+            self.world.machines[place].step(disk, me, content, &input, Detail::Quick)?
+        };
         let after = self.number_node(place, &effect.after);
         let sent = effect.sent.into_iter();
         let sent = sent
@@ -493,11 +509,13 @@ impl<'w> Interner<'w> {
         let seen: Vec<&AnyEnvelope> = received
             .map(|envelope| &*self.envelopes.get(*envelope).content)
             .collect();
-        let forged = self
-            .world
-            .forge(NodeId(byzantine as u64), &seen)
-            .into_iter();
+        let id = NodeId(byzantine as u64);
+        let forged = match &mut self.inspector {
+            Some(inspector) => inspector.forge(id, &seen),
+            None => self.world.forge(id, &seen),
+        };
         forged
+            .into_iter()
             .filter_map(|envelope| self.number_envelope(envelope))
             .collect()
     }
@@ -647,7 +665,7 @@ impl<'w> Interner<'w> {
             let at = path[self.path.0.len()];
             let action = self.world.actions(&self.path.1).swap_remove(at);
             let next = self.world.apply(&self.path.1, &action);
-            self.path.1 = next.expect("the path can be replayed");
+            self.path.1 = next.unwrap_or_else(|| not_replayable(self.world));
             self.path.0.push(at);
         }
         let mut offers = Vec::new();
@@ -661,7 +679,7 @@ impl<'w> Interner<'w> {
 
     /// The name of an input, for the coverage. A timer is given by its number.
     pub(super) fn name(&self, input: Input) -> String {
-        let named = |kind: &str, value: &AnyValue| format!("{kind} {}", variant(value));
+        let named = |kind: &str, value: &AnyValue| kind_of(kind, value);
         match input {
             Input::Message(envelope) => {
                 named("deliver", &self.envelopes.get(envelope).content.message)
@@ -677,10 +695,28 @@ impl<'w> Interner<'w> {
     /// The names of all calls, for the coverage.
     pub(super) fn calls(&self) -> Vec<String> {
         let calls = self.world.scripts.iter().flatten();
-        calls
-            .map(|call| format!("call {}", variant(call)))
-            .collect()
+        calls.map(|call| kind_of("call", call)).collect()
     }
+}
+
+/// The kind of an action in the coverage, such as `deliver Vote`, or `deliver` alone for a tuple.
+fn kind_of(verb: &str, value: &AnyValue) -> String {
+    format!("{verb} {}", variant(value)).trim_end().to_owned()
+}
+
+/// Ends a search whose path to a state does not lead there a second time.
+pub(super) fn not_replayable(world: &AnyWorld) -> ! {
+    let evidence = "a path that the search found leads elsewhere when it is taken again";
+    if world.is_symmetric() {
+        raise(Rule::Symmetric.broken(format!(
+            "{evidence}: some nodes are not symmetric, or a step is not deterministic. \
+             The command `audit` tests more steps."
+        )));
+    }
+    raise(Rule::Deterministic.broken(format!(
+        "{evidence}: a step or a property is not deterministic. \
+         The command `audit` tests more steps."
+    )))
 }
 
 /// The content hash of an environment: that of a state without nodes and messages.

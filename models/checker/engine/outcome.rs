@@ -38,6 +38,10 @@ pub struct Options {
     pub memory: Option<usize>,
     /// Report the violated property and the number of steps, but no trace.
     pub without_trace: bool,
+    /// The number of distinct steps, counted from the first, that each worker computes again to
+    /// test [determinism](crate::error::Rule::Deterministic) and symmetry. One in 1,024 of the later
+    /// steps is tested whatever this number is. A test costs as much as 20 to 100 steps.
+    pub samples: usize,
 }
 
 /// The progress of a search.
@@ -55,7 +59,7 @@ pub struct Progress {
 }
 
 /// Learns how far a search is, and may stop it.
-pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + 'a;
+pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + Send + 'a;
 
 /// The result of a search.
 #[derive(Debug)]
@@ -116,6 +120,24 @@ pub enum Verdict {
         /// Name of the property.
         property: &'static str,
     },
+}
+
+impl Verdict {
+    /// The verdict of a search that found a `violated` property and left a `sometimes` property
+    /// `unreached`, if it did either.
+    pub(crate) fn new(
+        violated: Option<&'static str>,
+        unreached: Option<&'static str>,
+        cut_off: usize,
+        waiting: usize,
+    ) -> Self {
+        match (violated, unreached, cut_off, waiting) {
+            // An incomplete search cannot refute a `sometimes`.
+            (Some(property), ..) | (None, Some(property), 0, 0) => Self::Refuted { property },
+            (None, None, 0, 0) => Self::Exhausted,
+            (None, ..) => Self::Bounded { cut_off, waiting },
+        }
+    }
 }
 
 impl fmt::Display for Verdict {
@@ -201,14 +223,8 @@ impl Tally {
         let vacuous = findings
             .iter()
             .find(|finding| finding.kind == Kind::Sometimes && finding.steps.is_none());
-        let verdict = match (violated, vacuous, self.cut_off, self.waiting) {
-            // An incomplete search cannot refute a `sometimes`.
-            (Some(Finding { property, .. }), ..) | (None, Some(Finding { property, .. }), 0, 0) => {
-                Verdict::Refuted { property }
-            }
-            (None, None, 0, 0) => Verdict::Exhausted,
-            (None, _, cut_off, waiting) => Verdict::Bounded { cut_off, waiting },
-        };
+        let [violated, vacuous] = [violated, vacuous].map(|it| it.map(|finding| finding.property));
+        let verdict = Verdict::new(violated, vacuous, self.cut_off, self.waiting);
         Outcome {
             unique: self.unique,
             generated: self.generated - self.cut_off,

@@ -3,6 +3,7 @@
 //! Of the states that decide a property, and of the predecessors of each state, the one with the least canonical
 //! fingerprint is taken. So a trace depends on the world alone, not on the order in which states were visited.
 
+use super::interner::not_replayable;
 use super::level::Level;
 use super::numbers::{Fingerprint, StateVector, low};
 use super::search::Search;
@@ -59,14 +60,14 @@ impl Search<'_> {
             keys.push(self.key(&state));
             state = self
                 .predecessor(level, &state)?
-                .expect("a state has a predecessor in the level before");
+                .unwrap_or_else(|| not_replayable(self.space.interner.world));
         }
         let mut path = Vec::with_capacity(keys.len());
         for wanted in keys.into_iter().rev() {
             let mut offers = self.space.offers(&path).into_iter();
             let leads_on = offers
                 .position(|(_, next)| next.is_some_and(|(vector, _)| self.key(&vector) == wanted));
-            path.push(leads_on.expect("the path can be replayed"));
+            path.push(leads_on.unwrap_or_else(|| not_replayable(self.space.interner.world)));
         }
         Ok(Some(path))
     }

@@ -14,6 +14,7 @@ use super::state_vectors::StateVectors;
 use super::successors::Successors;
 use super::symmetry::Symmetry;
 use super::table::Table;
+use crate::inspector::Inspector;
 use crate::world::AnyWorld;
 
 pub(super) struct Search<'w> {
@@ -51,6 +52,9 @@ impl<'w> Search<'w> {
     /// A search without states, by one of so many threads.
     pub(super) fn new(world: &'w AnyWorld, options: Options, threads: usize) -> Self {
         let mut space = Space::new(world);
+        if !world.expects_violation {
+            space.interner.inspector = Some(Inspector::new(world, options.samples));
+        }
         space.is_exact = options.exact;
         let mut symmetry = Symmetry::new(world.len(), &world.symmetric);
         space.orbits = symmetry.orbits();

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
@@ -30,10 +30,14 @@ use super::processes::Processes;
 use super::search::Search;
 use super::state_vectors::StateVectors;
 use super::{coverage, frame};
+use crate::error::CheckError;
+use crate::guard::{guarded, raise};
 use crate::world::AnyWorld;
 
 /// Chunks that change hands at a time, and queries to one process that are open, at most.
 const CHUNKS_MAX: usize = 128;
+
+const STOPPED: &str = "another process has stopped with an error: see its message";
 
 /// The workers of a search.
 #[derive(Clone, Debug, Default)]
@@ -96,6 +100,8 @@ struct Team {
     /// States that this process has found.
     found: AtomicUsize,
     halts: AtomicBool,
+    /// The error that another worker than the first has raised.
+    raised: OnceLock<CheckError>,
 }
 
 impl Team {
@@ -147,7 +153,7 @@ impl Team {
             is_asking: false,
         };
         let result = catch_unwind(AssertUnwindSafe(|| worker.run(watch))).unwrap_or_else(|panic| {
-            self.broadcast(me, &Message::Failed("a worker panicked".into()));
+            self.broadcast(me, &Message::Failed(STOPPED.into()));
             self.close();
             resume_unwind(panic)
         });
@@ -162,6 +168,8 @@ impl Team {
 }
 
 /// Searches a world. Returns the tally of all workers, and the search of the first one here.
+///
+/// Whatever any worker of this process raises is raised again on the calling thread.
 pub(super) fn run<'w>(
     world: &'w AnyWorld,
     options: Options,
@@ -214,9 +222,15 @@ pub(super) fn run<'w>(
         for (me, inbox) in (team.first + 1..).zip(receivers) {
             let table = Arc::clone(&search.table);
             let started = std::thread::Builder::new().spawn_scoped(scope, move || {
-                let mut search = Search::new(world, options, threads);
-                search.table = table;
-                team.work(me, &mut search, inbox, &mut |_| ControlFlow::Continue(()))
+                let done = guarded(|| {
+                    let mut search = Search::new(world, options, threads);
+                    search.table = table;
+                    team.work(me, &mut search, inbox, &mut |_| ControlFlow::Continue(()))
+                });
+                if let Err(error) = done {
+                    team.raised.get_or_init(|| error);
+                    team.broadcast(me, &Message::Failed(STOPPED.into()));
+                }
             });
             if let Err(error) = started {
                 team.broadcast(
@@ -229,6 +243,9 @@ pub(super) fn run<'w>(
         team.close();
         tally
     });
+    if let Some(error) = team.raised.get() {
+        raise(error.clone());
+    }
     Ok((tally?, search))
 }
 

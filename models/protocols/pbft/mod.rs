@@ -6,6 +6,7 @@
 //!
 //! A world has a last view, in which nobody suspects the primary, and a few sequence numbers ([`bounds`]).
 
+use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Protocol};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::mutant::Variant;
@@ -392,6 +393,12 @@ fn safety_worlds() -> Vec<Check> {
         check("crash", crash())
             .describe("4 replicas, 1 view, 2 requests, Byzantine backup, 1 crash")
             .holds(4_952, 32_482),
+        Check::holds(2_180, 10_197, move || {
+            let isolations = NodeSet::first(4).iter().map(Cut::Isolate).collect();
+            reduced("partition", &four(0, 1))
+                .cuts(isolations, 1)
+                .describe("4 replicas, 1 view, 2 requests, Byzantine primary, 1 partition")
+        }),
     ]
 }
 
@@ -592,7 +599,11 @@ fn obligations() -> Vec<Obligation> {
     let symmetric =
         |name, config: Config| Obligation::symmetric(name, move || reduced(name, &config));
     let fused = |name, config: Config| {
-        Obligation::fused(name, move || reduced(name, &config).fuse_invisible_steps())
+        Obligation::fused(name, move || {
+            reduced(name, &config)
+                .only_observed()
+                .fuse_invisible_steps()
+        })
     };
     let silent = || clients("silent", &first_primary(Behaviour::Silent), &["+"]);
     let checkpoint = Config::four(3, 1).checkpoints(1).one_request();

@@ -131,7 +131,7 @@ impl Safety {
     /// The same with fused steps, which leave the properties of the history: *agreement* and its like.
     pub(super) fn holds_fused(self, unique: usize, generated: usize) -> Check {
         Check::holds(unique, generated, move || {
-            (self.build().fuse_invisible_steps())
+            (self.build().only_observed().fuse_invisible_steps())
                 .named(&format!("fused-{}", self.name))
                 .describe(&format!("{}; fused steps", self.summary))
         })

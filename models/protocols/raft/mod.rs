@@ -7,6 +7,7 @@
 
 use std::ops::RangeInclusive;
 
+use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Protocol};
 use quorate_checker::ghost::Ghost;
@@ -21,6 +22,7 @@ use quorate_protocols::consensus::raft::{
     Raft, Reads, RequestId, Snapshots, Timer,
 };
 
+mod byzantine;
 mod healthy_leader;
 mod history;
 mod leases;
@@ -372,6 +374,7 @@ pub fn protocol() -> Protocol {
         .collect(),
         mutants: [
             mutants::checks(),
+            byzantine::mutants(),
             request_ids::mutants(),
             pipelining::mutants(),
             snapshots::mutants(),
@@ -415,6 +418,24 @@ fn core_worlds() -> Vec<Check> {
             };
             correct("two-crashes", cluster, &["AB"])
                 .describe("three members, two terms, two crashes of any; two commands")
+        }),
+        Check::holds(6_152, 22_788, || {
+            let isolations = NodeSet::first(3).iter().map(Cut::Isolate).collect();
+            correct("partition", THREE, &["A"])
+                .cuts(isolations, 1)
+                .describe("three members, two terms; any one is cut off for a while; one command")
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+        }),
+        Check::holds(8_419, 33_046, || {
+            let cluster = Cluster {
+                crashes: 1,
+                ..THREE
+            };
+            correct("crash", cluster, &["A"])
+                .describe("three members, two terms, one crash of any; one command")
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
         }),
         Check::holds(212_122, 998_349, || {
             let world: Model = world("figure-8", FOUR_TERMS, &["ABC"], &Variant::correct);
@@ -599,19 +620,39 @@ fn option_worlds() -> Vec<Check> {
                 .except(INDIRECTLY)
         }),
         Check::holds(689_193, 4_159_109, || {
- drop_obsolete(reading_twice("reads-at-a-deposed-leader", &Variant::correct), READS).except(OVERWRITTEN).except(INDIRECTLY)
- .describe("three members; a client reads twice at the first leader, another puts at the second") }),
- Check::holds(15_232, 67_329, || {
- fair_runs("fair-runs", &Variant::correct).except(TWO_LEADERS).except(INDIRECTLY).never("fire Election").never("deliver RequestVote").never("deliver Vote")
- .describe("three members with divergent logs, in the last term; one more command, and a follower crashes") }),
-Check::holds(5_765_737, 42_504_884, || {
-            correct_serving("reads-after-no-ops", READS, &["Ar"])
-                .describe("three members, two terms begun with no-ops; a client puts, and reads by ReadIndex")
+            let world = reading_twice("reads-at-a-deposed-leader", &Variant::correct);
+            drop_obsolete(world, READS)
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+                .describe(
+                    "three members; a client reads twice at the first leader, another puts at the \
+                     second",
+                )
+        }),
+        Check::holds(15_232, 67_329, || {
+            fair_runs("fair-runs", &Variant::correct)
+                .except(TWO_LEADERS)
+                .except(INDIRECTLY)
+                .never("fire Election")
+                .never("deliver RequestVote")
+                .never("deliver Vote")
+                .describe(
+                    "three members with divergent logs, in the last term; one more command, and a \
+                     follower crashes",
+                )
+        }),
+        Check::holds(5_765_737, 42_504_884, || {
+            correct_serving("reads-after-no-ops", READS, &["Ar"]).describe(
+                "three members, two terms begun with no-ops; a client puts, and reads by ReadIndex",
+            )
         })
         .deep(),
         Check::holds(1_367, 3_797, || {
             correct_serving("two-members-read", TWO_READ, &["Ar"])
-                .describe("two members, two terms begun with no-ops; a client puts, and reads by ReadIndex")
+                .describe(
+                    "two members, two terms begun with no-ops; a client puts, and reads by \
+                     ReadIndex",
+                )
                 .except(TWO_LEADERS)
                 .except(OVERWRITTEN)
         })

@@ -132,10 +132,11 @@ impl<P: Protocol> Served for Member<P> {
     }
 
     fn answer(answer: Self::Event, (): &mut (), _: &State<Self>) -> Answer {
-        let protocol::Answer::Reply(reply) = answer.1 else {
-            return Answer::Refused(ELSEWHERE.into());
-        };
-        Answer::Value(Some(to_json(&reply)))
+        match answer.1 {
+            protocol::Answer::Reply(reply) => Answer::Value(Some(to_json(&reply))),
+            protocol::Answer::Refused => Answer::Refused(ELSEWHERE.into()),
+            protocol::Answer::Unknown => Answer::Unknown,
+        }
     }
 
     fn status(_: &State<Self>) -> Vec<(&'static str, String)> {

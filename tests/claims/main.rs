@@ -4,11 +4,15 @@
 //! - A mutant must violate its property in exactly the expected number of steps, and the trace must be the file in
 //!   `traces/`. With `BLESS=1` in the environment the file is written instead; read it before you commit it.
 //! - The reductions that the worlds use must discharge their obligations, and pass an audit in each world. Small worlds are
-//!   counted again by brute force and by stateright.
+//!   counted again by brute force.
+//! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
 //! - A world must recover, also after one more failure, or `models/README.md` must say why not.
 //! - The tables of the READMEs must be those of the registry; `BLESS=1` writes them, too.
 //!
 //! `DEEP=1` adds the worlds that take minutes each.
+
+mod second_opinion;
+mod tables;
 
 use std::collections::BTreeSet;
 use std::env;
@@ -20,9 +24,9 @@ use std::sync::Arc;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use quorate_checker::check::{Depth, Expected, Protocol, Settings};
-use quorate_checker::cli::thousands;
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::property::Kind;
+use quorate_checker::record;
 
 /// As in `cargo model`: searches make and drop many small values.
 #[global_allocator]
@@ -35,6 +39,7 @@ fn main() -> ExitCode {
     registry.push(quorate_models::matrix::protocol());
     let registry = Arc::new(registry);
     let mut trials = documents(&registry);
+    trials.extend(second_opinion::trials(&registry));
     for at in 0..registry.len() {
         trials.extend(trials_of(&registry, at));
     }
@@ -70,8 +75,7 @@ fn trials_of(registry: &Arc<Vec<Protocol>>, at: usize) -> Vec<Trial> {
     let protocol = &registry[at];
     let mut trials = Vec::new();
     for (place, check) in protocol.checks().enumerate() {
-        let world = check.world();
-        if place < protocol.worlds.len() && (world.drops_obsolete() || world.is_symmetric()) {
+        if place < protocol.worlds.len() {
             let name = format!("{}::{} audited", protocol.name, check.name());
             let shared = Arc::clone(registry);
             trials.push(Trial::test(name, move || {
@@ -109,7 +113,9 @@ fn trials_of(registry: &Arc<Vec<Protocol>>, at: usize) -> Vec<Trial> {
 
 fn run(protocol: &Protocol, place: usize) -> Result<(), Failed> {
     let check = protocol.checks().nth(place).ok_or("a check")?;
-    let report = check.run(protocol.name, &Settings::default(), &mut ignore_progress)?;
+    // As in `cargo model check`, where all checks share the samples. The audits test more of them.
+    let settings = Settings::one_of(usize::MAX);
+    let report = check.run(protocol.name, &settings, &mut ignore_progress)?;
     let trace = report.trace.unwrap_or_default();
     if let Some(mismatch) = report.mismatch {
         return Err(format!("{mismatch}\n{trace}").into());
@@ -140,7 +146,13 @@ fn documents(registry: &Arc<Vec<Protocol>>) -> Vec<Trial> {
     ));
     let shared = Arc::clone(registry);
     trials.push(Trial::test("documents::README.md", move || {
-        between(&root().join("README.md"), &summary(&shared))
+        between(&root().join("README.md"), &tables::summary(&shared))
+    }));
+    let shared = Arc::clone(registry);
+    trials.push(Trial::test("documents::tests/deep/README.md", move || {
+        let folder = root().join("tests/deep");
+        let runs = record::read(&folder.join("runs.json"))?;
+        between(&folder.join("README.md"), &tables::deep(&shared, &runs))
     }));
     for (at, protocol) in registry.iter().enumerate() {
         let name = format!("documents::tests/traces/{}/README.md", protocol.name);
@@ -148,7 +160,7 @@ fn documents(registry: &Arc<Vec<Protocol>>) -> Vec<Trial> {
         trials.push(Trial::test(name, move || {
             let protocol = &shared[at];
             let folder = root().join("tests/traces").join(protocol.name);
-            compare(&folder.join("README.md"), &page(protocol))
+            compare(&folder.join("README.md"), &tables::page(protocol))
         }));
     }
     trials
@@ -246,92 +258,4 @@ fn between(path: &Path, expected: &str) -> Result<(), Failed> {
     let (before, rest) = text.split_once(BEGIN).ok_or_else(missing)?;
     let (_, after) = rest.split_once(END).ok_or_else(missing)?;
     compare(path, &format!("{before}{BEGIN}{expected}{END}{after}"))
-}
-
-/// The states of all worlds of a protocol.
-fn states(protocol: &Protocol) -> usize {
-    let worlds = protocol.worlds.iter();
-    let states = worlds.map(|world| match world.expected {
-        Expected::Holds { unique, .. } => unique,
-        Expected::Unpinned | Expected::Violates { .. } => 0,
-    });
-    states.sum()
-}
-
-/// The list of protocols.
-fn summary(registry: &[Protocol]) -> String {
-    let mut text = String::from(
-        "| protocol | | configurations | states checked | seeded bugs caught |\n|---|---|---:|---:|---:|\n",
-    );
-    let (mut worlds, mut all_states, mut mutants) = (0, 0, 0);
-    for protocol in registry
-        .iter()
-        .filter(|protocol| !protocol.worlds.is_empty())
-    {
-        let name = protocol.name;
-        let _ = writeln!(
-            text,
-            "| [`{name}`](tests/traces/{name}/README.md) | {} | {} | {} | {} |",
-            protocol.summary,
-            protocol.worlds.len(),
-            thousands(states(protocol)),
-            protocol.mutants.len()
-        );
-        worlds += protocol.worlds.len();
-        all_states += states(protocol);
-        mutants += protocol.mutants.len();
-    }
-    let _ = writeln!(
-        text,
-        "| | | {worlds} | {} | {mutants} |",
-        thousands(all_states)
-    );
-    text
-}
-
-/// The worlds and the mutants of a protocol.
-fn page(protocol: &Protocol) -> String {
-    let mut text = format!("# {}\n\n{}.\n", protocol.name, protocol.summary);
-    if !protocol.worlds.is_empty() {
-        let properties = ["properties.rs", "mod.rs"].map(|file| {
-            let folder = if protocol.name == "commit" {
-                "two_phase_commit"
-            } else {
-                protocol.name
-            };
-            format!("models/protocols/{folder}/{file}")
-        });
-        if let Some(file) = properties.iter().find(|file| root().join(file).exists()) {
-            let _ = writeln!(
-                text,
-                "\nThe properties are defined in [{file}](../../../{file})."
-            );
-        }
-        text.push_str("\n## Worlds\n\nEvery property holds in every state of these.\n\n| world | | states |\n|---|---|---:|\n");
-    }
-    for world in &protocol.worlds {
-        if let Expected::Holds { unique, .. } = world.expected {
-            let deep = match world.depth {
-                Depth::Default => "",
-                Depth::Deep => " (deep)",
-            };
-            let (name, summary) = (world.name(), world.summary());
-            let _ = writeln!(
-                text,
-                "| `{name}`{deep} | {summary} | {} |",
-                thousands(unique)
-            );
-        }
-    }
-    text.push_str("\n## Seeded bugs\n\nEach violates a property; the trace is a shortest one.\n\n| bug | | violates | steps |\n|---|---|---|---:|\n");
-    for mutant in &protocol.mutants {
-        if let Expected::Violates { property, steps } = mutant.expected {
-            let (name, summary) = (mutant.name(), mutant.summary());
-            let _ = writeln!(
-                text,
-                "| [`{name}`]({name}.txt) | {summary} | *{property}* | {steps} |"
-            );
-        }
-    }
-    text
 }

@@ -1,0 +1,95 @@
+//! Audits the reductions that a world declares, and lists what its verdict rests on.
+
+use super::Check;
+use crate::engine::{Options, Stop, Workers, check_dropped, ignore_progress, search_with};
+use crate::error::{CheckError, Rule};
+use crate::guard::guarded;
+use crate::symmetry;
+use crate::world::AnyWorld;
+
+/// The sizes of an audit.
+#[derive(Clone, Copy)]
+pub(super) struct Budget {
+    /// The states in which dropped messages are audited, breadth first.
+    pub(super) dropped: usize,
+    /// The states of random walks in which symmetry is audited.
+    pub(super) symmetric: usize,
+}
+
+impl Check {
+    /// Tests the rules that a verdict rests on, further than a check does.
+    ///
+    /// Dropped messages are audited in up to `states_max` states, and symmetry in a hundredth as
+    /// many. A hundredth as many steps are also [sampled](Options::samples), in a search of a tenth
+    /// as many states. Returns what the verdict of this world rests on, and how far each part was tested.
+    ///
+    /// # Errors
+    ///
+    /// The rule that is broken, with the step or the state that shows it.
+    pub fn audit(&self, states_max: usize) -> Result<Vec<String>, CheckError> {
+        let world = self.world();
+        world.validate()?;
+        let budget = Budget {
+            dropped: states_max,
+            symmetric: states_max.div_ceil(100),
+        };
+        let options = Options {
+            samples: states_max.div_ceil(100),
+            states_max: Some(states_max.div_ceil(10)),
+            stop: Stop::AtUnexpectedViolation,
+            without_trace: true,
+            ..Options::default()
+        };
+        // Properties take time, and decide nothing about the steps.
+        let steps_alone = world.clone().only(&[]);
+        search_with(
+            &steps_alone,
+            options,
+            &Workers::default(),
+            &mut ignore_progress,
+        )?;
+        premises(&world, budget)
+    }
+}
+
+/// Audits the reductions of a world. Returns each thing that its verdict rests on, in words.
+pub(super) fn premises(world: &AnyWorld, budget: Budget) -> Result<Vec<String>, CheckError> {
+    let mut premises = guarded(|| audit_reductions(world, budget))??;
+    let mut unchecked = |is_used: bool, what: &str| {
+        premises.extend(is_used.then(|| format!("{what} (not audited)")));
+    };
+    unchecked(world.is_fused(), "fused steps");
+    unchecked(world.has_persistent_sets(), "persistent sets");
+    unchecked(world.defers_timers(), "timers that fire only in recoveries");
+    if !world.prefix.is_empty() {
+        premises.push(format!("a fixed beginning of {} steps", world.prefix.len()));
+    }
+    if let Some(assumption) = &world.assumption {
+        premises.push(format!("the assumption that {}", assumption.words));
+    }
+    Ok(premises)
+}
+
+fn audit_reductions(world: &AnyWorld, budget: Budget) -> Result<Vec<String>, CheckError> {
+    let mut audited = Vec::new();
+    if world.is_symmetric() {
+        symmetry::check_on_walks(world, budget.symmetric).map_err(|evidence| {
+            Rule::Symmetric.broken(format!("the nodes are not symmetric: {evidence}"))
+        })?;
+        let kinds: Vec<String> = world.symmetric.iter().map(ToString::to_string).collect();
+        let kinds = kinds.join(" and of ");
+        audited.push(format!("symmetry of {kinds} (audited on samples)"));
+    }
+    if let Some(obsolete) = &world.obsolete {
+        let broken = |evidence| Rule::Obsolete.broken(evidence);
+        let premise = if !obsolete.are_inert {
+            "redundant messages dropped (not audited)"
+        } else if check_dropped(world, budget.dropped).map_err(broken)? {
+            "obsolete messages dropped (audited in every state)"
+        } else {
+            "obsolete messages dropped (audited on samples)"
+        };
+        audited.push(premise.to_owned());
+    }
+    Ok(audited)
+}

@@ -1,0 +1,148 @@
+//! Has stateright's own search verify a check, and compares its result with the engine's.
+
+use super::{Check, Engine, Expected, Report, Settings};
+use crate::action::Action;
+use crate::engine::{Verdict, Watch, ignore_progress};
+use crate::error::CheckError;
+use crate::guard::guarded;
+use crate::property::Kind;
+use crate::reference::{self, Found};
+use crate::world::AnyWorld;
+
+/// The way in which stateright confirmed a seeded bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Confirmation {
+    /// Its own search found a violation.
+    Searched,
+    /// It replayed the engine's trace, and found the property violated at the end.
+    Replayed,
+}
+
+/// The same world without the reductions that only the engine has. Obsolete messages are still
+/// dropped: that is part of the world's transitions, and so of its `stateright::Model`.
+fn unreduced(world: AnyWorld) -> AnyWorld {
+    let world = world.without_symmetry();
+    world.without_fusion().without_persistent_sets()
+}
+
+impl Check {
+    /// An upper bound on the transitions that stateright takes in this world, which it searches
+    /// without symmetry. Nothing if no counts are pinned, or if they are those of fused steps.
+    pub fn transitions_for_stateright(&self) -> Option<usize> {
+        let Expected::Holds { generated, .. } = self.expected else {
+            return None;
+        };
+        let world = self.world();
+        let factors = world.symmetric.iter().flat_map(|kind| 1..=kind.len());
+        let is_bounded = !world.is_fused() && !world.has_persistent_sets();
+        is_bounded.then(|| factors.fold(generated, usize::saturating_mul))
+    }
+
+    /// Has stateright verify every `always` and `sometimes` property, on one thread. The report has
+    /// a mismatch unless stateright's verdict and counts equal the engine's, and are as expected.
+    ///
+    /// # Errors
+    ///
+    /// As [`Check::run`].
+    pub fn verify_safety_by_stateright(&self, protocol: &str) -> Result<Report, CheckError> {
+        let world = self.world().without_progress();
+        let settings = Settings::one_of(usize::MAX);
+        self.compare(protocol, world, &settings, &mut ignore_progress)
+    }
+
+    /// Runs the check with stateright's breadth-first search, on the threads of `settings`.
+    ///
+    /// The engine searches the same world first, without symmetry and fusion. That costs about a
+    /// tenth more, and gives what stateright lacks: the tests of the [rules](crate::error::Rule),
+    /// `eventually` properties, and a trace that is a shortest one. The report has a mismatch unless
+    /// both searches agree on the verdict and, for a world that holds, on the counts.
+    ///
+    /// # Errors
+    ///
+    /// As [`Check::run`].
+    pub fn run_by_stateright(
+        &self,
+        protocol: &str,
+        settings: &Settings,
+        watch: &mut Watch<'_>,
+    ) -> Result<Report, CheckError> {
+        self.compare(protocol, self.world(), settings, watch)
+    }
+
+    fn compare(
+        &self,
+        protocol: &str,
+        world: AnyWorld,
+        settings: &Settings,
+        watch: &mut Watch<'_>,
+    ) -> Result<Report, CheckError> {
+        world.validate()?;
+        let has_pinned_counts =
+            !world.is_symmetric() && !world.is_fused() && !world.has_persistent_sets();
+        let world = unreduced(world);
+        let (mut report, ours) =
+            self.search(protocol, &world, has_pinned_counts, settings, watch)?;
+        let is_eventually = |name| kind_of(&world, name) == Some(Kind::Eventually);
+        let was_interrupted = matches!(ours, Verdict::Bounded { waiting: 1.., .. });
+        if was_interrupted || report.refuted.is_some_and(is_eventually) {
+            return Ok(report);
+        }
+        let threads = settings.workers.threads;
+        let theirs = guarded(|| reference::search(world.clone(), threads, None, watch))?;
+        report.engine = Engine::Stateright;
+        report.seconds = theirs.seconds;
+        let disagreement = disagreement(&ours, &report, &theirs);
+        if disagreement.is_some() {
+            report.verdict = theirs.verdict.to_string();
+            report.unique = theirs.unique;
+            report.generated = theirs.generated;
+            report.mismatch = disagreement;
+        }
+        Ok(report)
+    }
+
+    /// Has stateright confirm a seeded bug that violates an `always` property: by its own search of
+    /// about `transitions_max` transitions, and failing that by replaying `trace`. Nothing if
+    /// stateright finds no violation.
+    pub fn confirm_by_stateright(
+        &self,
+        transitions_max: usize,
+        trace: &[Action],
+    ) -> Option<Confirmation> {
+        let Expected::Violates { property, .. } = self.expected else {
+            return None;
+        };
+        let world = unreduced(self.world());
+        let budget = Some(transitions_max);
+        let found = reference::search(world.clone(), 1, budget, &mut ignore_progress);
+        if found.verdict == (Verdict::Refuted { property }) {
+            return Some(Confirmation::Searched);
+        }
+        reference::is_counterexample(world, property, trace).then_some(Confirmation::Replayed)
+    }
+}
+
+fn kind_of(world: &AnyWorld, property: &str) -> Option<Kind> {
+    let mut properties = world.properties().iter();
+    properties.find(|it| it.name == property).map(|it| it.kind)
+}
+
+/// The way in which stateright's result differs from the engine's, if it does.
+fn disagreement(ours: &Verdict, report: &Report, theirs: &Found) -> Option<String> {
+    if let Verdict::Bounded { waiting: 1.., .. } = theirs.verdict {
+        return Some("stateright's search was interrupted".to_owned());
+    }
+    let agrees = if report.trace.is_some() {
+        // Both searches stop at their first violation, which need not be the same one.
+        theirs.has_violation
+    } else {
+        *ours == theirs.verdict
+            && (report.unique, report.generated) == (theirs.unique, theirs.generated)
+    };
+    (!agrees).then(|| {
+        format!(
+            "stateright finds {:?} in {} states and {} transitions, the engine {ours:?} in {} and {}",
+            theirs.verdict, theirs.unique, theirs.generated, report.unique, report.generated
+        )
+    })
+}

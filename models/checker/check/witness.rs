@@ -1,0 +1,152 @@
+//! Traces on request: to any property of a world, and of a run in which all goes well.
+//!
+//! A green verdict says nothing about whether anything happens in the world. These traces show that.
+
+use std::sync::Arc;
+
+use super::{Check, Settings};
+use crate::action::Action;
+use crate::counterexample::Counterexample;
+use crate::engine::{Options, example, ignore_progress, search};
+use crate::error::CheckError;
+use crate::guard::guarded;
+use crate::property::{Condition, Kind, Scope};
+use crate::state::Parts;
+use crate::trace::{self, Source};
+use crate::world::AnyWorld;
+use crate::{brute_force, symmetry};
+
+const ALL_RETURN: &str = "all calls return";
+const MOST_HOLD: &str = "the most `sometimes` properties hold at once";
+const AT_REST: &str = "nothing more can happen";
+
+/// The states among which the best run is chosen, so that a deep world has a trace quickly.
+const STATES_MAX: usize = 1_000_000;
+
+/// A path through a world, for people and for tools.
+#[derive(Clone, Debug)]
+pub struct Trace {
+    /// The page that a person reads.
+    pub text: String,
+    /// The same path as data.
+    pub data: Counterexample,
+}
+
+impl Trace {
+    fn new(
+        protocol: &str,
+        world: &AnyWorld,
+        property: &str,
+        path: &[Action],
+        source: Source,
+    ) -> Option<Self> {
+        Some(Self {
+            text: trace::page(protocol, world, property, path, source),
+            data: Counterexample::new(protocol, world, property, path, source)?,
+        })
+    }
+}
+
+impl Check {
+    /// A shortest counterexample, or, if the world has none, a shortest run in which all calls
+    /// return without a crash. Of those runs, it is one that ends with the most `sometimes`
+    /// properties true. Nothing if the first million states have no such run.
+    ///
+    /// A [deep](Check::deep) world is not searched for a counterexample.
+    ///
+    /// # Errors
+    ///
+    /// As [`Check::run`].
+    pub fn trace(&self, protocol: &str) -> Result<Option<Trace>, CheckError> {
+        if self.may_have_counterexample() {
+            let report = self.run(protocol, &Settings::default(), &mut ignore_progress)?;
+            if let Some((text, data)) = report.trace.zip(report.counterexample) {
+                return Ok(Some(Trace { text, data }));
+            }
+        }
+        let world = self.world();
+        world.validate()?;
+        guarded(|| good_run(protocol, &world))
+    }
+
+    /// A shortest trace to an example of a `sometimes` property, or to a violation of any other
+    /// property. Nothing if the world has none, which takes a whole search to find out.
+    ///
+    /// # Errors
+    ///
+    /// As [`Check::run`]; or the world has no property of this name.
+    pub fn trace_to(&self, protocol: &str, property: &str) -> Result<Option<Trace>, CheckError> {
+        let world = (self.make)().only(&[property]);
+        world.validate()?;
+        guarded(|| {
+            let path = symmetry::violating_path(&world, property, &example(&world, property)?);
+            Trace::new(protocol, &world, property, &path, Source::Property)
+        })
+    }
+}
+
+fn good_run(protocol: &str, world: &AnyWorld) -> Option<Trace> {
+    let properties = world.properties().iter();
+    let wishes = properties.filter(|property| property.kind == Kind::Sometimes);
+    let wishes: Vec<Condition> = wishes.map(|property| property.condition.clone()).collect();
+    let has_calls = world.scripts.iter().any(|script| !script.is_empty());
+    let (name, goal) = if has_calls {
+        (ALL_RETURN, best_goal(world, &wishes)?)
+    } else if wishes.is_empty() {
+        let whole = world.clone();
+        let is_at_rest =
+            move |parts: &Parts<'_>| brute_force::successors(&whole, &parts.to_state()).is_empty();
+        (AT_REST, Condition::Of(Scope::Whole, Arc::new(is_at_rest)))
+    } else {
+        (MOST_HOLD, best_goal(world, &wishes)?)
+    };
+    let mut world = with_goals(world, name, vec![goal]);
+    if name == AT_REST {
+        world = world.without_fusion().without_persistent_sets();
+    }
+    let path = example(&world, name)?;
+    Trace::new(protocol, &world, name, &path, Source::Search)
+}
+
+/// The reachable goal that all calls have returned and the greatest number of `wishes` are true.
+fn best_goal(world: &AnyWorld, wishes: &[Condition]) -> Option<Condition> {
+    let counts = 0..=wishes.len().min(63);
+    let mut goals: Vec<Condition> = counts.map(|count| goal(world, wishes, count)).collect();
+    let options = Options {
+        states_max: Some(STATES_MAX),
+        ..Options::default()
+    };
+    let all = with_goals(world, ALL_RETURN, goals.clone());
+    let findings = search(&all, options, &mut ignore_progress).findings;
+    let best = findings.iter().rposition(|it| it.steps.is_some())?;
+    Some(goals.swap_remove(best))
+}
+
+fn goal(world: &AnyWorld, wishes: &[Condition], count: usize) -> Condition {
+    let lengths: Vec<usize> = world.scripts.iter().map(Vec::len).collect();
+    let crashes = world.initial().environment.adversary.crashes;
+    let is_observed = |wish: &Condition| matches!(wish, Condition::Of(Scope::Observed, _));
+    let scope = if wishes.iter().all(is_observed) {
+        Scope::Observed
+    } else {
+        Scope::Whole
+    };
+    let wishes = wishes.to_vec();
+    let is_reached = move |parts: &Parts<'_>| {
+        let mut clients = parts.environment.clients.iter().zip(&lengths);
+        // A client also goes on when its node crashes, and that is no return.
+        (lengths.is_empty() || parts.environment.adversary.crashes == crashes)
+            && clients.all(|(client, length)| client.next as usize == *length)
+            && wishes.iter().filter(|wish| wish.holds(parts)).count() >= count
+    };
+    Condition::Of(scope, Arc::new(is_reached))
+}
+
+/// The same world with these `sometimes` properties, all of one name, and no others.
+fn with_goals(world: &AnyWorld, name: &'static str, goals: Vec<Condition>) -> AnyWorld {
+    let mut world = world.clone().only(&[]);
+    for goal in goals {
+        world.add_property(name, Kind::Sometimes, goal);
+    }
+    world
+}

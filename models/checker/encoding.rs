@@ -1,0 +1,89 @@
+//! Tests values against the encoding of deployed nodes, and says which field goes wrong.
+//!
+//! The generic functions here are compiled once for each type of each protocol, so they leave all
+//! formatting to functions that are not generic.
+
+use std::fmt::Debug;
+
+use quorate_machine::{Durable, Value};
+
+/// The bytes of a value in datagrams and journals.
+pub(crate) type Encoding = Result<Vec<u8>, postcard::Error>;
+
+pub(crate) fn encoding(value: &impl serde::Serialize) -> Encoding {
+    postcard::to_stdvec(value)
+}
+
+/// Encodes and decodes a value. The error says how the value failed to come back equal.
+pub(crate) fn round_trip<T: Value>(value: &T) -> Result<T, String> {
+    let bytes = encoding(value).map_err(|error| failed(value, "cannot be encoded", &error))?;
+    match postcard::take_from_bytes::<T>(&bytes) {
+        Ok((back, [])) if back == *value => Ok(back),
+        Ok((back, _)) => Err(changed(value, &back)),
+        Err(error) => Err(failed(value, "cannot be decoded", &error)),
+    }
+}
+
+fn failed(value: &dyn Debug, how: &str, error: &postcard::Error) -> String {
+    format!("{value:?} {how} ({error})")
+}
+
+fn changed(value: &dyn Debug, back: &dyn Debug) -> String {
+    let field = differing_field(value, back);
+    format!("{value:?} is decoded as {back:?}{field}")
+}
+
+/// The way in which the journal fails to restore a disk.
+pub(crate) enum JournalFault {
+    /// A change does not survive its encoding.
+    Encoding(String),
+    /// The changes lead to another disk.
+    Replay(String),
+}
+
+/// Journals the changes from `old` to `new`, and replays them on `old`, as a restart does.
+pub(crate) fn replay_journal<D: Durable>(old: &D, new: &D) -> Result<(), JournalFault> {
+    let mut replayed = old.clone();
+    for change in &new.changes_since(old) {
+        replayed.apply(round_trip(change).map_err(JournalFault::Encoding)?);
+    }
+    // The encodings are compared as well, because `Eq` may ignore the very field that was lost.
+    if replayed == *new && encoding(&replayed) == encoding(new) {
+        Ok(())
+    } else {
+        Err(not_restored(old, new, &replayed))
+    }
+}
+
+fn not_restored(old: &dyn Debug, new: &dyn Debug, replayed: &dyn Debug) -> JournalFault {
+    let field = differing_field(new, replayed);
+    JournalFault::Replay(format!(
+        "the changes from {old:?} to {new:?} are replayed as {replayed:?}{field}"
+    ))
+}
+
+/// A remark that names the first field in which two values print differently, such as
+/// "; the field `vote.term` differs". Empty if that difference is not inside a named field.
+pub(crate) fn differing_field(one: &dyn Debug, other: &dyn Debug) -> String {
+    let (one, other) = (format!("{one:#?}"), format!("{other:#?}"));
+    // The enclosing fields of the present line, each with its indentation.
+    let mut path: Vec<(usize, &str)> = Vec::new();
+    for (line, other_line) in one.lines().zip(other.lines()) {
+        let text = line.trim_start();
+        let indent = line.len() - text.len();
+        path.retain(|(outer, _)| *outer < indent);
+        if let Some((name, _)) = text.split_once(": ")
+            && name.chars().all(|it| it.is_alphanumeric() || it == '_')
+        {
+            path.push((indent, name));
+        }
+        if line != other_line {
+            let names: Vec<&str> = path.iter().map(|(_, name)| *name).collect();
+            if names.is_empty() {
+                break;
+            }
+            return format!("; the field `{}` differs", names.join("."));
+        }
+    }
+    String::new()
+}

@@ -1,0 +1,85 @@
+//! Messages on their way, and the inputs of a node, for a machine of any type.
+
+use std::fmt;
+
+use quorate_machine::NodeId;
+
+use crate::value::{AnyValue, Shared};
+
+/// A message on its way. Of one receiver and sender, the order is that of the messages.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct AnyEnvelope {
+    /// The receiver.
+    pub to: NodeId,
+    /// The sender.
+    pub from: NodeId,
+    /// The message.
+    pub message: AnyValue,
+}
+
+/// A message on its way, with its type.
+#[derive(Clone, Copy, Debug)]
+pub struct Envelope<'a, T> {
+    /// The receiver.
+    pub to: NodeId,
+    /// The sender.
+    pub from: NodeId,
+    /// The message.
+    pub message: &'a T,
+}
+
+impl AnyEnvelope {
+    /// The envelope, by whoever knows the type of the message.
+    pub(crate) fn typed<T: 'static>(&self) -> Envelope<'_, T> {
+        Envelope {
+            to: self.to,
+            from: self.from,
+            message: self.message.typed(),
+        }
+    }
+}
+
+/// An input of one node.
+pub(crate) enum NodeInput<'a> {
+    /// The node starts from its disk, less this many of the last writes.
+    Boot { lost: usize },
+    /// The application calls.
+    Call(&'a AnyValue),
+    /// A message arrives.
+    Message(&'a Shared<AnyEnvelope>),
+    /// A timer fires.
+    Timer(&'a AnyValue),
+}
+
+/// A node and its input. It prints as the clause after "when" in an error message.
+pub(crate) enum Cause {
+    Boot(NodeId),
+    Call(NodeId, AnyValue),
+    Message(Shared<AnyEnvelope>),
+    Timer(NodeId, AnyValue),
+}
+
+impl Cause {
+    pub(crate) fn new(node: NodeId, input: &NodeInput<'_>) -> Self {
+        match *input {
+            NodeInput::Boot { .. } => Self::Boot(node),
+            NodeInput::Call(call) => Self::Call(node, call.clone()),
+            NodeInput::Message(envelope) => Self::Message(envelope.clone()),
+            NodeInput::Timer(timer) => Self::Timer(node, timer.clone()),
+        }
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Boot(node) => write!(f, "{node} starts"),
+            Self::Call(node, call) => write!(f, "{node} is called with {call:?}"),
+            Self::Message(sent) => {
+                let AnyEnvelope { to, from, message } = &**sent;
+                write!(f, "{to} receives {message:?} from {from}")
+            }
+            Self::Timer(node, timer) => write!(f, "{node}'s timer {timer:?} fires"),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The file that `check --record` writes: the last successful run of each world.
+//!
+//! A world that is too large for every test run is believed only as far as such a run shows.
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+
+use crate::check::Report;
+
+/// A search that ended with the expected result.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Run {
+    /// The name of the protocol.
+    pub protocol: String,
+    /// The name of the world or of the seeded bug.
+    pub world: String,
+    /// EXHAUSTED for a world, REFUTED for a seeded bug.
+    pub verdict: String,
+    /// The Git commit of the current folder when the command began, with `-dirty` after it if files
+    /// were changed. Nothing outside a repository.
+    pub commit: Option<String>,
+    /// The day in UTC on which the search ended, such as `2026-12-26`.
+    pub date: String,
+    /// The number of distinct states.
+    pub states: usize,
+    /// The number of transitions, plus one for the initial state.
+    pub transitions: usize,
+    /// The number of properties that were checked.
+    pub properties: usize,
+    /// The duration of the search by the clock, in seconds. After a checkpoint, of the last part only.
+    pub seconds: f64,
+    /// The value of `--workers`.
+    pub workers: usize,
+}
+
+/// Reads the runs in a file. A file that does not exist has none.
+///
+/// # Errors
+///
+/// If the file cannot be read, or is not a list of runs.
+pub fn read(file: &Path) -> io::Result<Vec<Run>> {
+    match std::fs::read_to_string(file) {
+        Ok(text) => Ok(serde_json::from_str(&text)?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Adds runs to a file.
+pub(crate) struct Recorder {
+    file: PathBuf,
+    commit: Option<String>,
+    workers: usize,
+}
+
+impl Recorder {
+    /// Writes the file once as it is, so that a bad one is refused before hours are spent.
+    pub(crate) fn open(file: &Path, workers: usize) -> Result<Self, String> {
+        let recorder = Self {
+            file: file.to_owned(),
+            commit: commit(),
+            workers,
+        };
+        recorder.update(|_| {})?;
+        Ok(recorder)
+    }
+
+    /// Replaces the earlier run of this world: by the new one, or by none if a property was violated.
+    pub(crate) fn add(&self, report: &Report) -> Result<(), String> {
+        if report.mismatch.is_some() && report.refuted.is_none() {
+            return Ok(());
+        }
+        let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+        let run = Run {
+            protocol: report.protocol.clone(),
+            world: report.world.clone(),
+            verdict: report.verdict.clone(),
+            commit: self.commit.clone(),
+            date: now.chars().take_while(|letter| *letter != 'T').collect(),
+            states: report.unique,
+            transitions: report.generated,
+            properties: report.properties,
+            seconds: (report.seconds * 10.0).round() / 10.0,
+            workers: self.workers,
+        };
+        self.update(|runs| {
+            runs.retain(|other| (&other.protocol, &other.world) != (&run.protocol, &run.world));
+            runs.extend(report.mismatch.is_none().then_some(run));
+            runs.sort_by_key(|run| (run.protocol.clone(), run.world.clone()));
+        })
+    }
+
+    /// Changes the list. The file is replaced by a rename, so that an interruption loses nothing.
+    fn update(&self, change: impl FnOnce(&mut Vec<Run>)) -> Result<(), String> {
+        let update = || {
+            let mut runs = read(&self.file)?;
+            change(&mut runs);
+            let next = self.file.with_extension("next");
+            let mut file = std::fs::File::create(&next)?;
+            writeln!(file, "{}", serde_json::to_string_pretty(&runs)?)?;
+            file.sync_all()?;
+            std::fs::rename(next, &self.file)
+        };
+        update().map_err(|error: io::Error| {
+            let file = self.file.display();
+            format!("cannot record runs in {file}: {error}; name a new file or an earlier record")
+        })
+    }
+}
+
+fn commit() -> Option<String> {
+    let mut git = Command::new("git");
+    let output = git
+        .args(["describe", "--always", "--dirty"])
+        .output()
+        .ok()?;
+    let name = String::from_utf8(output.stdout).ok()?;
+    output.status.success().then(|| name.trim().to_owned())
+}

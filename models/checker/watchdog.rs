@@ -1,0 +1,184 @@
+//! Names a handler that does not return, and ends the process.
+//!
+//! Each thread publishes the step that it is computing, and one background thread looks at those
+//! steps regularly. A thread cannot be stopped from outside, so the only way out of an endless
+//! handler is to exit, with status 2.
+//!
+//! An endless recursion, or a loop that allocates, fills the memory within seconds. Such a step is
+//! recognised early, by figures that Linux provides. On other systems it may end in the system's own
+//! report of a stack overflow instead.
+
+use std::fmt::Display;
+use std::fs;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
+use std::time::Duration;
+
+use quorate_machine::NodeId;
+
+use crate::input::{Cause, NodeInput};
+
+/// The time between two looks at the threads.
+const TICK: Duration = Duration::from_millis(50);
+/// A step that lasts this many ticks, ten seconds, is endless. Ticks are counted instead of reading
+/// a clock, so that a suspended process raises no false alarm when it resumes.
+const TICKS_MAX: u32 = 200;
+/// A step is endless, too, if the process grows by this many megabytes during it ...
+const MEGABYTES_MAX: u64 = 512;
+/// ... and the step itself has used this many hundredths of a CPU second. The second condition
+/// spares a thread that merely waited for a core while another thread allocated.
+const CENTISECONDS_MIN: u64 = 10;
+
+/// The step that one thread is computing.
+struct Slot {
+    /// Incremented when a step begins and when it ends, so it is odd during a step.
+    sequence: AtomicU64,
+    /// The node and the input of the latest step.
+    cause: Mutex<Option<Cause>>,
+    /// The thread's `stat` file, if the system has one.
+    stat: Option<PathBuf>,
+}
+
+/// A thread, and what the watchdog has seen of its present step.
+struct Watched {
+    slot: Weak<Slot>,
+    sequence: u64,
+    ticks: u32,
+    /// The usage when the step was seen for the second time.
+    at_first: Usage,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    /// The resident memory of the process.
+    megabytes: u64,
+    /// The CPU time of the thread.
+    centiseconds: u64,
+}
+
+static THREADS: Mutex<Vec<Watched>> = Mutex::new(Vec::new());
+
+thread_local! {
+    static SLOT: Arc<Slot> = register();
+}
+
+/// Marks a step as running until it is dropped.
+pub(crate) struct Running(());
+
+impl Running {
+    pub(crate) fn new(node: NodeId, input: &NodeInput<'_>) -> Self {
+        SLOT.with(|slot| {
+            *lock(&slot.cause) = Some(Cause::new(node, input));
+            slot.advance();
+        });
+        Self(())
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        SLOT.with(|slot| slot.advance());
+    }
+}
+
+impl Slot {
+    fn advance(&self) {
+        // Only the slot's own thread writes, so the increment need not be atomic as a whole.
+        self.sequence
+            .store(self.sequence.load(Relaxed) + 1, Relaxed);
+    }
+
+    fn usage(&self) -> Usage {
+        Usage {
+            megabytes: resident_megabytes(),
+            centiseconds: self.stat.as_deref().and_then(centiseconds).unwrap_or(0),
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn register() -> Arc<Slot> {
+    static WATCHDOG: Once = Once::new();
+    // Without the thread, an endless handler goes unnamed, which is no reason to refuse a check.
+    WATCHDOG.call_once(|| drop(std::thread::Builder::new().spawn(watch)));
+    let slot = Arc::new(Slot {
+        sequence: AtomicU64::new(0),
+        cause: Mutex::new(None),
+        stat: fs::canonicalize("/proc/thread-self/stat").ok(),
+    });
+    lock(&THREADS).push(Watched {
+        slot: Arc::downgrade(&slot),
+        sequence: 0,
+        ticks: 0,
+        at_first: Usage::default(),
+    });
+    slot
+}
+
+fn watch() {
+    loop {
+        std::thread::sleep(TICK);
+        lock(&THREADS).retain_mut(|thread| {
+            let slot = thread.slot.upgrade();
+            slot.inspect(|slot| thread.look_at(slot)).is_some()
+        });
+    }
+}
+
+impl Watched {
+    fn look_at(&mut self, slot: &Slot) {
+        let sequence = slot.sequence.load(Relaxed);
+        if sequence != self.sequence || sequence.is_multiple_of(2) {
+            self.sequence = sequence;
+            self.ticks = 0;
+            return;
+        }
+        let usage = slot.usage();
+        if self.ticks == 0 {
+            self.at_first = usage;
+        }
+        self.ticks += 1;
+        if usage.megabytes >= self.at_first.megabytes + MEGABYTES_MAX
+            && usage.centiseconds >= self.at_first.centiseconds + CENTISECONDS_MIN
+        {
+            exit(slot, format_args!("has taken over {MEGABYTES_MAX} MB"));
+        }
+        if self.ticks >= TICKS_MAX {
+            exit(slot, format_args!("has run for {:?}", TICK * TICKS_MAX));
+        }
+    }
+}
+
+fn exit(slot: &Slot, symptom: impl Display) -> ! {
+    if let Some(cause) = &*lock(&slot.cause) {
+        // Not `eprintln!`: a test harness would capture the message, and lose it in the exit.
+        let _ = writeln!(
+            std::io::stderr(),
+            "\nA handler does not return when {cause}. This one step {symptom}.\n\
+             End its loop or its recursion. A handler cannot wait: it sets a timer, and returns."
+        );
+    }
+    std::process::exit(2)
+}
+
+/// The CPU time that a thread has used, in user and in kernel mode, by its `stat` file.
+fn centiseconds(stat: &Path) -> Option<u64> {
+    let text = fs::read_to_string(stat).ok()?;
+    // The name of the thread, in parentheses, may contain spaces. See proc_pid_stat(5).
+    let (_, fields) = text.rsplit_once(") ")?;
+    let times = fields.split(' ').skip(11).take(2);
+    times.map(|time| time.parse::<u64>().ok()).sum()
+}
+
+/// The resident memory of this process in megabytes, or 0 if the system does not report it.
+pub(crate) fn resident_megabytes() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kilobytes = line.and_then(|line| line.trim().split(' ').next()?.parse::<u64>().ok());
+    kilobytes.unwrap_or(0) / 1024
+}

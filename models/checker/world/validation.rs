@@ -1,0 +1,199 @@
+//! Finds the mistakes in a world that show before any state is searched.
+//!
+//! Most of them would make the world weaker than its author believes, so that a wrong protocol holds.
+
+use std::collections::BTreeSet;
+
+use quorate_machine::NodeSet;
+
+use super::{AnyWorld, Disk, Steps};
+use crate::action::Cut;
+use crate::error::{CheckError, Rule};
+use crate::permutation::Permutation;
+use crate::property::Property;
+
+/// The search keeps a set of properties in one word.
+const PROPERTIES_MAX: usize = 64;
+
+/// Succeeds if `is_right`, and otherwise fails with the description of the mistake.
+fn require(is_right: bool, mistake: impl FnOnce() -> String) -> Result<(), String> {
+    if is_right { Ok(()) } else { Err(mistake()) }
+}
+
+impl AnyWorld {
+    /// Checks that the world does not contradict itself. No handler runs.
+    ///
+    /// # Errors
+    ///
+    /// The first mistake, in one sentence that says what to change.
+    pub fn validate(&self) -> Result<(), CheckError> {
+        let name = &self.name;
+        let invalid = |mistake| Err(CheckError::InvalidWorld(mistake));
+        match self.len() {
+            0 => return invalid(format!("{name} has no nodes: give it at least one")),
+            65.. => {
+                return invalid(format!(
+                    "{name} has more than 64 nodes: give it fewer, best 3 to 5"
+                ));
+            }
+            _ => {}
+        }
+        (self.mistakes.first().cloned().map_or(Ok(()), Err))
+            .and_then(|()| self.validate_clients())
+            .and_then(|()| self.validate_faults())
+            .and_then(|()| self.validate_properties())
+            .map_err(|mistake| self.invalid(&mistake))?;
+        for call in self.scripts.iter().flatten() {
+            call.round_trip().map_err(|evidence| {
+                Rule::Encodable.broken(format!("a call does not survive its encoding: {evidence}."))
+            })?;
+        }
+        self.validate_reductions()?;
+        (self.validate_symmetry()).map_err(|mistake| self.invalid(&mistake))
+    }
+
+    fn invalid(&self, mistake: &str) -> CheckError {
+        CheckError::InvalidWorld(format!("in {}, {mistake}", self.name))
+    }
+
+    /// Requires a set of nodes to be a part of this world, and not empty. `role` leads the message.
+    fn require_nodes(&self, role: &str, nodes: NodeSet) -> Result<(), String> {
+        let all = NodeSet::first(self.len());
+        require(!nodes.is_empty() && nodes.is_subset(all), || {
+            format!("{role} {nodes}: choose from its nodes, {all}")
+        })
+    }
+
+    fn validate_clients(&self) -> Result<(), String> {
+        for (client, own) in self.own_contacts.iter().enumerate() {
+            let contacts = own.unwrap_or(self.contacts);
+            self.require_nodes(&format!("client {client} calls"), contacts)?;
+            require(!self.contacts_of(client).is_empty(), || {
+                format!("client {client} calls only Byzantine nodes: give it a correct one")
+            })?;
+        }
+        let mut ids = BTreeSet::new();
+        for call in self.scripts.iter().flatten() {
+            let is_new = self.ghost.call_id(call).is_none_or(|id| ids.insert(id));
+            require(is_new, || {
+                format!("{call:?} has the id of an earlier call: give each call its own")
+            })?;
+        }
+        Ok(())
+    }
+
+    fn validate_faults(&self) -> Result<(), String> {
+        let faults = &self.faults;
+        if faults.crashes > 0 {
+            self.require_nodes("the nodes that crash are", faults.can_crash)?;
+        }
+        require(faults.disk == Disk::Honest || faults.crashes > 0, || {
+            "disks lose writes, but only in a crash: add `.crashes(..)`".into()
+        })?;
+        if !faults.byzantine.is_empty() {
+            self.require_nodes("the Byzantine nodes are", faults.byzantine)?;
+        }
+        require(faults.cut_budget == 0 || !faults.cuts.is_empty(), || {
+            "the list of cuts is empty: give `.cuts(..)` at least one".into()
+        })?;
+        let all = NodeSet::first(self.len());
+        for cut in &faults.cuts {
+            let blocks = |from| all.iter().any(|to| cut.blocks(from, to));
+            require(all.iter().any(blocks), || {
+                format!("{cut:?} cuts no link between its nodes, {all}: remove that cut")
+            })?;
+        }
+        let machines = self.recovery_machines.as_ref();
+        require(machines.is_none_or(|it| it.len() == self.len()), || {
+            "`.recovery_machines(..)` has the wrong length: give it one for each node".into()
+        })
+    }
+
+    fn validate_properties(&self) -> Result<(), String> {
+        let count = self.properties.len();
+        require(count <= PROPERTIES_MAX, || {
+            format!("there are {count} properties: keep at most {PROPERTIES_MAX}, or join some")
+        })?;
+        let (all, mut names) = (NodeSet::first(self.len()), BTreeSet::new());
+        for Property { name, plan, .. } in &self.properties {
+            require(names.insert(name), || {
+                format!("two properties are called {name:?}: rename or remove one")
+            })?;
+            require(self.len() == 1 || !plan.failures.contains(&all), || {
+                format!("{name:?} lets all nodes stay down: leave one for the clients")
+            })?;
+            let contacts = plan.probe.iter().map(|probe| &probe.contacts);
+            for nodes in plan.failures.iter().chain(contacts) {
+                self.require_nodes(&format!("{name:?} names"), *nodes)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no reduction skips states which a property or the boundary looks at.
+    pub(crate) fn validate_reductions(&self) -> Result<(), CheckError> {
+        let reduction = match (self.steps, &self.may_send) {
+            (Steps::Single, None) => return Ok(()),
+            (_, Some(_)) if self.is_symmetric() => {
+                return Err(self.invalid("persistent sets exclude symmetry: remove one of them"));
+            }
+            (Steps::Single, Some(_)) => "`.persistent_sets(..)`",
+            (Steps::Fused | Steps::FusedDespiteCuts, _) => "`.fuse_invisible_steps()`",
+        };
+        let needy = self.properties.iter().filter(|it| !it.is_of_environment());
+        let needy: Vec<String> = needy.map(|it| format!("{:?}", it.name)).collect();
+        if !needy.is_empty() {
+            return Err(self.invalid(&format!(
+                "{reduction} skips states that are needed to check {}: remove the reduction, or \
+                 give up each of these properties with `.except(..)`",
+                needy.join(" and ")
+            )));
+        }
+        if self.is_bounded() {
+            return Err(self.invalid(&format!(
+                "{reduction} skips states that `.within(..)` looks at: remove one of them"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Checks that clients and faults treat symmetric nodes alike.
+    fn validate_symmetry(&self) -> Result<(), String> {
+        let mut declared = NodeSet::EMPTY;
+        for &kind in &self.symmetric {
+            self.require_nodes("the symmetric nodes are", kind)?;
+            require(declared.intersection(kind).is_empty(), || {
+                format!("{kind} overlaps other symmetric nodes: declare each node once")
+            })?;
+            declared = declared.union(kind);
+            let require_alike = |role: &str, nodes: NodeSet| {
+                let some = nodes.intersection(kind);
+                require(some.is_empty() || some == kind, || {
+                    format!(
+                        "{kind} are declared symmetric, but of them {role} only {some}: \
+                         treat all alike, or declare fewer"
+                    )
+                })
+            };
+            for client in 0..self.scripts.len() {
+                require_alike(&format!("client {client} calls"), self.contacts_of(client))?;
+            }
+            if self.faults.crashes > 0 {
+                require_alike("crashes hit", self.faults.can_crash)?;
+            }
+            require_alike("the adversary controls", self.faults.byzantine)?;
+            for (one, other) in kind.iter().zip(kind.iter().skip(1)) {
+                let swap = Permutation::swap(self.len(), one, other);
+                let cuts = &self.faults.cuts;
+                let lacks_image = |cut: &&Cut| swap.find_cut(cuts, cut).is_none();
+                if let Some(cut) = cuts.iter().find(lacks_image) {
+                    return Err(format!(
+                        "{one} and {other} are declared symmetric, but {cut:?} is not listed with \
+                         the two swapped: add that cut, or declare fewer nodes"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,103 @@
+//! Commands of `cargo model` that only a process can show: the Explorer, and the record of runs.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use quorate_checker::record;
+
+use super::{between, browse, model};
+
+/// A process that is killed when it is dropped.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = (self.0.kill(), self.0.wait());
+    }
+}
+
+/// The address that `explore` prints for a seeded bug, and the page that a browser shows there.
+fn explore(protocol: &str, mutant: &str) -> Option<(String, String)> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
+    command.args(["explore", protocol, "--mutant", mutant]);
+    command.args(["--address", "127.0.0.1:0"]);
+    let mut explorer = Running(command.stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(explorer.0.stdout.as_mut().unwrap()).lines();
+    let line = lines.nth(1).unwrap().unwrap();
+    let address = line.split(' ').next().unwrap().to_owned();
+    let page = String::from_utf8(browse(&address)?.stdout).unwrap();
+    Some((address, page))
+}
+
+#[test]
+fn the_explorer_of_stateright_names_the_world_and_links_to_its_violation() {
+    for (protocol, mutant, property, last_step) in [
+        (
+            "raft",
+            "figure-8-counted",
+            "Always Leader Completeness",
+            "receives from",
+        ),
+        ("backoff", "fair-but-not-random", "Eventually ", "n0"),
+    ] {
+        let Some((address, page)) = explore(protocol, mutant) else {
+            return;
+        };
+        assert!(page.contains(&format!(">{protocol}/{mutant}: ")), "{page}");
+        assert!(
+            !page.contains("Searching") && !page.contains("Reference"),
+            "{page}"
+        );
+        let (_, verdict) = page.split_once("Counterexample found").expect(&page);
+        let link = between(verdict, "href=\"", '"').next().unwrap();
+        assert!(
+            link.starts_with("#/steps/0") && address.ends_with(link),
+            "{link}"
+        );
+        assert!(verdict.contains(&format!(">{property}")), "{page}");
+        // The page is at the end of the trace, and has drawn it.
+        assert!(
+            verdict.contains("<svg") && verdict.contains(last_step),
+            "{page}"
+        );
+    }
+}
+
+#[test]
+fn a_record_keeps_the_last_successful_run_of_each_world() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("runs.json");
+    let check = |arguments: &str| {
+        let output = model(&format!(
+            "check raft {arguments} --record {}",
+            file.display()
+        ));
+        output.status.code()
+    };
+    assert_eq!(check("--world pre-vote"), Some(0));
+    assert_eq!(check("--world half-elects"), Some(0));
+    assert_eq!(check("--world pre-vote"), Some(0));
+    assert_eq!(check("--world sessions --states 100"), Some(1));
+    let runs = record::read(&file).unwrap();
+    let names: Vec<&str> = runs.iter().map(|run| run.world.as_str()).collect();
+    assert_eq!(names, ["half-elects", "pre-vote"]);
+    assert_eq!((runs[1].states, runs[1].transitions), (878, 1_749));
+    assert_eq!(runs[1].date.len(), "2026-12-26".len());
+
+    std::fs::write(&file, "notes").unwrap();
+    assert_eq!(check("--world pre-vote"), Some(2));
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "notes");
+}
+
+#[test]
+fn a_verdict_names_its_engine_and_what_it_rests_on() {
+    let printed = |arguments: &str| {
+        let output = model(&format!("check raft --world pre-vote {arguments}"));
+        assert!(output.status.success());
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let ours = printed("--workers 1");
+    assert!(ours.contains("878 states") && ours.contains("rests on: symmetry of {n0, n1}"));
+    let theirs = printed("--workers 2 --engine stateright");
+    assert!(theirs.contains("stateright searched 1 of these 1") && !theirs.contains("symmetry"));
+}

@@ -1,0 +1,552 @@
+//! Honest mistakes that would make a verdict false. Each ends in an error that names the node, the
+//! input or the field, and says what to change.
+
+use std::collections::HashSet;
+use std::fmt::Debug;
+use std::hash::{Hash, Hasher};
+use std::marker::PhantomData;
+use std::process::Command;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use quorate_checker::check::{Report, Settings};
+use quorate_checker::engine::ignore_progress;
+use quorate_checker::error::{CheckError, Rule};
+use quorate_checker::mutant::{Mutation, Variant};
+use quorate_checker::prelude::*;
+use quorate_checker::state::Envelope;
+use quorate_checker::world::{AnyWorld, Byzantine, INVARIANTS};
+use quorate_machine::protocol::Member;
+use quorate_machine::{Durable, Input, Output};
+use serde::{Deserialize, Serialize};
+
+fn run(check: &Check, threads: usize) -> Result<Report, CheckError> {
+    let mut settings = Settings::default();
+    settings.workers.threads = threads;
+    check.run("test", &settings, &mut ignore_progress)
+}
+
+fn check_of(world: impl Into<AnyWorld>) -> Check {
+    let world: AnyWorld = world.into();
+    Check::unpinned(move || world.clone())
+}
+
+/// Asserts that a world has no verdict, with one worker or two and with either engine.
+#[track_caller]
+fn assert_breaks(world: impl Into<AnyWorld>, expected: Rule, phrases: &[&str]) {
+    let check = check_of(world);
+    let by_stateright = check.run_by_stateright("test", &Settings::default(), &mut ignore_progress);
+    for result in [run(&check, 1), run(&check, 2), by_stateright] {
+        let error = result.map(|report| report.verdict).unwrap_err();
+        let is_expected = matches!(error, CheckError::Broken { rule, .. } if rule == expected);
+        assert!(is_expected, "{error}");
+        for phrase in phrases.iter().chain([&expected.advice()]) {
+            assert!(
+                error.to_string().contains(phrase),
+                "no {phrase:?} in: {error}"
+            );
+        }
+    }
+}
+
+/// A value that [`Copier`] stores, sends or keeps.
+trait Sample: Default + Debug {
+    fn of(number: u8) -> Self;
+}
+
+impl Sample for u8 {
+    fn of(number: u8) -> Self {
+        number
+    }
+}
+
+/// A protocol that is correct if its types are. A call stores a number on the disk `D`, and sends it
+/// to the others as `M`, which keep it in their memory `V`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+struct Copier<D, M, V>(PhantomData<(D, M, V)>);
+
+impl<D: Durable, M: Data, V: Data> Data for Copier<D, M, V> {}
+
+impl<D: Durable + Sample, M: Data + Sample, V: Data + Sample> Protocol for Copier<D, M, V> {
+    type Call = u8;
+    type Reply = ();
+    type Message = M;
+    type Timer = ();
+    type Disk = D;
+    type Memory = V;
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, number: u8) {
+        node.disk = D::of(number);
+        node.broadcast(M::of(number));
+        node.reply(id, ());
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, _: NodeId, _: M) {
+        node.memory = V::of(1);
+    }
+}
+
+fn copier<D: Durable + Sample, M: Data + Sample, V: Data + Sample>() -> WorldOf<Copier<D, M, V>> {
+    World::of("copier", 2, Copier(PhantomData)).client_at(NodeId(0), [1, 2, 0])
+}
+
+#[test]
+fn the_protocols_of_these_tests_hold_without_their_mistakes() {
+    let symmetric = broadcast(Mistake::None).symmetric(NodeSet::first(3));
+    let report = run(&check_of(symmetric), 1).unwrap();
+    assert_eq!(report.mismatch, None);
+    assert_eq!(
+        report.premises,
+        ["symmetry of {n0, n1, n2} (audited on samples)"]
+    );
+    assert_eq!(
+        run(&check_of(copier::<u8, u8, u8>()), 1).unwrap().mismatch,
+        None
+    );
+}
+
+/// Implements [`Sample`] by an expression of the number.
+macro_rules! sample {
+    ($name:ident, $number:ident => $value:expr) => {
+        impl Sample for $name {
+            fn of($number: u8) -> Self {
+                $value
+            }
+        }
+    };
+}
+
+state! {
+    #[derive(Default)] struct Skipped { term: u8, #[serde(skip)] vote: u8 }
+    #[derive(Default)] struct Flattened { #[serde(flatten)] inner: Skipped }
+    #[derive(Default)] struct Sparse { #[serde(skip_serializing_if = "Option::is_none")] value: Option<u8> }
+}
+
+sample!(Skipped, vote => Self { term: 0, vote });
+sample!(Flattened, _number => Self::default());
+sample!(Sparse, number => Self { value: (number > 0).then_some(number) });
+
+#[test]
+fn a_disk_field_that_serde_skips_is_named() {
+    let phrases = [
+        "the disk",
+        "n0 is called with 1",
+        "the field `vote` differs",
+    ];
+    assert_breaks(copier::<Skipped, u8, u8>(), Rule::Encodable, &phrases);
+}
+
+#[test]
+fn a_flattened_disk_field_cannot_be_encoded() {
+    let phrases = ["n0 starts", "Flattened { inner:", "cannot be encoded"];
+    assert_breaks(copier::<Flattened, u8, u8>(), Rule::Encodable, &phrases);
+}
+
+#[test]
+fn a_message_that_omits_a_field_cannot_be_decoded() {
+    let phrases = [
+        "n0 is called with 0",
+        "Sparse { value: None } cannot be decoded",
+    ];
+    assert_breaks(copier::<u8, Sparse, u8>(), Rule::Encodable, &phrases);
+}
+
+/// A disk whose journal has one of three faults, by `FAULT`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+struct Journaled<const FAULT: u8> {
+    term: u8,
+    vote: u8,
+}
+
+const OMITS_THE_VOTE: u8 = 0;
+const NEVER_GOES_BACK: u8 = 1;
+const FAILS_TO_COMPACT: u8 = 2;
+
+impl<const FAULT: u8> Sample for Journaled<FAULT> {
+    fn of(number: u8) -> Self {
+        Self {
+            term: number,
+            vote: number,
+        }
+    }
+}
+
+impl<const FAULT: u8> Durable for Journaled<FAULT> {
+    type Change = u8;
+
+    fn changes_since(&self, older: &Self) -> Vec<u8> {
+        // One step raises the term by one at most, so only a compaction sees a larger gap.
+        let is_lost = FAULT == FAILS_TO_COMPACT && self.term > older.term + 1;
+        Vec::from_iter((self != older && !is_lost).then_some(self.term))
+    }
+
+    fn apply(&mut self, number: u8) {
+        match FAULT {
+            OMITS_THE_VOTE => self.term = number,
+            NEVER_GOES_BACK => *self = Self::of(number.max(self.term)),
+            _ => *self = Self::of(number),
+        }
+    }
+}
+
+#[test]
+fn a_journal_that_does_not_restore_the_disk_is_noticed() {
+    assert_breaks(
+        copier::<Journaled<OMITS_THE_VOTE>, u8, u8>(),
+        Rule::Journaled,
+        &["n0 is called with 1", "the field `vote` differs"],
+    );
+    // The disk after this step is one that an earlier step had written correctly.
+    assert_breaks(
+        copier::<Journaled<NEVER_GOES_BACK>, u8, u8>(),
+        Rule::Journaled,
+        &["n0 is called with 0", "from Journaled { term: 2"],
+    );
+    assert_breaks(
+        copier::<Journaled<FAILS_TO_COMPACT>, u8, u8>(),
+        Rule::Journaled,
+        &["n0 is called with 2", "from Journaled { term: 0"],
+    );
+}
+
+/// A value whose `Eq`, `Hash` or `Ord` ignores the field `payload`, as the parameters say.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Blind<const EQ: bool, const HASH: bool, const ORD: bool> {
+    payload: u8,
+}
+
+impl<const EQ: bool, const HASH: bool, const ORD: bool> PartialEq for Blind<EQ, HASH, ORD> {
+    fn eq(&self, other: &Self) -> bool {
+        EQ || self.payload == other.payload
+    }
+}
+
+impl<const EQ: bool, const HASH: bool, const ORD: bool> Hash for Blind<EQ, HASH, ORD> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u8(if HASH { 0 } else { self.payload });
+    }
+}
+
+impl<const EQ: bool, const HASH: bool, const ORD: bool> Ord for Blind<EQ, HASH, ORD> {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        let key = |value: &Self| if ORD { 0 } else { value.payload };
+        key(self).cmp(&key(other))
+    }
+}
+
+impl<const EQ: bool, const HASH: bool, const ORD: bool> PartialOrd for Blind<EQ, HASH, ORD> {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl<const EQ: bool, const HASH: bool, const ORD: bool> Eq for Blind<EQ, HASH, ORD> {}
+
+impl<const EQ: bool, const HASH: bool, const ORD: bool> Data for Blind<EQ, HASH, ORD> {}
+
+impl<const EQ: bool, const HASH: bool, const ORD: bool> Sample for Blind<EQ, HASH, ORD> {
+    fn of(payload: u8) -> Self {
+        Self { payload }
+    }
+}
+
+type BlindAll = Blind<true, true, true>;
+type BlindHash = Blind<false, true, false>;
+type BlindOrd = Blind<false, false, true>;
+type BlindEq = Blind<true, false, false>;
+
+#[test]
+fn comparisons_that_ignore_a_field_are_noticed() {
+    let (rule, field) = (Rule::Distinguishable, "the field `payload` differs");
+    let at_n1 = "n1 receives 1 from n0";
+    assert_breaks(copier::<u8, u8, BlindAll>(), rule, &[field, at_n1]);
+    assert_breaks(copier::<u8, u8, BlindHash>(), rule, &[field, at_n1]);
+    assert_breaks(copier::<u8, u8, BlindEq>(), rule, &[field, at_n1, "`Eq`"]);
+    assert_breaks(copier::<BlindAll, u8, u8>(), rule, &[field]);
+    assert_breaks(copier::<BlindEq, u8, u8>(), rule, &[field, "`Eq`"]);
+    assert_breaks(copier::<u8, BlindAll, u8>(), rule, &[field, "`Hash`"]);
+    assert_breaks(copier::<u8, BlindOrd, u8>(), rule, &[field, "`Ord`"]);
+}
+
+impl<M: Machine> Ghost<M> for BlindAll {
+    fn call_id(_: &M::Call) -> Option<CallId> {
+        None
+    }
+
+    fn finished(_: &M::Event) -> Option<CallId> {
+        None
+    }
+
+    fn on_event(&mut self, _: NodeId, _: &M::Event) {
+        self.payload += 1;
+    }
+}
+
+#[test]
+fn a_ghost_whose_comparisons_ignore_a_field_is_noticed() {
+    let machines = broadcast(Mistake::None).machines().cloned().collect();
+    let world = World::new("ghost", machines, BlindAll::default()).client([()]);
+    assert_breaks(world, Rule::Distinguishable, &["the ghost", "`payload`"]);
+}
+
+state! {
+    /// A broadcast with one mistake: a call is announced to all nodes, which note that in memory.
+    #[derive(Copy)]
+    enum Mistake { None, HashSet, GlobalCounter, OnlyAtN0, Loop, Recursion, EndlessOutput, PanickingDelay }
+}
+
+impl Protocol for Mistake {
+    type Call = ();
+    type Reply = u8;
+    type Message = u8;
+    type Timer = ();
+    type Disk = ();
+    type Memory = bool;
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        static COUNTER: AtomicU8 = AtomicU8::new(0);
+        let reply = match (self, node.id) {
+            (Self::HashSet, _) => HashSet::from([1, 2]).into_iter().next().unwrap(),
+            (Self::GlobalCounter, _) => COUNTER.fetch_add(1, Ordering::Relaxed),
+            _ => 1,
+        };
+        if *self == Self::PanickingDelay {
+            return node.set_timer(());
+        }
+        node.broadcast(7);
+        node.reply(id, reply);
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: u8) {
+        if *self == Self::Recursion {
+            // `black_box` keeps the compiler from turning the recursion into a loop.
+            self.on_message(node, from, std::hint::black_box(message));
+        }
+        while std::hint::black_box(matches!(self, Self::Loop | Self::EndlessOutput)) {
+            if *self == Self::EndlessOutput {
+                node.send(from, message);
+            }
+        }
+        node.memory = !(*self == Self::OnlyAtN0 && node.id == NodeId(0));
+        std::hint::black_box(node);
+    }
+
+    fn delay(&self, (): &()) -> Range<Duration> {
+        panic!("no delay is configured")
+    }
+}
+
+fn broadcast(mistake: Mistake) -> WorldOf<Mistake> {
+    World::of("broadcast", 3, mistake).client([()])
+}
+
+#[test]
+fn a_step_with_two_results_is_not_deterministic() {
+    let phrases = [
+        "not deterministic when n0 is called with ()",
+        "emits Reply(",
+    ];
+    // Without the test of repeated steps, about a third of these runs ended in "holds".
+    for _ in 0..20 {
+        assert_breaks(broadcast(Mistake::HashSet), Rule::Deterministic, &phrases);
+    }
+    assert_breaks(
+        broadcast(Mistake::GlobalCounter),
+        Rule::Deterministic,
+        &phrases,
+    );
+}
+
+struct RandomForger;
+
+impl Byzantine<Variant<Member<Mistake>>> for RandomForger {
+    fn forge(&self, _: NodeId, _: &mut dyn Iterator<Item = Envelope<'_, u8>>) -> Vec<(NodeId, u8)> {
+        let values = HashSet::from([1, 2, 3]).into_iter().take(1);
+        values.map(|value| (NodeId(0), value)).collect()
+    }
+}
+
+#[test]
+fn a_forger_with_two_results_is_not_deterministic() {
+    let world = broadcast(Mistake::None).byzantine(NodeId(2).into(), RandomForger);
+    assert_breaks(world, Rule::Deterministic, &["the forger of n2"]);
+}
+
+#[test]
+fn a_symmetry_that_one_node_breaks_is_refused() {
+    let check = check_of(broadcast(Mistake::OnlyAtN0).symmetric(NodeSet::first(3)));
+    for threads in [1, 2] {
+        let error = run(&check, threads).unwrap_err().to_string();
+        assert!(
+            error.contains("n0 and n1 are not symmetric when"),
+            "{error}"
+        );
+        assert!(error.contains(Rule::Symmetric.advice()), "{error}");
+    }
+}
+
+#[test]
+fn a_message_that_is_dropped_and_has_an_effect_is_named() {
+    let world = broadcast(Mistake::None).drop_obsolete(|_, _| true, |_, _| true);
+    assert_breaks(world, Rule::Obsolete, &["7 from n", "has an effect"]);
+}
+
+#[test]
+fn a_reduction_never_removes_a_property() {
+    const NOBODY: &str = "nobody gets the announcement";
+    let nobody = |world: WorldOf<Mistake>| {
+        world.always(NOBODY, |world| world.running().all(|(_, it)| !it.volatile))
+    };
+    let world = || broadcast(Mistake::None).except(RETURNS);
+    for world in [
+        nobody(world()).fuse_invisible_steps(),
+        nobody(world().fuse_invisible_steps()),
+        nobody(world()).persistent_sets(|_, _| true),
+    ] {
+        let error = run(&check_of(world), 1).unwrap_err().to_string();
+        assert!(
+            error.contains(NOBODY) && error.contains("`.except(..)`"),
+            "{error}"
+        );
+    }
+    let asked = nobody(world()).fuse_invisible_steps().except(NOBODY);
+    let report = run(&check_of(asked), 1).unwrap();
+    assert_eq!(report.premises, ["fused steps (not audited)"]);
+}
+
+#[test]
+fn a_panic_outside_a_handler_is_an_error_with_its_place() {
+    let in_property =
+        broadcast(Mistake::None).always("indexed", |world| world.clients[5].next == 0);
+    for (world, words) in [
+        (in_property, "index out of bounds"),
+        (broadcast(Mistake::PanickingDelay), "no delay is configured"),
+    ] {
+        for threads in [1, 2] {
+            let error = run(&check_of(AnyWorld::clone(&world)), threads).unwrap_err();
+            let text = error.to_string();
+            assert!(matches!(error, CheckError::Panicked { .. }), "{text}");
+            assert!(
+                text.contains("mistakes.rs:") && text.contains(words),
+                "{text}"
+            );
+        }
+    }
+}
+
+/// A machine that sets its memory at a call, and whose two invariants say what the fields say.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Invariants {
+    holds: bool,
+    still_holds: bool,
+}
+
+impl Machine for Invariants {
+    type Call = ();
+    type Message = ();
+    type Timer = ();
+    type Event = ();
+    type Durable = ();
+    type Volatile = bool;
+
+    fn boot(&self, (): &mut (), _: &mut Outbox<Self>) -> bool {
+        false
+    }
+
+    fn on_call(&self, state: &mut State<Self>, (): (), _: &mut Outbox<Self>) {
+        state.volatile = true;
+    }
+
+    fn on_message(&self, _: &mut State<Self>, _: NodeId, (): (), _: &mut Outbox<Self>) {}
+
+    fn on_timer(&self, _: &mut State<Self>, (): (), _: &mut Outbox<Self>) {}
+
+    fn delay(&self, (): &()) -> Range<Duration> {
+        Duration::ZERO..Duration::MAX
+    }
+
+    fn holds(&self, state: &State<Self>) -> bool {
+        self.holds || state.volatile
+    }
+
+    fn still_holds(&self, _: &State<Self>, _: &State<Self>) -> bool {
+        self.still_holds
+    }
+}
+
+#[test]
+fn an_incremental_invariant_that_would_stop_a_deployed_node_is_noticed() {
+    let machine = Variant::correct(Invariants {
+        holds: true,
+        still_holds: false,
+    });
+    let world = World::new("invariants", vec![machine], NoGhost).client([()]);
+    assert_breaks(world, Rule::IncrementalInvariant, &["n0 is called"]);
+}
+
+#[test]
+fn a_failure_at_the_first_boot_is_not_hidden_by_the_next_boot() {
+    let machines = [false, true].map(|holds| Invariants {
+        holds,
+        still_holds: true,
+    });
+    let world = World::new("invariants", machines.into(), NoGhost).client([()]);
+    assert_eq!(run(&check_of(world), 1).unwrap().refuted, Some(INVARIANTS));
+}
+
+#[derive(Clone, Debug)]
+struct SendsNothing;
+
+impl Mutation<Member<Mistake>> for SendsNothing {
+    fn mutate_input(
+        &self,
+        _: &Member<Mistake>,
+        _: &mut State<Member<Mistake>>,
+        _: Input<Member<Mistake>>,
+        out: &mut Outbox<Member<Mistake>>,
+    ) -> Option<Input<Member<Mistake>>> {
+        out.push(Output::CancelTimer(()));
+        None
+    }
+}
+
+#[test]
+fn a_world_forgets_its_steps_when_its_machines_change() {
+    let sent = |world: &AnyWorld| {
+        let state = world.initial();
+        let next = world.apply(&state, &world.actions(&state)[0]);
+        next.unwrap().network.len()
+    };
+    let world = broadcast(Mistake::None);
+    assert_eq!(sent(&world), 2);
+    assert_eq!(sent(&world.with_bug(SendsNothing)), 0);
+}
+
+/// The watchdog ends the process, so each endless handler runs in a process of its own.
+#[test]
+fn a_handler_that_does_not_return_is_named() {
+    const VARIABLE: &str = "QUORATE_ENDLESS_HANDLER";
+    let mistakes = [Mistake::Loop, Mistake::Recursion, Mistake::EndlessOutput];
+    if let Ok(name) = std::env::var(VARIABLE) {
+        let mistake = mistakes
+            .into_iter()
+            .find(|mistake| format!("{mistake:?}") == name);
+        panic!("{:?}", run(&check_of(broadcast(mistake.unwrap())), 1));
+    }
+    // The memory of a step is watched only on Linux.
+    let watched = if cfg!(target_os = "linux") { 3 } else { 1 };
+    for mistake in &mistakes[..watched] {
+        let output = Command::new(std::env::current_exe().unwrap())
+            .args([
+                "--exact",
+                "mistakes::a_handler_that_does_not_return_is_named",
+            ])
+            .env(VARIABLE, format!("{mistake:?}"))
+            .output()
+            .unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{mistake:?}: {error}");
+        let message = "A handler does not return when n1 receives 7 from n0.";
+        assert!(error.contains(message), "{mistake:?}: {error}");
+    }
+}

@@ -1,0 +1,177 @@
+//! The tables of the documents, as the registry and the record of deep runs give them.
+
+use std::fmt::Write as _;
+
+use quorate_checker::check::{Check, Depth, Expected, Protocol};
+use quorate_checker::cli::thousands;
+use quorate_checker::record::Run;
+
+use super::root;
+use super::second_opinion::{is_verified, violates_safety};
+
+/// The figures of the checks that `cargo test` runs. No deep check is among them.
+#[derive(Default)]
+struct Figures {
+    worlds: usize,
+    states: usize,
+    verified_worlds: usize,
+    bugs: usize,
+    confirmed_bugs: usize,
+}
+
+impl Figures {
+    fn of<'a>(checks: impl Iterator<Item = &'a Check>) -> Self {
+        let mut figures = Self::default();
+        for check in checks.filter(|check| check.depth == Depth::Default) {
+            match check.expected {
+                Expected::Holds { unique, .. } => {
+                    figures.worlds += 1;
+                    figures.states += unique;
+                    figures.verified_worlds += usize::from(is_verified(check));
+                }
+                Expected::Violates { .. } => {
+                    figures.bugs += 1;
+                    figures.confirmed_bugs += usize::from(violates_safety(check));
+                }
+                Expected::Unpinned => {}
+            }
+        }
+        figures
+    }
+
+    fn cells(&self) -> String {
+        format!(
+            "{} | {} | {} | {} | {}",
+            self.worlds,
+            thousands(self.states),
+            self.verified_worlds,
+            self.bugs,
+            self.confirmed_bugs
+        )
+    }
+}
+
+/// The README's list of protocols.
+pub(super) fn summary(registry: &[Protocol]) -> String {
+    let mut text = String::from(
+        "| protocol | | worlds | their states | worlds that stateright verifies | seeded bugs \
+         | bugs that stateright confirms |\n|---|---|---:|---:|---:|---:|---:|\n",
+    );
+    let protocols = || registry.iter().filter(|it| !it.worlds.is_empty());
+    for protocol in protocols() {
+        let Protocol { name, summary, .. } = protocol;
+        let cells = Figures::of(protocol.checks()).cells();
+        let link = format!("[`{name}`](tests/traces/{name}/README.md)");
+        let _ = writeln!(text, "| {link} | {summary} | {cells} |");
+    }
+    let all = Figures::of(protocols().flat_map(Protocol::checks));
+    text + &format!("| all | | {} |\n", all.cells())
+}
+
+/// True if a run is one of this check as it is pinned today.
+fn is_run_of(run: &Run, protocol: &Protocol, check: &Check) -> bool {
+    let has_result = match check.expected {
+        Expected::Holds { unique, generated } => {
+            run.verdict == "EXHAUSTED" && (run.states, run.transitions) == (unique, generated)
+        }
+        Expected::Violates { .. } => run.verdict == "REFUTED",
+        Expected::Unpinned => false,
+    };
+    has_result
+        && (run.protocol.as_str(), &run.world) == (protocol.name, &check.name())
+        && run.properties == check.world().properties().len()
+}
+
+/// The deep checks: those with a recorded run, with its figures, and the others, without any.
+pub(super) fn deep(registry: &[Protocol], runs: &[Run]) -> String {
+    let mut recorded = String::from(
+        "| check | | verdict | states | transitions | seconds | workers | commit | date |\n\
+         |---|---|---|---:|---:|---:|---:|---|---|\n",
+    );
+    let mut unrecorded = String::new();
+    for protocol in registry {
+        for check in protocol.checks().filter(|it| it.depth == Depth::Deep) {
+            let head = format!("`{}/{}` | {}", protocol.name, check.name(), check.summary());
+            let _ = match runs.iter().find(|run| is_run_of(run, protocol, check)) {
+                Some(run) => writeln!(
+                    recorded,
+                    "| {head} | {} | {} | {} | {:.0} | {} | {} | {} |",
+                    run.verdict,
+                    thousands(run.states),
+                    thousands(run.transitions),
+                    run.seconds,
+                    run.workers,
+                    run.commit.as_deref().unwrap_or("unknown"),
+                    run.date
+                ),
+                None => writeln!(unrecorded, "| {head} |"),
+            };
+        }
+    }
+    if !unrecorded.is_empty() {
+        recorded += "\n## Without a recorded run\n\nNothing is claimed for these.\n\n";
+        recorded += &format!("| check | |\n|---|---|\n{unrecorded}");
+    }
+    recorded
+}
+
+const DEEP: &str = "[deep](../../deep/README.md)";
+
+/// The worlds and the mutants of a protocol.
+pub(super) fn page(protocol: &Protocol) -> String {
+    let mut text = format!("# {}\n\n{}.\n", protocol.name, protocol.summary);
+    if !protocol.worlds.is_empty() {
+        text += &worlds(protocol);
+    }
+    text += "\n## Seeded bugs\n\nEach violates a property; the trace is a shortest one. \
+        `cargo test stateright` confirms those that violate a safety property.\n\n\
+        | bug | | violates | steps | stateright |\n|---|---|---|---:|---|\n";
+    for mutant in &protocol.mutants {
+        if let Expected::Violates { property, steps } = mutant.expected {
+            let (name, summary) = (mutant.name(), mutant.summary());
+            let deep = match mutant.depth {
+                Depth::Default => String::new(),
+                Depth::Deep => format!(" ({DEEP})"),
+            };
+            let steps = steps.map(|steps| steps.to_string()).unwrap_or_default();
+            let mark = if violates_safety(mutant) {
+                "confirms"
+            } else {
+                ""
+            };
+            let _ = writeln!(
+                text,
+                "| [`{name}`]({name}.txt){deep} | {summary} | *{property}* | {steps} | {mark} |"
+            );
+        }
+    }
+    text
+}
+
+fn worlds(protocol: &Protocol) -> String {
+    let mut text = String::new();
+    let folder = match protocol.name {
+        "commit" => "two_phase_commit",
+        name => name,
+    };
+    let files = ["properties.rs", "mod.rs"].map(|file| format!("models/protocols/{folder}/{file}"));
+    if let Some(file) = files.iter().find(|file| root().join(file).exists()) {
+        text += &format!("\nThe properties are defined in [{file}](../../../{file}).\n");
+    }
+    text += "\n## Worlds\n\n`cargo test` checks every property in every state of these, with \
+        quorate's own engine, unless a world is deep. `cargo test stateright` verifies the safety \
+        properties of the marked ones again.\n\n\
+        | world | | states | stateright |\n|---|---|---:|---|\n";
+    for world in &protocol.worlds {
+        if let Expected::Holds { unique, .. } = world.expected {
+            let states = match world.depth {
+                Depth::Default => thousands(unique),
+                Depth::Deep => DEEP.to_owned(),
+            };
+            let mark = if is_verified(world) { "verifies" } else { "" };
+            let (name, summary) = (world.name(), world.summary());
+            let _ = writeln!(text, "| `{name}` | {summary} | {states} | {mark} |");
+        }
+    }
+    text
+}
