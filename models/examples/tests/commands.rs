@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use quorate::runtime::loopback::free_addresses;
 
 const BANK: &str = env!("CARGO_BIN_EXE_bank");
+const BRACHA: &str = env!("CARGO_BIN_EXE_bracha");
 const CHAIN: &str = env!("CARGO_BIN_EXE_chain");
 const LOCK: &str = env!("CARGO_BIN_EXE_lock");
 
@@ -85,7 +86,19 @@ fn the_chain_is_exhausted() {
     let chain = Shell::new(CHAIN);
     chain.expect("", 0, "27,753 states");
     chain.expect("random-walk --walks 50", 0, "no property was violated");
-    chain.expect("trace", 2, "there is no trace");
+    chain.expect("trace", 0, "\"all calls return\" is reached");
+    chain.expect("trace --property linearizable", 2, "there is no trace");
+    chain.expect("check --engine stateright", 0, "27,753 states");
+}
+
+#[test]
+fn reliable_broadcast_holds_with_four_nodes_and_fails_with_three() {
+    let bracha = Shell::new(BRACHA);
+    bracha.expect("check --world bracha", 0, "652,657 states");
+    bracha.expect("check --world correct-sender", 0, "75,714 states");
+    bracha.expect("check --world symmetric", 0, "110,525 states");
+    bracha.expect("trace three-nodes", 0, "is violated; 6 steps");
+    bracha.expect("simulate-cluster", 2, "add some with `.client([..])`");
 }
 
 #[test]

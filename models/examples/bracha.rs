@@ -1,0 +1,189 @@
+//! Reliable broadcast of one bit from n0, while one node is Byzantine (Bracha, *Asynchronous
+//! Byzantine Agreement Protocols*, Information and Computation 75(2), 1987). See BYZANTINE.md.
+
+use quorate::prelude::*;
+
+/// The number of Byzantine nodes that the thresholds allow for.
+const F: usize = 1;
+const SENDER: NodeId = NodeId(0);
+
+state! {
+    /// With `forgets`, a node discards the votes that it no longer needs: see SMALLER.md.
+    struct Bracha { forgets: bool }
+    enum Message { Initial(bool), Echo(bool), Ready(bool) }
+    #[derive(Default)]
+    struct Memory {
+        echo: Option<bool>,
+        ready: Option<bool>,
+        delivered: Option<bool>,
+        /// The first vote of each node, in each of the two rounds.
+        echoes: BTreeMap<NodeId, bool>,
+        readies: BTreeMap<NodeId, bool>,
+    }
+}
+
+impl Protocol for Bracha {
+    type Call = (); // Asks for the delivered bit.
+    type Reply = Option<bool>;
+    type Message = Message;
+    type Timer = ();
+    type Disk = ();
+    type Memory = Memory;
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        if node.id == SENDER {
+            node.memory.echo = Some(true);
+            self.advance(node);
+        }
+        self.on_timer(node, ());
+    }
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        node.reply(id, node.memory.delivered);
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
+        let memory = &mut node.memory;
+        let votes_before = (memory.echo, memory.ready);
+        match message {
+            Message::Initial(bit) if from == SENDER => _ = memory.echo.get_or_insert(bit),
+            Message::Initial(_) => {}
+            Message::Echo(bit) => _ = memory.echoes.entry(from).or_insert(bit),
+            Message::Ready(bit) => _ = memory.readies.entry(from).or_insert(bit),
+        }
+        self.advance(node);
+        if (node.memory.echo, node.memory.ready) != votes_before {
+            send_votes(node);
+        }
+    }
+
+    /// The paper assumes links that lose nothing. Ours do lose messages, so nodes repeat theirs.
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        send_votes(node);
+        node.set_timer(());
+    }
+}
+
+impl Bracha {
+    /// Takes each step of the protocol for which the node has enough votes. Its own votes count.
+    fn advance(&self, node: &mut Node<Self>) {
+        let quorum = node.members.len() - F;
+        let memory = &mut node.memory;
+        let count = |votes: &BTreeMap<NodeId, bool>, own: Option<bool>, bit| {
+            votes
+                .values()
+                .chain(&own)
+                .filter(|vote| **vote == bit)
+                .count()
+        };
+        for bit in [false, true] {
+            // More than F votes include one of a correct node, so that node has seen a quorum.
+            if count(&memory.echoes, memory.echo, bit) >= quorum
+                || count(&memory.readies, None, bit) > F
+            {
+                memory.ready.get_or_insert(bit);
+            }
+            if count(&memory.readies, memory.ready, bit) >= quorum {
+                memory.delivered.get_or_insert(bit);
+            }
+        }
+        if self.forgets && memory.ready.is_some() {
+            memory.echoes.clear();
+        }
+        if self.forgets && memory.delivered.is_some() {
+            memory.readies.clear();
+        }
+    }
+}
+
+fn send_votes(node: &mut Node<Bracha>) {
+    if let Some(bit) = node.memory.echo {
+        if node.id == SENDER {
+            node.broadcast(Message::Initial(bit));
+        }
+        node.broadcast(Message::Echo(bit));
+    }
+    if let Some(bit) = node.memory.ready {
+        node.broadcast(Message::Ready(bit));
+    }
+}
+
+const AGREEMENT: &str = "no two correct nodes deliver different bits";
+
+/// A world in which one node may send any message to any other, at any time.
+fn world(name: &str, count: usize, byzantine: NodeId, protocol: Bracha) -> WorldOf<Bracha> {
+    let messages = [false, true].map(|bit| {
+        [
+            Message::Initial(bit),
+            Message::Echo(bit),
+            Message::Ready(bit),
+        ]
+    });
+    World::of(name, count, protocol)
+        .describe(&format!("{count} nodes, of which {byzantine} is Byzantine"))
+        .byzantine_any_of(byzantine, messages.concat())
+        .always(AGREEMENT, |world| {
+            let bits = world
+                .running()
+                .filter_map(|(_, node)| node.volatile.delivered);
+            bits.collect::<BTreeSet<_>>().len() <= 1
+        })
+        .sometimes("all correct nodes deliver", |world| {
+            world
+                .running()
+                .all(|(_, node)| node.volatile.delivered.is_some())
+        })
+}
+
+/// The sender is Byzantine. Nobody has to deliver then, but if one correct node does, all must.
+fn byzantine_sender(name: &str, count: usize, protocol: Bracha) -> WorldOf<Bracha> {
+    world(name, count, SENDER, protocol).recovers_with(
+        "if one correct node delivers, all do",
+        Duration::from_secs(1),
+        |world| {
+            world
+                .running()
+                .all(|(_, node)| node.volatile.delivered.is_some())
+        },
+        |recovery| {
+            recovery.when(|world| {
+                world
+                    .running()
+                    .any(|(_, node)| node.volatile.delivered.is_some())
+            })
+        },
+    )
+}
+
+/// The sender is correct, so every correct node must deliver its bit, and no other.
+fn correct_sender(protocol: Bracha) -> WorldOf<Bracha> {
+    world("correct-sender", 4, NodeId(3), protocol)
+        .always("only the sender's bit is delivered", |world| {
+            world
+                .running()
+                .all(|(_, node)| node.volatile.delivered != Some(false))
+        })
+        .recovers(
+            "every correct node delivers",
+            Duration::from_secs(1),
+            |world| {
+                world
+                    .running()
+                    .all(|(_, node)| node.volatile.delivered.is_some())
+            },
+        )
+}
+
+fn main() -> ExitCode {
+    const BRACHA: Bracha = Bracha { forgets: true };
+    let receivers = NodeSet::from(1..4);
+    byzantine_sender("bracha", 4, BRACHA).main_with([
+        Check::unpinned(|| correct_sender(BRACHA)),
+        Check::violates(AGREEMENT, None, || {
+            byzantine_sender("three-nodes", 3, BRACHA)
+        }),
+        // The first world again, in the other sizes that SMALLER.md compares.
+        Check::unpinned(|| byzantine_sender("keeps-votes", 4, Bracha { forgets: false })).deep(),
+        Check::unpinned(move || byzantine_sender("symmetric", 4, BRACHA).symmetric(receivers)),
+    ])
+}
