@@ -123,12 +123,9 @@ enum Commands {
     /// Starts the members, kills and partitions them, and checks the protocol's guarantees.
     #[command(after_help = DEMO_EXAMPLE)]
     Demo {
-        /// A protocol; `cap` for cap-cp beside cap-ap; or `chaos` for raft with many clients under faults
-        #[arg(value_name = "PROTOCOL", default_value = "register", value_parser = demonstration)]
+        /// The demonstration
+        #[arg(value_name = "NAME", value_enum, default_value_t = Demonstration::Raft)]
         show: Demonstration,
-        /// Number of increments in `chaos`
-        #[arg(long, value_name = "COUNT", default_value = "5000")]
-        increments: u64,
     },
 }
 
@@ -282,9 +279,9 @@ fn main() -> ExitCode {
         },
         Commands::Export { file, operator } => operator.run(|it| export(it, &file)),
         Commands::Import { file, operator } => operator.run(|it| import(it, &file)),
-        Commands::Demo { show, increments } => match env::current_exe() {
+        Commands::Demo { show } => match env::current_exe() {
             Err(error) => fail_with(INVALID, &error),
-            Ok(executable) => match demo(with_increments(show, increments), &executable) {
+            Ok(executable) => match demo(show, &executable) {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(error) => fail(FAILURE, &error),
             },
@@ -531,22 +528,6 @@ fn print_reply(operation: &Operation, value: &Value) -> ExitCode {
 
 fn no_value(key: &str) -> ExitCode {
     fail(FAILURE, &format!("the key {key:?} has no value"))
-}
-
-/// Parses the name of a demonstration.
-fn demonstration(text: &str) -> Result<Demonstration, String> {
-    match text {
-        "cap" => Ok(Demonstration::Protocol(Protocol::CapCp)),
-        "chaos" => Ok(Demonstration::Chaos { increments: 0 }),
-        name => Protocol::from_name(name).map(Demonstration::Protocol),
-    }
-}
-
-fn with_increments(show: Demonstration, increments: u64) -> Demonstration {
-    match show {
-        Demonstration::Protocol(_) => show,
-        Demonstration::Chaos { .. } => Demonstration::Chaos { increments },
-    }
 }
 
 /// Prints help and version as requested, and any other error on one line.

@@ -207,7 +207,7 @@ client --cluster=1 --member=0=127.0.0.1:7000 --insecure get key --allow-stale
 client --cluster=1 --member=0=127.0.0.1:7000 --protocol=raft get key
 => no member has an address for clients
 demo paxos
-=> unknown protocol `paxos`: choose one of
+=> invalid value 'paxos' for '[NAME]' [possible values: raft, cap]
 ";
 
 #[test]

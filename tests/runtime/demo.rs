@@ -31,23 +31,12 @@ fn output_of(arguments: &str) -> String {
     output
 }
 
-/// All at once, since they mostly wait.
+/// Both at once, since they mostly wait.
 #[test]
 fn each_demonstration_succeeds() {
     let results = [
-        (
-            "database",
-            "all members use the ring of epoch 3: {n0, n2, n3, n4, n5}",
-        ),
-        ("membership", "n6: colour=violet, written with token "),
-        ("register", "get colour -> blue"),
         ("raft", "INCR n, 100 times -> 400"),
-        ("pbft", "INCR n, 60 times -> 120"),
-        ("store", "GET colour -> violet"),
         ("cap", "every node: GET colour -> "),
-        ("gossip", "n1 has all 40 keys of both sides"),
-        ("cache", "GET colour@CURRENT -> red"),
-        ("causal", "0 times the answer without the question"),
     ];
     thread::scope(|scope| {
         for (protocol, result) in results {
@@ -63,16 +52,16 @@ fn each_demonstration_succeeds() {
 fn an_interrupted_or_killed_demonstration_leaves_no_process_behind() {
     for signal in ["INT", "TERM", "KILL"] {
         let directory = TempDir::new().unwrap();
-        let mut command = demo("register", directory.path());
+        let mut command = demo("raft", directory.path());
         let mut process = Process::spawn(command.stderr(Stdio::null()));
         let mut lines = BufReader::new(process.0.stdout.take().unwrap()).lines();
         let mut addresses = Vec::new();
         for line in lines.by_ref().map(Result::unwrap) {
-            if let Some((_, rest)) = line.split_once(" serves register at ") {
+            if let Some((_, rest)) = line.split_once(" serves raft at ") {
                 let address = rest.split_once(',').unwrap().0;
                 addresses.push(address.parse::<SocketAddr>().unwrap());
             }
-            if line.contains("put colour green") {
+            if line.contains("SET colour green") {
                 break;
             }
         }
@@ -86,29 +75,4 @@ fn an_interrupted_or_killed_demonstration_leaves_no_process_behind() {
         let is_killed = signal == "KILL";
         assert_eq!(file_count(directory.path()), usize::from(is_killed));
     }
-}
-
-#[test]
-fn each_increment_of_the_chaos_demonstration_takes_effect_once() {
-    let output = output_of("chaos --increments 500");
-    let expected = "GET n -> 500: every increment took effect exactly once";
-    assert!(output.contains(expected), "{output}");
-    let number_after = |text: &str| -> u64 {
-        let (_, rest) = output.split_once(text).expect(&output);
-        let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
-        digits.parse().unwrap()
-    };
-    let transitions = |state| {
-        let metric = "quorate_client_breaker_transitions_total";
-        number_after(&format!("{metric}{{to=\"{state}\"}} "))
-    };
-    assert!(number_after("members killed ") >= 2, "{output}");
-    assert!(transitions("open") >= 1, "{output}");
-    assert!(
-        transitions("half_open") >= transitions("closed"),
-        "{output}"
-    );
-    assert!(transitions("closed") >= 1, "{output}");
-    assert!(number_after("\nquorate_client_retries_total ") >= 1);
-    assert_eq!(number_after("\nquorate_client_shed_total "), 0);
 }

@@ -1,5 +1,6 @@
 //! PBFT with real keys: signatures, long messages, and clusters with a Byzantine replica.
 
+mod byzantine;
 mod cluster;
 mod messages;
 mod signatures;

@@ -1,4 +1,4 @@
-//! Demonstrations of the protocols: `quorate demo` starts members as processes on this machine, kills,
+//! Demonstrations of Raft and of CAP: `quorate demo` starts members as processes on this machine, kills,
 //! partitions and restarts them, and checks the protocol's guarantees.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,6 @@ use super::resp::Value;
 use super::serve::stop_on_signals;
 use quorate_machine::{NodeId, NodeSet};
 use std::io::{self, BufRead, BufReader};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::{env, fs, process, thread};
@@ -33,21 +32,11 @@ macro_rules! report {
     };
 }
 
-pub mod byzantine;
-mod cache;
 mod cap;
-mod causal;
-mod chaos;
-mod database;
-mod gossip;
-mod log;
-mod membership;
-mod pbft;
 mod raft;
-mod rebalance;
-mod register;
-mod store;
 
+/// The number of members of each cluster.
+const MEMBERS: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that a member may take to start, or a cluster to settle, on a busy machine.
 const READY_MAX: Duration = Duration::from_secs(20);
@@ -68,15 +57,12 @@ fn words(command: &str) -> Vec<&str> {
 }
 
 /// The available demonstrations.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Demonstration {
-    /// The guarantees of a protocol.
-    Protocol(Protocol),
-    /// Increments by many clients while members are killed and datagrams are lost.
-    Chaos {
-        /// The number of increments.
-        increments: u64,
-    },
+    /// Raft loses no acknowledged write while its leaders are killed and partitioned.
+    Raft,
+    /// A consistent cluster and an available cluster react differently to the same partition.
+    Cap,
 }
 
 /// Runs a demonstration, with `executable` as the members' program.
@@ -92,39 +78,19 @@ pub fn demo(show: Demonstration, executable: &Path) -> Result {
         fs::create_dir_all(&place).map_err(cannot("create a directory"))?;
         Result::<_>::Ok(DemoCluster {
             executable: executable.into(),
-            configuration: configuration(protocol, members_of(protocol), &place)?,
+            configuration: configuration(protocol, MEMBERS, &place)?,
             directory: place,
-            listen: BTreeMap::new(),
             members: BTreeMap::new(),
             stop: Arc::clone(&stop),
         })
     };
     let root = directory.0.clone();
     let outcome = match show {
-        Demonstration::Chaos { increments } => {
-            chaos::show(&mut cluster(Protocol::Raft, root)?, increments)
-        }
-        Demonstration::Protocol(protocol) => match protocol {
-            Protocol::Register => register::show(&mut cluster(protocol, root)?),
-            Protocol::Raft => raft::show(&mut cluster(protocol, root)?),
-            Protocol::Store => store::show(&mut cluster(protocol, root)?),
-            Protocol::Pbft => pbft::show(&mut cluster(protocol, root)?),
-            Protocol::CapCp | Protocol::CapAp => cap::show(
-                &mut cluster(Protocol::CapCp, root.join("cp"))?,
-                &mut cluster(Protocol::CapAp, root.join("ap"))?,
-            ),
-            Protocol::Gossip => gossip::show(&mut cluster(protocol, root)?),
-            Protocol::Causal => causal::show(&mut cluster(protocol, root)?),
-            Protocol::Membership => membership::show(&mut cluster(protocol, root)?),
-            Protocol::Cache => cache::show(&mut cluster(protocol, root)?),
-            Protocol::Registered(_) => unreachable!("only built-in protocols have demonstrations"),
-            Protocol::Log => log::show(&mut cluster(protocol, root)?),
-            Protocol::Database => {
-                let mut cluster = cluster(protocol, root)?;
-                database::show(&mut cluster)?;
-                rebalance::show(&mut cluster)
-            }
-        },
+        Demonstration::Raft => raft::show(&mut cluster(Protocol::Raft, root)?),
+        Demonstration::Cap => cap::show(
+            &mut cluster(Protocol::CapCp, root.join("cp"))?,
+            &mut cluster(Protocol::CapAp, root.join("ap"))?,
+        ),
     };
     // An interrupt at the terminal also reaches the members, which then causes other errors.
     if outcome.is_err() && stop.load(Ordering::Relaxed) {
@@ -135,34 +101,10 @@ pub fn demo(show: Demonstration, executable: &Path) -> Result {
     Ok(())
 }
 
-/// The number of members in a demonstration.
-fn members_of(protocol: Protocol) -> usize {
-    match protocol {
-        Protocol::Register
-        | Protocol::Raft
-        | Protocol::Store
-        | Protocol::CapCp
-        | Protocol::CapAp
-        | Protocol::Gossip
-        | Protocol::Causal
-        | Protocol::Cache
-        | Protocol::Log
-        | Protocol::Registered(_) => 3,
-        // The minimum that tolerates one Byzantine member.
-        Protocol::Pbft => 4,
-        // Five workers, the lease authority and the resource.
-        Protocol::Membership => 7,
-        // More than a key has replicas, and one that joins later.
-        Protocol::Database => 6,
-    }
-}
-
 struct DemoCluster {
     executable: PathBuf,
     configuration: Cluster,
     directory: PathBuf,
-    /// The members' listening addresses, if they differ from the configured ones.
-    listen: BTreeMap<NodeId, SocketAddr>,
     members: BTreeMap<NodeId, Process>,
     stop: Arc<AtomicBool>,
 }
@@ -207,12 +149,6 @@ impl DemoCluster {
         command
             .arg("--operator-password")
             .args(&self.configuration.operator_password);
-        for spare in self.configuration.spares {
-            command.args(["--spare", &spare.0.to_string()]);
-        }
-        if let Some(listen) = self.listen.get(&node) {
-            command.args(["--listen", &listen.to_string()]);
-        }
         command.args(bootstrap);
         let log = self.directory.join(format!("{node}.log"));
         let (process, ready) = Process::spawn(node, &mut command, &log)?;
@@ -265,11 +201,6 @@ impl DemoCluster {
         self.ask(node, command).map(|reply| display(&reply))
     }
 
-    /// As [`Self::expect`], without printing.
-    fn require(&self, node: NodeId, command: &str, expected: &str) -> Result {
-        verify(node, command, &self.ask(node, command)?, expected)
-    }
-
     /// Repeats a command until it has the expected reply, and returns that.
     fn poll(&self, node: NodeId, command: &str, expected: &str) -> Result<Value> {
         eventually(&format!("{node}: {command}"), expected, || {
@@ -308,28 +239,6 @@ impl DemoCluster {
         }
         report!(started, "the links between {one} and {other} are cut");
         Ok(())
-    }
-
-    /// One line of a member's INFO; empty if there is none.
-    fn status_line(&self, node: NodeId, name: &str) -> Result<String> {
-        let info = self.text(node, "INFO")?;
-        let mut lines = info.lines();
-        let found = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        Ok(found.unwrap_or_default().trim_end().into())
-    }
-
-    /// Waits until a line of a member's INFO has this value.
-    fn await_status(&self, limit: Duration, node: NodeId, name: &str, value: &str) -> Result {
-        within(limit, &format!("{node}: INFO, {name}"), value, || {
-            let found = self.status_line(node, name)?;
-            Ok(if found == value { Ok(()) } else { Err(found) })
-        })
-    }
-
-    /// Sends a signal to a member's process.
-    fn signal(&self, node: NodeId, name: &str) -> Result {
-        let process = self.members.get(&node);
-        process.map_or(Ok(()), |process| process.signal(name))
     }
 
     /// Restores all links.
@@ -439,13 +348,10 @@ fn settings(protocol: Protocol, count: usize) -> Result<Settings> {
         address: address.to_string(),
         clients: Some(clients.to_string()),
     });
-    // The last member joins the ring later.
-    let spares = (protocol == Protocol::Database).then(|| std::vec![count as u64 - 1]);
     Ok(Settings {
         cluster: Some(cluster),
         protocol: Some(protocol.name().into()),
         members: Some(members.collect()),
-        spares,
         ..Settings::default()
     })
 }
@@ -469,23 +375,13 @@ fn configuration(protocol: Protocol, count: usize, directory: &Path) -> Result<C
 fn eventually<T>(
     request: &str,
     expected: &str,
-    attempt: impl FnMut() -> Result<Result<T, String>>,
-) -> Result<T> {
-    within(READY_MAX, request, expected, attempt)
-}
-
-/// Repeats an attempt until it succeeds or `limit` has passed.
-fn within<T>(
-    limit: Duration,
-    request: &str,
-    expected: &str,
     mut attempt: impl FnMut() -> Result<Result<T, String>>,
 ) -> Result<T> {
     let started = Instant::now();
     loop {
         match attempt()? {
             Ok(given) => return Ok(given),
-            Err(reply) if started.elapsed() > limit => {
+            Err(reply) if started.elapsed() > READY_MAX => {
                 return Err(wrong(request, expected, &reply));
             }
             Err(_) => thread::sleep(Duration::from_millis(5)),

@@ -51,12 +51,12 @@ pub(super) fn show(cluster: &mut DemoCluster) -> Result {
 }
 
 /// Waits for a leader.
-pub(super) fn leader(cluster: &DemoCluster) -> Result<NodeId> {
+fn leader(cluster: &DemoCluster) -> Result<NodeId> {
     leader_but(cluster, None)
 }
 
 /// Waits for a leader other than `not`, which answers a read and so has a majority.
-pub(super) fn leader_but(cluster: &DemoCluster, not: Option<NodeId>) -> Result<NodeId> {
+fn leader_but(cluster: &DemoCluster, not: Option<NodeId>) -> Result<NodeId> {
     let started = Instant::now();
     let leader = eventually("every member", "a leader", || {
         for node in cluster.members.keys().filter(|node| Some(**node) != not) {
@@ -73,12 +73,7 @@ pub(super) fn leader_but(cluster: &DemoCluster, not: Option<NodeId>) -> Result<N
 }
 
 /// Executes a command at the leader, prints the reply, and expects `expected`.
-pub(super) fn expect(
-    cluster: &DemoCluster,
-    leader: &mut NodeId,
-    command: &str,
-    expected: &str,
-) -> Result {
+fn expect(cluster: &DemoCluster, leader: &mut NodeId, command: &str, expected: &str) -> Result {
     let started = Instant::now();
     let reply = execute(cluster, leader, command)?;
     check_reply(started, *leader, command, &reply, expected)

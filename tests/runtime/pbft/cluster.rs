@@ -14,7 +14,6 @@ use quorate_protocols::consensus::pbft::{Call, Durable, Event, Pbft, Sequence, S
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_runtime::blocking::BlockingNode;
 use quorate_runtime::channel::Channels;
-use quorate_runtime::demo::byzantine::ByzantineReplica;
 use quorate_runtime::journal::Journal;
 use quorate_runtime::keys::{KeyRing, SecretKey};
 use quorate_runtime::resp::Value;
@@ -24,6 +23,7 @@ use quorate_runtime::transport::{CLIENTS_MAX, Transport};
 use quorate_simulator::recordings::{check_history, replay};
 
 use super::Machine;
+use super::byzantine::ByzantineReplica;
 use crate::SetOnDrop;
 use crate::members::{Members, eventually};
 

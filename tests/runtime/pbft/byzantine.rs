@@ -1,5 +1,5 @@
-//! A Byzantine replica of PBFT, for demonstrations and tests: a thread with the socket and the secret key of
-//! one member. No setting of `quorate serve` creates one.
+//! A Byzantine replica of PBFT: a thread with the socket and the secret key of one member.
+//! No setting of `quorate serve` creates one.
 //!
 //! It can sign only with its own key. As primary it equivocates: at first so that two replicas agree and make
 //! progress while the third is misled, then so that no quorum agrees, until it is replaced. As backup it
@@ -8,24 +8,24 @@
 //! messages.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::io;
+use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::channel::Channels;
-use crate::configuration::{Cluster, Network};
-use crate::keys::{KeyRing, SecretKey};
-use crate::served::Served as _;
-use crate::transport::{CLIENTS_MAX, Received, Transport};
 use quorate_machine::{Map, NodeId};
 use quorate_protocols::consensus::pbft::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Entry, Keys as _, Message,
     NewView, Page, Pbft, PrePrepare, Prepare, Proof, Reading, Reply, Request, RequestId, Sequence,
     Signature, Signed, Sizes, Stable, View, ViewChange,
 };
-use std::io;
-use std::net::UdpSocket;
-use std::thread::{self, JoinHandle};
+use quorate_runtime::channel::Channels;
+use quorate_runtime::configuration::{Cluster, Network};
+use quorate_runtime::keys::{KeyRing, SecretKey};
+use quorate_runtime::served::Served as _;
+use quorate_runtime::transport::{CLIENTS_MAX, Received, Transport};
 
 /// The number of sequence numbers at which two other replicas can still make progress.
 const MISLEADING_MAX: u64 = 10;
@@ -37,24 +37,24 @@ const WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// The number of faults of each kind.
 #[derive(Debug, Default)]
-pub struct FaultCounters {
+pub(super) struct FaultCounters {
     /// Sequence numbers with different batches for different members.
-    pub orders: AtomicU64,
+    pub(super) orders: AtomicU64,
     /// Votes for batches that no primary ordered.
-    pub votes: AtomicU64,
+    pub(super) votes: AtomicU64,
     /// False replies to clients.
-    pub answers: AtomicU64,
+    pub(super) answers: AtomicU64,
     /// Fabricated states, views and certificates.
-    pub fabrications: AtomicU64,
+    pub(super) fabrications: AtomicU64,
     /// Statements signed in the name of another member.
-    pub forgeries: AtomicU64,
+    pub(super) forgeries: AtomicU64,
     /// Replayed messages of other members.
-    pub replays: AtomicU64,
+    pub(super) replays: AtomicU64,
 }
 
 impl FaultCounters {
     /// The counters as text.
-    pub fn summary(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         let counted = [
             (&self.orders, "sequence numbers with different batches"),
             (&self.votes, "votes for batches without an order"),
@@ -74,7 +74,7 @@ fn read(count: &AtomicU64) -> u64 {
 
 /// A running Byzantine replica. It stops when this value is dropped.
 #[derive(Debug)]
-pub struct ByzantineReplica {
+pub(super) struct ByzantineReplica {
     stop: Arc<AtomicBool>,
     counters: Arc<FaultCounters>,
     thread: Option<JoinHandle<()>>,
@@ -86,7 +86,7 @@ impl ByzantineReplica {
     /// # Errors
     ///
     /// If the operating system provides no socket at the member's address, or no thread.
-    pub fn start(cluster: &Cluster, node: NodeId, secret: SecretKey) -> io::Result<Self> {
+    pub(super) fn start(cluster: &Cluster, node: NodeId, secret: SecretKey) -> io::Result<Self> {
         let nowhere = || io::Error::other(format!("{node} is no member"));
         let address = *cluster.members.get(&node).ok_or_else(nowhere)?;
         let socket = UdpSocket::bind(address)?;
@@ -126,7 +126,7 @@ impl ByzantineReplica {
     }
 
     /// The counters so far.
-    pub fn counters(&self) -> &FaultCounters {
+    pub(super) fn counters(&self) -> &FaultCounters {
         &self.counters
     }
 }
@@ -277,7 +277,7 @@ impl Replica {
     fn equivocate(&mut self, request: &Signed<Request>) {
         self.place += 1;
         Self::count(&self.counters.orders);
-        let one = Batch(std::vec![request.clone()]);
+        let one = Batch(vec![request.clone()]);
         let other = Batch(self.last.iter().cloned().collect());
         let nothing = Batch::default();
         let misleads = self.place <= MISLEADING_MAX;
@@ -339,7 +339,7 @@ impl Replica {
             pre_prepare: Signature::default(),
             prepares: Proof::default(),
         };
-        for (prepared, to) in [std::vec![invented], Vec::new(), Vec::new()]
+        for (prepared, to) in [vec![invented], Vec::new(), Vec::new()]
             .into_iter()
             .zip(self.others())
         {
@@ -370,7 +370,7 @@ impl Replica {
         let page = Page {
             executed: Sequence(executed.0.saturating_add(1_000)),
             forgotten: 0,
-            entries: std::vec![Entry::Value("colour".into(), "forged".into())],
+            entries: vec![Entry::Value("colour".into(), "forged".into())],
             rest: None,
         };
         let checkpoint = Checkpoint {
