@@ -14,19 +14,17 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use quorate_machine::NodeId;
 use quorate_protocols::clients::service::Tenant;
-use quorate_runtime::caller::counters::Log;
-use quorate_runtime::caller::{CallError, Caller, Policy};
+use quorate_runtime::caller::{CallError, Caller, Client, Policy};
 use quorate_runtime::cli::{
     self, ClusterArguments, FAILURE, INVALID, UNAVAILABLE, fail, fail_with, print, print_error,
     report, seconds,
 };
-use quorate_runtime::configuration::{Cluster, ConfigurationError, Network, Protocol};
+use quorate_runtime::configuration::{Cluster, ConfigurationError, Protocol};
 use quorate_runtime::demo::{Demonstration, demo};
 use quorate_runtime::export::{export, import};
 use quorate_runtime::init;
 use quorate_runtime::maelstrom::{self, MaelstromError};
 use quorate_runtime::operator::{Operator, OperatorError};
-use quorate_runtime::register_client::{Client, ClientError};
 use quorate_runtime::remote::display;
 use quorate_runtime::replace::replace;
 use quorate_runtime::resp::Value;
@@ -40,7 +38,7 @@ Example, with the settings of any member (or the same flags):
   quorate client get colour --config n0.toml
 
 The command uses the members' addresses for Redis clients. redis-cli and Redis libraries work there too:
-redis-cli -p 6379 set colour green. With an insecure register it takes part in the protocol over UDP.
+redis-cli -p 6379 set colour green.
 
 Exit status: 0 success; 1 no value; 2 invalid command; 3 no answer of a quorum in time.";
 
@@ -136,9 +134,6 @@ struct ClientArguments {
     /// Time to try, in seconds
     #[arg(global = true, long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     timeout: Duration,
-    /// Log each attempt and the circuit breaker to standard error; not for an insecure register
-    #[arg(global = true, long)]
-    verbose: bool,
     #[command(subcommand)]
     operation: Operation,
 }
@@ -305,15 +300,6 @@ fn run_client(arguments: ClientArguments) -> ExitCode {
         Ok(cluster) => cluster,
         Err(error) => return fail_with(INVALID, &error),
     };
-    // Without keys, clients of the register run the protocol themselves.
-    if cluster.protocol == Protocol::Register && cluster.network == Network::Trusted {
-        return call_register(&cluster, arguments.operation, timeout);
-    }
-    let log = if arguments.verbose {
-        Log::All
-    } else {
-        Log::Off
-    };
     let is_of_operator = matches!(
         arguments.operation,
         Operation::Members { .. } | Operation::Transfer { .. }
@@ -323,57 +309,11 @@ fn run_client(arguments: ClientArguments) -> ExitCode {
     } else {
         cluster
     };
-    call_members(&cluster, &arguments.operation, timeout, log)
-}
-
-/// Sends a command of an insecure register over UDP, as a client that runs the protocol.
-fn call_register(cluster: &Cluster, operation: Operation, timeout: Duration) -> ExitCode {
-    let mut client = match Client::connect(cluster) {
-        Ok(client) => client,
-        Err(error) => return fail_with(UNAVAILABLE, &error),
-    };
-    let result = match operation {
-        Operation::Get {
-            allow_stale: true, ..
-        } => return no_stale_reads(cluster.protocol),
-        Operation::Get { key, .. } => client.get(&key, timeout).map(|value| match value {
-            Some(value) => print(&value),
-            None => no_value(&key),
-        }),
-        Operation::Put { key, value } => {
-            let put = client.put(&key, &value, timeout);
-            put.map(|()| ExitCode::SUCCESS)
-        }
-        Operation::Delete { .. } => {
-            return fail(INVALID, "the register has no delete: write an empty value");
-        }
-        Operation::Members { .. } | Operation::Transfer { .. } => {
-            return fail(
-                INVALID,
-                "the register has no leader, and its members never change: use raft",
-            );
-        }
-        Operation::Cas { .. } | Operation::Incr { .. } => {
-            return fail(
-                INVALID,
-                "a read/write register supports neither compare-and-swap nor increment (Herlihy 1991: its \
-                 consensus number is 1): use a consensus protocol, such as raft",
-            );
-        }
-    };
-    match result {
-        Ok(status) => status,
-        Err(error) => match error {
-            ClientError::Unknown | ClientError::Unanswered | ClientError::Stopped(_) => {
-                fail_with(UNAVAILABLE, &error)
-            }
-            ClientError::Refused(_) => fail_with(INVALID, &error),
-        },
-    }
+    call_members(&cluster, &arguments.operation, timeout)
 }
 
 /// Sends a command over TCP, with retries that take effect once.
-fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration, log: Log) -> ExitCode {
+fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> ExitCode {
     let number = match operation {
         Operation::Members { id, .. } | Operation::Transfer { id } => id.to_string(),
         Operation::Incr { by, .. } => by.to_string(),
@@ -398,7 +338,7 @@ fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration, log
              0=10.0.0.1:7000,10.0.0.1:6379",
         );
     }
-    let caller = match Caller::start(cluster, Policy::of(cluster.protocol, timeout), log) {
+    let caller = match Caller::start(cluster, Policy::of(cluster.protocol, timeout)) {
         Ok(caller) => caller,
         Err(error) => return fail_with(UNAVAILABLE, &error),
     };
@@ -450,7 +390,7 @@ fn no_stale_reads(protocol: Protocol) -> ExitCode {
 /// reads.
 fn read_stale(
     protocol: Protocol,
-    client: &mut quorate_runtime::caller::Client<'_>,
+    client: &mut Client<'_>,
     key: &str,
     timeout: Duration,
 ) -> Option<Result<Value, CallError>> {

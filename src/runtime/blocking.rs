@@ -1,6 +1,6 @@
 //! A node whose event loop, socket and disk run in the calling thread.
 //!
-//! Clients run on it, without a disk. Members have a thread for the disk: see [`super::serve`].
+//! Tests and benchmarks run on it. Members have a thread for the disk: see [`super::serve`].
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

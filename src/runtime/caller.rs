@@ -3,19 +3,19 @@
 //! All of these are in the machine of [`quorate_protocols::clients::service`], the same one that is
 //! model-checked. This module gives it threads and a clock. To the machine, the cluster is one server;
 //! [`attempt`] finds the member that can execute a command. The clients of one [`Caller`] share its breaker
-//! and its budget, and each tenant has a share of its places. [`counters`] turns the machine's events into
-//! metrics and log lines.
+//! and its budget, and each tenant has a share of its places. [`Caller::start_observed`] reports the
+//! machine's events.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
 use super::configuration::{Cluster, Protocol};
 use super::node::{Effect, Node};
+use super::random;
 use super::resp::{Value, reply};
-use super::{locked, random};
 use quorate_machine::{CallId, Input, NodeId};
 use quorate_protocols::clients::service::{
     BreakerLimits, Call, Durable, Event, Message, Outcome, Refusal, Request, RequestId,
@@ -25,10 +25,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, s
 use std::{io, thread};
 
 mod attempt;
-pub mod counters;
 
 use attempt::{AttemptOutcome, Router};
-use counters::{Counters, Log};
 
 /// The cluster's id in the machine.
 const SERVER: NodeId = NodeId(0);
@@ -84,7 +82,9 @@ impl Work for RemoteWork {
 }
 
 type CallerMachine = Service<RemoteWork>;
-type CallerEvent = Event<ClusterRequest, ClusterReply>;
+
+/// An event of a caller: an attempt, the end of a call, or a change of the circuit breaker.
+pub type CallerEvent = Event<ClusterRequest, ClusterReply>;
 
 /// The limits of retries and calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -213,17 +213,30 @@ enum Command {
 pub struct Caller {
     commands: Sender<Command>,
     policy: Policy,
-    counters: Arc<Mutex<Counters>>,
     router: Arc<Router>,
 }
 
 impl Caller {
-    /// Starts a caller of a cluster. Nothing is sent yet. `log` selects the events to log.
+    /// Starts a caller of a cluster. Nothing is sent yet.
     ///
     /// # Errors
     ///
     /// If the operating system provides no thread or no random numbers, or the password cannot be read.
-    pub fn start(cluster: &Cluster, policy: Policy, log: Log) -> io::Result<Self> {
+    pub fn start(cluster: &Cluster, policy: Policy) -> io::Result<Self> {
+        Self::start_observed(cluster, policy, |_| {})
+    }
+
+    /// Starts a caller that passes each event to `observer`, before a client learns of the event.
+    /// The observer runs in the caller's own thread, so a slow observer delays all calls.
+    ///
+    /// # Errors
+    ///
+    /// As [`Caller::start`].
+    pub fn start_observed(
+        cluster: &Cluster,
+        policy: Policy,
+        observer: impl FnMut(&CallerEvent) + Send + 'static,
+    ) -> io::Result<Self> {
         let password = (cluster.password()).map_err(|error| io::Error::other(error.to_string()))?;
         let machine = Service {
             work: RemoteWork,
@@ -236,7 +249,6 @@ impl Caller {
         let (node, _) = Node::boot(machine, ME, Durable::default(), random()?)
             .map_err(|broken| io::Error::other(broken.to_string()))?;
         let (sender, receiver) = channel();
-        let counters = Arc::new(Mutex::new(Counters::default()));
         let router = Arc::new(Router::new(cluster, password, policy.retry));
         let calls = CallLoop {
             node,
@@ -244,9 +256,8 @@ impl Caller {
             next_call_id: 0,
             waiting: BTreeMap::new(),
             commands: sender.clone(),
-            counters: Arc::clone(&counters),
             router: Arc::clone(&router),
-            log,
+            observer: Box::new(observer),
         };
         thread::Builder::new()
             .name("caller".into())
@@ -254,7 +265,6 @@ impl Caller {
         Ok(Self {
             commands: sender,
             policy,
-            counters,
             router,
         })
     }
@@ -272,11 +282,6 @@ impl Caller {
             serial: 0,
             session: None,
         })
-    }
-
-    /// The counters so far.
-    pub fn counters(&self) -> Counters {
-        locked(&self.counters).clone()
     }
 }
 
@@ -591,9 +596,8 @@ struct CallLoop {
     next_call_id: u64,
     waiting: BTreeMap<u64, Waiting>,
     commands: Sender<Command>,
-    counters: Arc<Mutex<Counters>>,
     router: Arc<Router>,
-    log: Log,
+    observer: Box<dyn FnMut(&CallerEvent) + Send>,
 }
 
 impl CallLoop {
@@ -772,8 +776,7 @@ impl CallLoop {
     }
 
     fn on_event(&mut self, event: CallerEvent) {
-        self.log.write(self.started.elapsed(), &event);
-        locked(&self.counters).count(&event);
+        (self.observer)(&event);
         let (call_id, result) = match event {
             Event::Returned { call_id, outcome } => {
                 let result = match outcome {

@@ -45,8 +45,6 @@ pub mod parts;
 mod projection;
 pub mod recording;
 pub mod redis_listener;
-#[cfg(feature = "built-in")]
-pub mod register_client;
 pub mod registry;
 mod reload;
 pub mod remote;

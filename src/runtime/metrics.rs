@@ -29,19 +29,6 @@
 //! | `quorate_state` | gauge | `what` | numbers of the protocol's state, such as `term` |
 //! | `quorate_state_info` | gauge | `what`, `value` | words of the protocol's state, such as `role`; 1 |
 //!
-//! The caller of a client has metrics too ([`super::caller::counters`]):
-//!
-//! | metric | type | labels | value |
-//! |---|---|---|---|
-//! | `quorate_client_attempts_total` | counter | | attempts |
-//! | `quorate_client_retries_total` | counter | | attempts but the first of each call |
-//! | `quorate_client_returned_total` | counter | | calls that were answered |
-//! | `quorate_client_unknown_total` | counter | | calls with an unknown outcome |
-//! | `quorate_client_shed_total` | counter | | calls refused because their tenant had used its share |
-//! | `quorate_client_refused_open_total` | counter | | calls refused by an open circuit breaker |
-//! | `quorate_client_breaker_transitions_total` | counter | `to` | transitions of the circuit breaker |
-//! | `quorate_client_breaker` | gauge | `stage` | state of the circuit breaker |
-//!
 //! Machines do not know of metrics: messages and events are counted by the names of their variants. With
 //! `--log events` each event is also a log line.
 

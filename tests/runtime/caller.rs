@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::observed::{Breaker, ObservedCaller};
 use crate::resp::request;
 use quorate_protocols::clients::service::{BreakerLimits, RetryLimits, Tenant};
-use quorate_runtime::caller::counters::{Breaker, Counters, Log};
-use quorate_runtime::caller::{CallError, Caller, Deduplication, Policy};
+use quorate_runtime::caller::{CallError, Deduplication, Policy};
 use quorate_runtime::configuration::{Member, Settings};
 use quorate_runtime::resp::{Value, Version};
 
@@ -116,7 +116,7 @@ fn policy(deduplication: Deduplication) -> Policy {
     }
 }
 
-fn caller(members: &[&FakeMember], policy: Policy) -> Caller {
+fn caller(members: &[&FakeMember], policy: Policy) -> ObservedCaller {
     let members = (0..).zip(members).map(|(id, member)| Member {
         id,
         address: format!("127.0.0.1:{}", 1 + id),
@@ -128,13 +128,13 @@ fn caller(members: &[&FakeMember], policy: Policy) -> Caller {
         members: Some(members.collect()),
         ..Settings::default()
     };
-    Caller::start(&settings.cluster().unwrap(), policy, Log::Off).unwrap()
+    ObservedCaller::start(&settings.cluster().unwrap(), policy)
 }
 
 /// Makes a call as a client of its own.
-fn call(caller: &Caller, command: &str, timeout: Duration) -> Result<Value, CallError> {
+fn call(caller: &ObservedCaller, command: &str, timeout: Duration) -> Result<Value, CallError> {
     let words: Vec<&str> = command.split(' ').collect();
-    caller.client(Tenant(0)).unwrap().call(&words, timeout)
+    caller.client(Tenant(0)).call(&words, timeout)
 }
 
 fn bulk(text: &str) -> Value {
@@ -161,7 +161,7 @@ fn a_command_with_a_request_id_is_retried_with_the_same_id() {
         })
     });
     let caller = caller(&[&member], policy(Deduplication::PerClient));
-    let mut client = caller.client(Tenant(0)).unwrap();
+    let mut client = caller.client(Tenant(0));
     for _ in 0..2 {
         let sum = client.call(&["INCR", "n"], LONG);
         assert_eq!(sum, Ok(Value::Number(1)));
@@ -172,7 +172,7 @@ fn a_command_with_a_request_id_is_retried_with_the_same_id() {
         .filter_map(|it| it.strip_prefix("SESSION "))
         .collect();
     assert_eq!(tokens, ["a0", "a0", "a1"], "{received:?}");
-    assert_eq!(caller.counters().retries, 1);
+    assert_eq!(caller.counts().retries, 1);
 }
 
 #[test]
@@ -204,12 +204,12 @@ fn retries_are_limited_by_a_budget() {
     let caller = caller(&[&member], policy);
     let reply = call(&caller, "INCR n", Duration::from_millis(2_500));
     assert_eq!(reply, Err(CallError::Unknown));
-    let counters = caller.counters();
+    let counts = caller.counts();
     // Two saved ones, and two for each full second. The timer may be late, but not early.
-    assert!((4..=6).contains(&counters.retries), "{counters}");
-    assert!(counters.refused_no_budget > 0, "{counters}");
+    assert!((4..=6).contains(&counts.retries), "{counts:?}");
+    assert!(counts.refused_no_budget > 0, "{counts:?}");
     let attempts = u64::try_from(member.commands().len()).unwrap();
-    assert_eq!(attempts, counters.retries + 1, "{counters}");
+    assert_eq!(attempts, counts.retries + 1, "{counts:?}");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn a_command_that_was_not_executed_is_sent_to_another_member() {
     let leader = FakeMember::new(|_| Some(ok()));
     let follower = FakeMember::new(|_| Some(error("NOTLEADER n1 127.0.0.1:1")));
     let caller = caller(&[&follower, &leader], policy(Deduplication::None));
-    let mut client = caller.client(Tenant(0)).unwrap();
+    let mut client = caller.client(Tenant(0));
     for _ in 0..2 {
         assert_eq!(client.call(&["SET", "colour", "green"], LONG), Ok(ok()));
     }
@@ -246,7 +246,7 @@ fn the_circuit_breaker_opens_and_closes() {
     let member = FakeMember::new(move |_| is_up.load(Ordering::Relaxed).then(|| bulk("green")));
     let caller = caller(&[&member], policy(Deduplication::None));
     let started = Instant::now();
-    while caller.counters().opened == 0 {
+    while caller.counts().breaker.is_empty() {
         assert!(started.elapsed() < LONG, "three failures in a row");
         let _ = call(&caller, "GET colour", Duration::ZERO);
     }
@@ -260,18 +260,8 @@ fn the_circuit_breaker_opens_and_closes() {
     );
     works.store(true, Ordering::Relaxed);
     assert_eq!(call(&caller, "GET colour", LONG), Ok(bulk("green")));
-    let counters = caller.counters();
-    assert_eq!((counters.opened, counters.closed), (1, 1));
-    assert_eq!(counters.breaker, Breaker::Closed);
-    let metrics = counters.metrics();
-    for line in [
-        "quorate_client_breaker_transitions_total{to=\"open\"} 1\n",
-        "quorate_client_breaker_transitions_total{to=\"half_open\"} 1\n",
-        "quorate_client_breaker_transitions_total{to=\"closed\"} 1\n",
-        "quorate_client_breaker{stage=\"closed\"} 1\n",
-    ] {
-        assert!(metrics.contains(line), "{metrics}");
-    }
+    let expected = [Breaker::Open, Breaker::HalfOpen, Breaker::Closed];
+    assert_eq!(caller.counts().breaker, expected);
 }
 
 #[test]
@@ -281,7 +271,7 @@ fn a_tenant_that_exceeds_its_share_does_not_affect_others() {
     (slow.retry.wait_ms, slow.retry.wait_ms_max) = (2_000, 2_000);
     let caller = caller(&[&member], slow);
     let get = |tenant, key| {
-        let mut client = caller.client(Tenant(tenant)).unwrap();
+        let mut client = caller.client(Tenant(tenant));
         client.call(&["GET", key], Duration::ZERO)
     };
     thread::scope(|scope| {
@@ -292,23 +282,10 @@ fn a_tenant_that_exceeds_its_share_does_not_affect_others() {
             thread::sleep(Duration::from_millis(1));
         }
         assert_eq!(get(0, "quick"), Err(CallError::Shed));
-        assert_eq!(caller.counters().shed, 1);
+        assert_eq!(caller.counts().shed, 1);
         assert_eq!(get(1, "quick"), Ok(bulk("green")));
         assert_eq!(first.join().unwrap(), Ok(bulk("green")));
     });
-}
-
-#[test]
-fn counters_are_summarised_in_a_sentence() {
-    let counters = Counters {
-        attempts: 7,
-        retries: 2,
-        returned: 5,
-        opened: 1,
-        ..Counters::default()
-    };
-    let expected = "7 attempts, 2 of them retries; 5 calls answered";
-    assert!(counters.to_string().starts_with(expected));
 }
 
 #[test]

@@ -200,9 +200,7 @@ client put key
 => required arguments were not provided: <VALUE>
 client get key
 => `cluster` is not set
-client --cluster=1 --member=0=127.0.0.1:7000 --insecure cas key old new
-=> supports neither compare-and-swap nor increment (Herlihy 1991
-client --cluster=1 --member=0=127.0.0.1:7000 --insecure get key --allow-stale
+client --cluster=1 --member=0=127.0.0.1:7000,127.0.0.1:6379 --insecure get key --allow-stale
 => register has no stale reads: leave out --allow-stale
 client --cluster=1 --member=0=127.0.0.1:7000 --protocol=raft get key
 => no member has an address for clients

@@ -6,11 +6,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_protocols::clients::service::Tenant;
-use quorate_runtime::caller::counters::Log;
-use quorate_runtime::caller::{Caller, Policy};
+use quorate_runtime::caller::Policy;
 use quorate_runtime::resp::Value;
 
 use crate::members::{Members, ask};
+use crate::observed::ObservedCaller;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CLIENTS: u32 = 4;
@@ -20,10 +20,10 @@ const CLIENTS: u32 = 4;
 fn increment_while_members_restart(protocol: &str, count: usize) {
     let mut members = Members::start(protocol, count, "");
     let policy = Policy::of(members.cluster.protocol, TIMEOUT);
-    let caller = Caller::start(&members.cluster, policy, Log::Off).unwrap();
+    let caller = ObservedCaller::start(&members.cluster, policy);
     let stop = AtomicBool::new(false);
     let increment = |tenant| {
-        let mut client = caller.client(Tenant(tenant)).unwrap();
+        let mut client = caller.client(Tenant(tenant));
         let mut sums = Vec::new();
         while !stop.load(Ordering::Relaxed) {
             match client.call(&["INCR", "n"], TIMEOUT) {
@@ -41,7 +41,7 @@ fn increment_while_members_restart(protocol: &str, count: usize) {
         let clients: Vec<_> = clients.collect();
         let started = Instant::now();
         for kills in 0.. {
-            let is_enough = kills >= 4 && caller.counters().retries > 0;
+            let is_enough = kills >= 4 && caller.counts().retries > 0;
             let has_failed = clients.iter().any(thread::ScopedJoinHandle::is_finished);
             if is_enough || has_failed || started.elapsed() > TIMEOUT {
                 break;
@@ -54,13 +54,13 @@ fn increment_while_members_restart(protocol: &str, count: usize) {
         stop.store(true, Ordering::Relaxed);
         clients.into_iter().map(|it| it.join().unwrap()).collect()
     });
-    let counters = caller.counters();
-    assert!(0 < counters.retries, "{protocol}: {counters}");
+    let counts = caller.counts();
+    assert!(0 < counts.retries, "{protocol}: {counts:?}");
     assert!(sums.iter().all(|sums| sums.is_sorted()));
     let total = i64::try_from(sums.iter().map(Vec::len).sum::<usize>()).unwrap();
     let sums: BTreeSet<i64> = sums.into_iter().flatten().collect();
-    assert!(sums.into_iter().eq(1..=total), "{protocol}: {counters}");
-    let mut client = caller.client(Tenant(0)).unwrap();
+    assert!(sums.into_iter().eq(1..=total), "{protocol}: {counts:?}");
+    let mut client = caller.client(Tenant(0));
     for (words, reply) in [
         (["SET", "own", "1"].as_slice(), Value::Simple("OK".into())),
         (&["INCR", "own"], Value::Number(2)),

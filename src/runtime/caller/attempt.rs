@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::{ClusterReply, ClusterRequest, locked};
+use super::{ClusterReply, ClusterRequest};
 use crate::configuration::Cluster;
 use crate::keys::Password;
+use crate::locked;
 use crate::redis_listener::FORGOTTEN;
 use crate::remote::{Remote, RemoteError};
 use crate::resp::{Value, Version};

@@ -1,4 +1,4 @@
-//! Clients of the register that run the protocol themselves, over UDP.
+//! Clusters of the register without keys, and their clients.
 
 use std::net::UdpSocket;
 use std::sync::Mutex;
@@ -11,9 +11,12 @@ use quorate_checker::histories::{
     CasCall, CasReply, History, KeyValue, KeyValueCall, OperationId, linearizable,
 };
 use quorate_machine::NodeId;
+use quorate_protocols::clients::service::Tenant;
 use quorate_protocols::storage::register::{Reads, Register};
-use quorate_runtime::configuration::Cluster;
-use quorate_runtime::register_client::{Client, ClientError};
+use quorate_runtime::caller::{CallError, Caller, Client, Policy};
+use quorate_runtime::configuration::Settings;
+use quorate_runtime::remote::display;
+use quorate_runtime::resp::Value;
 use quorate_runtime::served::Served as _;
 use quorate_runtime::wire::{Refusal, Wire};
 
@@ -24,8 +27,25 @@ fn start() -> Members {
     Members::start("register", 3, "--insecure")
 }
 
-fn connect(members: &Members) -> Client {
-    Client::connect(&members.cluster).unwrap()
+/// A caller whose attempts are short, because a write through a killed member waits for its whole attempt.
+fn caller(members: &Members) -> Caller {
+    let policy = Policy::of(members.cluster.protocol, Duration::from_secs(4));
+    Caller::start(&members.cluster, policy).unwrap()
+}
+
+fn put(client: &mut Client<'_>, key: &str, value: &str) -> Result<(), CallError> {
+    let reply = client.call(&["SET", key, value], TIMEOUT)?;
+    assert_eq!(display(&reply), "OK");
+    Ok(())
+}
+
+/// Reads a key. With a quorum up, retries succeed within the timeout.
+fn get(client: &mut Client<'_>, key: &str) -> Option<String> {
+    match client.call(&["GET", key], TIMEOUT) {
+        Ok(Value::Nil) => None,
+        Ok(Value::Bulk(value)) => Some(value),
+        other => panic!("GET {key}: {other:?}"),
+    }
 }
 
 type Call = KeyValueCall<String, String>;
@@ -39,13 +59,13 @@ fn call(key: &str, call: CasCall<Option<String>>) -> Call {
 /// Writes and reads three keys until `stop` is set. Records each call before it starts and after it returns.
 fn run_client(
     number: u32,
-    cluster: &Cluster,
+    caller: &Caller,
     history: &Mutex<ClientHistory>,
     done: &AtomicU32,
     stop: &AtomicBool,
 ) {
     let mut rng = Rng::with_seed(number.into());
-    let mut client = Client::connect(cluster).unwrap();
+    let mut client = caller.client(Tenant(number)).unwrap();
     for operation in 0.. {
         if stop.load(Ordering::Relaxed) {
             return;
@@ -61,12 +81,13 @@ fn run_client(
             .unwrap()
             .called(id, call(key, begun))
             .unwrap();
-        // With a quorum up, retries succeed within the timeout.
-        let reply = match value {
-            Some(value) => client.put(key, &value, TIMEOUT).map(|()| CasReply::Done),
-            None => client.get(key, TIMEOUT).map(CasReply::Value),
+        let reply = match value.map(|value| put(&mut client, key, &value)) {
+            None => CasReply::Value(get(&mut client, key)),
+            Some(Ok(())) => CasReply::Done,
+            // The member that took the write was killed. The write stays pending in the history.
+            Some(Err(CallError::Unknown)) => continue,
+            Some(Err(error)) => panic!("SET {key}: {error}"),
         };
-        let reply = reply.unwrap();
         history.lock().unwrap().returned(id, reply).unwrap();
         done.fetch_add(1, Ordering::Relaxed);
         thread::sleep(Duration::from_micros(rng.u64(..2_000)));
@@ -76,13 +97,13 @@ fn run_client(
 #[test]
 fn the_register_is_linearizable_while_members_restart() {
     let mut members = start();
-    let cluster = members.cluster.clone();
+    let caller = caller(&members);
     let history = Mutex::default();
     let (done, stop) = (AtomicU32::new(0), AtomicBool::new(false));
     thread::scope(|scope| {
         for number in 0..4 {
-            let (cluster, history, done, stop) = (&cluster, &history, &done, &stop);
-            scope.spawn(move || run_client(number, cluster, history, done, stop));
+            let (caller, history, done, stop) = (&caller, &history, &done, &stop);
+            scope.spawn(move || run_client(number, caller, history, done, stop));
         }
         let _stopper = SetOnDrop(&stop);
         let progress = || {
@@ -109,12 +130,13 @@ fn the_register_is_linearizable_while_members_restart() {
 #[test]
 fn the_register_is_not_linearizable_if_a_majority_loses_its_journals() {
     let mut members = start();
-    let mut client = connect(&members);
+    let caller = caller(&members);
+    let mut client = caller.client(Tenant(0)).unwrap();
     let mut history = ClientHistory::default();
     members.kill(2);
-    let put = call("key", CasCall::Put(Some("value".into())));
-    history.called(OperationId(0), put).unwrap();
-    client.put("key", "value", TIMEOUT).unwrap();
+    let write = call("key", CasCall::Put(Some("value".into())));
+    history.called(OperationId(0), write).unwrap();
+    put(&mut client, "key", "value").unwrap();
     history.returned(OperationId(0), CasReply::Done).unwrap();
     members.kill(0);
     members.kill(1);
@@ -122,9 +144,9 @@ fn the_register_is_not_linearizable_if_a_majority_loses_its_journals() {
         std::fs::remove_dir_all(members.settings[member].with_extension("")).unwrap();
         members.serve(member, "--bootstrap");
     }
-    let get = call("key", CasCall::Get);
-    history.called(OperationId(1), get).unwrap();
-    let value = CasReply::Value(client.get("key", TIMEOUT).unwrap());
+    let read = call("key", CasCall::Get);
+    history.called(OperationId(1), read).unwrap();
+    let value = CasReply::Value(get(&mut client, "key"));
     history.returned(OperationId(1), value).unwrap();
     let refutation = linearizable(&KeyValue::default(), &history).unwrap_err();
     assert_eq!(refutation.unexplained, OperationId(1));
@@ -134,10 +156,11 @@ fn the_register_is_not_linearizable_if_a_majority_loses_its_journals() {
 fn a_restarted_member_has_everything_that_it_acknowledged() {
     let mut members = start();
     members.kill(2); // Now both others are needed for each write.
-    let mut client = connect(&members);
+    let caller = caller(&members);
+    let mut client = caller.client(Tenant(0)).unwrap();
     for number in 0..20 {
         let key = format!("key-{number}");
-        client.put(&key, "value", TIMEOUT).unwrap();
+        put(&mut client, &key, "value").unwrap();
     }
     members.kill(1);
     let ready = members.serve(1, "");
@@ -150,15 +173,17 @@ fn without_a_quorum_a_write_has_an_unknown_outcome() {
     members.kill(0);
     members.kill(1);
     let short = Duration::from_millis(300);
-    let mut client = connect(&members);
-    let put = client.put("key", "value", short);
-    assert!(matches!(put, Err(ClientError::Unknown)));
-    let get = client.get("key", short);
-    assert!(matches!(get, Err(ClientError::Unanswered)));
+    let caller = caller(&members);
+    let mut client = caller.client(Tenant(0)).unwrap();
+    let write = client.call(&["SET", "key", "value"], short);
+    assert_eq!(write, Err(CallError::Unknown));
+    let read = client.call(&["GET", "key"], short);
+    let is_unanswered = matches!(read, Err(CallError::Unknown | CallError::NotDone(_)));
+    assert!(is_unanswered, "{read:?}");
     members.serve(0, "");
     // Late replies to these calls are not taken for replies to the next ones.
-    client.put("other", "value", TIMEOUT).unwrap();
-    let value = client.get("other", TIMEOUT).unwrap();
+    put(&mut client, "other", "value").unwrap();
+    let value = get(&mut client, "other");
     assert_eq!(value.as_deref(), Some("value"));
 }
 
@@ -184,9 +209,10 @@ fn invalid_datagrams_are_counted_and_dropped() {
     let impostor = Wire::new(&Register::identity(&members.cluster, NodeId(0)));
     send(&impostor.seal(to, &message).unwrap());
     send(&valid[..valid.len() - 1]);
-    let mut client = connect(&members);
-    assert_eq!(client.get("key", TIMEOUT).unwrap(), None);
-    client.put("key", "value", TIMEOUT).unwrap();
+    let caller = caller(&members);
+    let mut client = caller.client(Tenant(0)).unwrap();
+    assert_eq!(get(&mut client, "key"), None);
+    put(&mut client, "key", "value").unwrap();
     members.process(1).signal("TERM");
     let last = members.await_stop(1);
     for expected in [
@@ -208,12 +234,23 @@ fn invalid_datagrams_are_counted_and_dropped() {
 }
 
 #[test]
-fn clients_with_other_quorum_sizes_are_ignored() {
+fn nodes_with_other_quorum_sizes_are_ignored() {
     let members = start();
-    let client = "--insecure --read-quorum=1 --write-quorum=3 --timeout=0.3 get key";
-    assert_eq!(members.client(client).0, 3);
-    assert!(members.log(0).contains("other quorum sizes"));
-    // The consistency of reads is each client's own choice.
+    let settings = Settings {
+        read_quorum: Some(1),
+        write_quorum: Some(3),
+        ..Settings::read(&members.settings[1]).unwrap()
+    };
+    let other = Register::identity(&settings.cluster().unwrap(), NodeId(1));
+    let datagram = Wire::new(&other).seal(NodeId(0), &store(1, "key", "value"));
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = members.cluster.members[&NodeId(0)];
+    socket.send_to(&datagram.unwrap(), address).unwrap();
+    eventually("a refusal", || {
+        members.log(0).contains("other quorum sizes")
+    });
+    assert_eq!(members.info(0, "keys"), "0");
+    // The consistency of reads is each node's own choice.
     let mut regular = members.cluster.clone();
     regular.reads = Reads::Regular;
     let identity = |cluster| Register::identity(cluster, NodeId(70_000));
@@ -242,17 +279,22 @@ fn the_client_command_reports_values_and_unknown_outcomes() {
     let client =
         |members: &Members, arguments: &str| members.client(&format!("--insecure {arguments}"));
     let nothing = String::new;
-    let put = client(&members, "put key -- -value");
-    assert_eq!(put, (0, nothing(), nothing()));
-    let get = client(&members, "get key");
-    assert_eq!(get, (0, "-value\n".into(), nothing()));
+    let write = client(&members, "put key -- -value");
+    assert_eq!(write, (0, nothing(), nothing()));
+    let read = client(&members, "get key");
+    assert_eq!(read, (0, "-value\n".into(), nothing()));
     let absent = "quorate: the key \"nothing\" has no value\n";
-    let get = client(&members, "get nothing");
-    assert_eq!(get, (1, nothing(), absent.into()));
+    let read = client(&members, "get nothing");
+    assert_eq!(read, (1, nothing(), absent.into()));
     let long = format!("put key {}", "v".repeat(769));
     let (status, _, errors) = client(&members, &long);
     assert_eq!(status, 2);
-    assert!(errors.contains("too long"), "{errors}");
+    assert!(errors.contains("and a value 768"), "{errors}");
+    for command in ["cas key old new", "incr key"] {
+        let (status, _, errors) = client(&members, command);
+        assert_eq!(status, 2);
+        assert!(errors.contains("(Herlihy 1991"), "{errors}");
+    }
     members.kill(0);
     assert_eq!(client(&members, "get key").1, "-value\n");
     members.kill(1);
@@ -264,6 +306,6 @@ fn the_client_command_reports_values_and_unknown_outcomes() {
     assert!(errors.contains(expected), "{errors}");
     let (status, output, errors) = client(&members, "--timeout=0.3 get key");
     assert_eq!((status, output), (3, nothing()));
-    let expected = "quorate: no quorum answered the read in time: ";
+    let expected = "quorate: unknown outcome: no reply in time";
     assert!(errors.starts_with(expected), "{errors}");
 }
