@@ -159,7 +159,7 @@ impl<'a> Controller<'a> {
         let members: BTreeMap<NodeId, SocketAddr> =
             (0..).map(NodeId).zip(self.addresses.clone()).collect();
         let transports = self.sockets.iter().enumerate().map(|(node, socket)| {
-            Transport::new(socket.try_clone()?, &identity(node), members.clone(), 0)
+            Transport::new(socket.try_clone()?, &identity(node), members.clone())
         });
         self.transports = transports.collect::<io::Result<_>>()?;
         Ok(())

@@ -358,7 +358,7 @@ impl Channels {
         self.common_key.is_some()
     }
 
-    /// True if messages from and to `node` need no session: without keys, those of clients, and of members that
+    /// True if messages from and to `node` need no session: without keys, those of members that
     /// never reported a journal, which may run a version without sessions.
     pub(crate) fn is_plain(&self, node: NodeId) -> bool {
         self.is_insecure()

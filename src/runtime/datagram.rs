@@ -1,6 +1,6 @@
 //! The limits of datagrams and of their senders, and the reasons to drop one.
 
-/// Members have ids below this, clients from here on. Only gossip and membership have members beyond it.
+/// Members have ids below this. Only gossip and membership have members beyond it.
 pub const MEMBERS_MAX: u64 = 64;
 
 /// The longest datagram, in bytes.
@@ -46,7 +46,7 @@ pub enum Refusal {
     /// Not the canonical encoding of its message.
     #[error("not canonical")]
     NotCanonical,
-    /// Sent by neither a member nor a client that is served here.
+    /// Sent by a node that is not a member.
     #[error("an unknown sender")]
     UnknownSender,
     /// Sent in a member's name, from an address that is not that member's.

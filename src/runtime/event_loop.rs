@@ -20,7 +20,7 @@ use super::log::Events;
 use super::metrics::Histogram;
 use super::node::{Effect, InvariantViolation, Node};
 use super::recording::Recorder;
-use super::transport::{CLIENTS_MAX, Received, Socket, Transport};
+use super::transport::{Received, Socket, Transport};
 use quorate_machine::{Input, Machine, NodeId, Sealed, State};
 use std::io;
 
@@ -31,9 +31,6 @@ pub const DATAGRAMS_PER_BATCH_MAX: usize = 256;
 const REPEAT: Duration = Duration::from_millis(50);
 /// The age at which a heartbeat is no longer repeated: a node whose disk hangs has to be replaced.
 const REPEAT_MAX: Duration = Duration::from_secs(2);
-
-// A client whose message is in the batch is still known when its reply is sent.
-const _: () = assert!(DATAGRAMS_PER_BATCH_MAX < CLIENTS_MAX);
 
 /// The reason why a node stopped by itself. Everything sent before rests on durable state. After a restart the node goes
 /// on from its disk.
@@ -56,7 +53,7 @@ pub enum Stop {
 /// A node's connections to the outside.
 #[derive(Debug)]
 pub struct Io<F, S> {
-    /// The socket, and the addresses of members and clients.
+    /// The socket, and the addresses of the members.
     pub transport: Transport<S>,
     /// The disk.
     pub flush: F,

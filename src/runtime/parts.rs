@@ -12,8 +12,8 @@
 //! | 2 | count of parts, at least 2 |
 //! | any | the part: of full length, but for the last |
 //!
-//! Memory is bounded: [`MEMBER_MESSAGES_MAX`] incomplete messages of each member and [`CLIENT_MESSAGES_MAX`]
-//! of all clients together, each of at most [`MESSAGE_BYTES_MAX`]. The oldest is evicted first. Only parts
+//! Memory is bounded: [`MEMBER_MESSAGES_MAX`] incomplete messages of each member,
+//! each of at most [`MESSAGE_BYTES_MAX`]. The oldest is evicted first. Only parts
 //! that arrived take memory, whatever count they claim.
 
 use std::collections::BTreeMap;
@@ -29,8 +29,6 @@ pub const PART_HEADER_BYTES: usize = 16;
 pub const PART_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - FRAME_BYTES - PART_HEADER_BYTES;
 /// Incomplete messages kept of one member.
 pub const MEMBER_MESSAGES_MAX: usize = 8;
-/// Incomplete messages kept of all clients together.
-pub const CLIENT_MESSAGES_MAX: usize = 16;
 
 /// Splits a message into the payloads of its parts.
 pub fn cut(number: u64, message: &[u8]) -> impl Iterator<Item = Vec<u8>> {
@@ -91,29 +89,11 @@ struct Incomplete {
     parts: BTreeMap<u16, Vec<u8>>,
 }
 
-/// The sender of a part, which decides whose share of the memory it takes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sender {
-    /// A member, with a share of its own.
-    Member(NodeId),
-    /// A client, which shares with all other clients.
-    Client(NodeId),
-}
-
-impl Sender {
-    fn node(self) -> NodeId {
-        match self {
-            Self::Member(node) | Self::Client(node) => node,
-        }
-    }
-}
-
 /// The incomplete messages.
 #[derive(Debug, Default)]
 pub struct Joiner {
     clock: u64,
     members: BTreeMap<(NodeId, u64), Incomplete>,
-    clients: BTreeMap<(NodeId, u64), Incomplete>,
 }
 
 impl Joiner {
@@ -122,17 +102,13 @@ impl Joiner {
     /// # Errors
     ///
     /// If the payload is not a part, or conflicts with another part of the message.
-    pub fn join(&mut self, from: Sender, payload: &[u8]) -> Result<Option<Vec<u8>>, Refusal> {
+    pub fn join(&mut self, from: NodeId, payload: &[u8]) -> Result<Option<Vec<u8>>, Refusal> {
         let part = Part::read(payload)?;
-        let key = (from.node(), part.number);
-        self.make_room(from, key);
+        let key = (from, part.number);
+        self.make_room(key);
         self.clock += 1;
         let started = self.clock;
-        let incomplete = match from {
-            Sender::Member(_) => &mut self.members,
-            Sender::Client(_) => &mut self.clients,
-        };
-        let message = incomplete.entry(key).or_insert_with(|| Incomplete {
+        let message = self.members.entry(key).or_insert_with(|| Incomplete {
             started,
             checksum: part.checksum,
             count: part.count,
@@ -146,7 +122,7 @@ impl Joiner {
         if message.parts.len() < usize::from(message.count) {
             return Ok(None);
         }
-        let Some(whole) = incomplete.remove(&key) else {
+        let Some(whole) = self.members.remove(&key) else {
             return Ok(None);
         };
         let bytes: Vec<u8> = whole.parts.into_values().flatten().collect();
@@ -163,22 +139,17 @@ impl Joiner {
 
     /// Count of incomplete messages.
     pub fn waiting(&self) -> usize {
-        self.members.len() + self.clients.len()
+        self.members.len()
     }
 
     /// Evicts the oldest incomplete message if there is no room for a new one.
-    fn make_room(&mut self, from: Sender, key: (NodeId, u64)) {
-        let (incomplete, range, limit) = match from {
-            Sender::Member(node) => {
-                let range = (node, 0)..=(node, u64::MAX);
-                (&mut self.members, range, MEMBER_MESSAGES_MAX)
-            }
-            Sender::Client(_) => {
-                let range = (NodeId(0), 0)..=(NodeId(u64::MAX), u64::MAX);
-                (&mut self.clients, range, CLIENT_MESSAGES_MAX)
-            }
-        };
-        if incomplete.contains_key(&key) || incomplete.range(range.clone()).count() < limit {
+    fn make_room(&mut self, key: (NodeId, u64)) {
+        let incomplete = &mut self.members;
+        let (sender, _) = key;
+        let range = (sender, 0)..=(sender, u64::MAX);
+        if incomplete.contains_key(&key)
+            || incomplete.range(range.clone()).count() < MEMBER_MESSAGES_MAX
+        {
             return;
         }
         let oldest = incomplete

@@ -23,7 +23,7 @@ use super::replace::Replacer;
 use super::requests::{REQUESTS_MAX, Request};
 use super::roster::Roster;
 use super::served::{Served, ServedVisitor, functions};
-use super::transport::{CLIENTS_MAX, Transport, Udp};
+use super::transport::{Transport, Udp};
 use super::{Identity, random};
 use quorate_machine::NodeId;
 use std::io::{self, ErrorKind, Write};
@@ -521,7 +521,7 @@ impl Serving<'_> {
         let Self { cluster, local, .. } = self;
         let node = local.node;
         let identity = M::identity(cluster, node);
-        let transport = Transport::new(socket, &identity, cluster.members.clone(), CLIENTS_MAX)
+        let transport = Transport::new(socket, &identity, cluster.members.clone())
             .map_err(ServeError::System)?;
         let recorder = match &self.options.record {
             None => None,

@@ -1,4 +1,4 @@
-//! The transport: one UDP socket, the addresses of members and clients, and counters.
+//! The transport: one UDP socket, the addresses of the members, and counters.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Debug};
@@ -13,7 +13,7 @@ use super::channel::Channels;
 use super::configuration::Cluster;
 pub use super::datagram::MEMBERS_MAX;
 use super::metrics::{Page, TypeCounts};
-use super::parts::{self, Joiner, Sender};
+use super::parts::{self, Joiner};
 use super::random;
 use super::roster::{Admission, Roster};
 use super::wire::{
@@ -32,10 +32,6 @@ const COALESCED_BYTES_MAX: usize = 512;
 
 const DATAGRAM: Token = Token(usize::MAX - 1);
 const WOKEN: Token = Token(usize::MAX - 2);
-
-/// Client addresses that a node remembers. The least recently active is evicted first, and known again with
-/// its next message.
-pub const CLIENTS_MAX: usize = 1024;
 
 /// Counters of a node since it started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -305,7 +301,6 @@ pub struct Transport<S = Udp> {
     next_number: u64,
     me: NodeId,
     members: BTreeMap<NodeId, SocketAddr>,
-    clients: ClientAddresses,
     /// Counters of what was sent and received.
     pub counters: Counters,
     first_drops: Vec<(Refusal, SocketAddr)>,
@@ -316,8 +311,8 @@ pub struct Transport<S = Udp> {
 }
 
 impl Transport {
-    /// A transport for the node that `identity` names. Members are reachable at these addresses alone. Up to
-    /// `clients_max` clients are served, and answered at the address that they last sent from.
+    /// A transport for the node that `identity` names. Members are reachable at these addresses alone.
+    /// Datagrams of all other senders are dropped.
     ///
     /// # Errors
     ///
@@ -326,12 +321,11 @@ impl Transport {
         socket: UdpSocket,
         identity: &Identity,
         members: BTreeMap<NodeId, SocketAddr>,
-        clients_max: usize,
     ) -> io::Result<Self> {
         Ok(Self {
             // A random start, so that no part is joined with those of an earlier process.
             next_number: random()?,
-            ..Self::with_socket(Udp::new(socket)?, identity, members, clients_max)
+            ..Self::with_socket(Udp::new(socket)?, identity, members)
         })
     }
 
@@ -376,7 +370,6 @@ impl<S: Socket> Transport<S> {
         socket: S,
         identity: &Identity,
         members: BTreeMap<NodeId, SocketAddr>,
-        clients_max: usize,
     ) -> Self {
         Self {
             socket,
@@ -391,7 +384,6 @@ impl<S: Socket> Transport<S> {
             next_number: 0,
             me: identity.node,
             members,
-            clients: ClientAddresses::new(clients_max),
             counters: Counters::default(),
             first_drops: Vec::new(),
             is_muted: false,
@@ -399,13 +391,10 @@ impl<S: Socket> Transport<S> {
         }
     }
 
-    /// Encrypts and authenticates all messages from now on, and drops all others. Clients have no keys, so
-    /// none are served, unless the channels are [insecure](Channels::insecure).
+    /// Encrypts and authenticates all messages from now on, and drops all others. Only
+    /// [insecure](Channels::insecure) channels also accept plain messages, from members of older versions.
     #[must_use]
     pub fn protected(mut self, channels: Channels) -> Self {
-        if !channels.is_insecure() {
-            self.clients = ClientAddresses::new(0);
-        }
         self.channels = Some(channels);
         self
     }
@@ -616,7 +605,7 @@ impl<S: Socket> Transport<S> {
             return self.unpack(from, form.content(&payload)?);
         }
         let (from, content) = self.wire.unframe(datagram)?;
-        // Decoded before the sender is admitted, so that invalid messages evict no client's address.
+        // Decoded before the sender is admitted, so that an invalid message leaves the roster unchanged.
         if let Content::Whole(payload) = &content {
             let message = decode(payload)?;
             self.admit_plain(from, address)?;
@@ -653,16 +642,11 @@ impl<S: Socket> Transport<S> {
         part: &[u8],
     ) -> Result<Option<(NodeId, T)>, Refusal> {
         self.counters.parts_in += 1;
-        let sender = if self.members.contains_key(&from) {
-            Sender::Member(from)
-        } else {
-            Sender::Client(from)
-        };
         let now = self.now;
-        let joined = if sender == Sender::Member(from) && bulk::is_bulk(part) {
+        let joined = if bulk::is_bulk(part) {
             self.with_bulk(from, |bulk| bulk.receive(now, part))
         } else {
-            self.joiner.join(sender, part)
+            self.joiner.join(from, part)
         };
         match joined? {
             Some(payload) => Ok(Some((from, decode(&payload)?))),
@@ -683,8 +667,7 @@ impl<S: Socket> Transport<S> {
             self.counters.messages_cut += 1;
             return;
         }
-        let address = self.members.get(&to).copied();
-        if address.or_else(|| self.clients.address(to)).is_none() {
+        if !self.members.contains_key(&to) {
             self.counters.messages_unaddressed += 1;
             return;
         }
@@ -692,10 +675,7 @@ impl<S: Socket> Transport<S> {
             Err(Unsendable::TooLong) => {
                 self.next_number = self.next_number.wrapping_add(1);
                 match postcard::to_stdvec(message) {
-                    Ok(bytes)
-                        if address.is_some()
-                            && (bulk::BYTES_MIN..=bulk::BYTES_MAX).contains(&bytes.len()) =>
-                    {
+                    Ok(bytes) if (bulk::BYTES_MIN..=bulk::BYTES_MAX).contains(&bytes.len()) => {
                         self.counters.sent.count(message);
                         return self.send_long(to, bytes);
                     }
@@ -790,8 +770,7 @@ impl<S: Socket> Transport<S> {
     }
 
     fn transmit(&mut self, to: NodeId, count: u64, packed: &[(Form, Vec<u8>)]) {
-        let address = self.members.get(&to).copied();
-        let Some(address) = address.or_else(|| self.clients.address(to)) else {
+        let Some(&address) = self.members.get(&to) else {
             self.counters.messages_unaddressed += count;
             return;
         };
@@ -822,8 +801,7 @@ impl<S: Socket> Transport<S> {
         if self.channels().is_some_and(|it| !it.is_plain(from)) {
             return Err(Refusal::NoSession);
         }
-        if self.members.contains_key(&from)
-            && !self.faults.cut.contains(from)
+        if !self.faults.cut.contains(from)
             && let Some(roster) = self.roster_mut()
         {
             roster.on_report(from, &[], &mut Admission::default());
@@ -832,7 +810,7 @@ impl<S: Socket> Transport<S> {
     }
 
     /// Checks that `from` may send from `address`.
-    fn admit(&mut self, from: NodeId, address: SocketAddr) -> Result<(), Refusal> {
+    fn admit(&self, from: NodeId, address: SocketAddr) -> Result<(), Refusal> {
         match self.members.get(&from) {
             // Messages to itself never reach the network.
             Some(_) if from == self.me => Err(Refusal::WrongAddress),
@@ -840,8 +818,7 @@ impl<S: Socket> Transport<S> {
                 Err(Refusal::WrongAddress)
             }
             Some(_) => Ok(()),
-            None if from == self.me || from.0 < MEMBERS_MAX => Err(Refusal::UnknownSender),
-            None => self.clients.note(from, address),
+            None => Err(Refusal::UnknownSender),
         }
     }
 }
@@ -860,45 +837,4 @@ fn is_nothing(error: &io::Error) -> bool {
         ErrorKind::NetworkUnreachable,
     ]
     .contains(&kind)
-}
-
-/// The last addresses of clients, evicted in least recently used order.
-#[derive(Debug)]
-struct ClientAddresses {
-    capacity: usize,
-    clock: u64,
-    addresses: BTreeMap<NodeId, (u64, SocketAddr)>,
-    order: BTreeMap<u64, NodeId>,
-}
-
-impl ClientAddresses {
-    fn new(capacity: usize) -> Self {
-        Self {
-            capacity,
-            clock: 0,
-            addresses: BTreeMap::new(),
-            order: BTreeMap::new(),
-        }
-    }
-
-    fn address(&self, client: NodeId) -> Option<SocketAddr> {
-        self.addresses.get(&client).map(|(_, address)| *address)
-    }
-
-    fn note(&mut self, client: NodeId, address: SocketAddr) -> Result<(), Refusal> {
-        if self.capacity == 0 {
-            return Err(Refusal::UnknownSender);
-        }
-        self.clock += 1;
-        if let Some((before, _)) = self.addresses.insert(client, (self.clock, address)) {
-            self.order.remove(&before);
-        }
-        self.order.insert(self.clock, client);
-        if self.addresses.len() > self.capacity
-            && let Some((_, least_recent)) = self.order.pop_first()
-        {
-            self.addresses.remove(&least_recent);
-        }
-        Ok(())
-    }
 }

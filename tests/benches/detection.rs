@@ -282,7 +282,7 @@ fn run(
     let (addresses, stop) = (addresses.clone(), Arc::clone(stop));
     thread::spawn(move || {
         let identity = Identity::new(1, "swim/1", &MEMBERS, me);
-        let transport = Transport::new(socket, &identity, addresses, 0)?;
+        let transport = Transport::new(socket, &identity, addresses)?;
         let (machine, durable) = (machine(me), Durable::default());
         let booted = BlockingNode::boot(machine, me, durable, NoDisk, transport, seed << 8 | me.0);
         let (mut node, _) = booted.map_err(io::Error::other)?;

@@ -207,7 +207,6 @@ impl ServedVisitor for Datagrams {
                 Inbox(None, local(1).listen),
                 &identity(0),
                 cluster.members.clone(),
-                4,
             )
         });
         let (mut protected, mut sender) = (protected.protected(channels(0)), channels(1));

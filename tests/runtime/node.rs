@@ -12,7 +12,7 @@ use quorate_runtime::blocking::{BlockingNode, Stop};
 use quorate_runtime::flush::{BATCHES_IN_FLIGHT_MAX, Flush as _, Writer};
 use quorate_runtime::journal::{Disk, Journal, JournalError, NoDisk, Problem};
 use quorate_runtime::node::{Effect, Node, SELF_MESSAGES_MAX};
-use quorate_runtime::transport::{CLIENTS_MAX, Transport};
+use quorate_runtime::transport::Transport;
 use quorate_runtime::wire::{Refusal, Wire};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -278,7 +278,7 @@ impl<D: Disk<Largest>> Fixture<D> {
         let address = socket.local_addr().unwrap();
         let members = [address, other.local_addr().unwrap()];
         let members: BTreeMap<_, _> = (0..).map(NodeId).zip(members).collect();
-        let transport = Transport::new(socket, &identity(0), members, CLIENTS_MAX).unwrap();
+        let transport = Transport::new(socket, &identity(0), members).unwrap();
         let booted = BlockingNode::boot(Scripted, ME, Largest::default(), disk, transport, 1);
         Self {
             node: booted.unwrap().0,
@@ -397,7 +397,7 @@ fn a_batch_without_changes_waits_only_for_earlier_batches() {
 fn a_member_is_accepted_only_from_its_own_address() {
     let mut fixture = Fixture::new(NoDisk);
     let elsewhere = UdpSocket::bind("127.0.0.1:0").unwrap();
-    // The other member, the node itself, an unknown member, and a client, which may be anywhere.
+    // The other member, the node itself, and two nodes that are no members.
     for sender in [1, 0, 5, 70_000] {
         let datagram = Wire::new(&identity(sender)).seal(ME, &Message::Store(1));
         let sent = elsewhere.send_to(&datagram.unwrap(), fixture.address);
@@ -408,32 +408,18 @@ fn a_member_is_accepted_only_from_its_own_address() {
     while node.counters().datagrams_in < 4 {
         events.extend(node.run_batch([], ms(500)).unwrap());
     }
-    let received = Event::Received(NodeId(70_000), Message::Store(1));
-    assert_eq!(events, [received]);
+    assert_eq!(events, []);
     assert_eq!(node.counters().dropped(Refusal::WrongAddress), 2);
-    assert_eq!(node.counters().dropped(Refusal::UnknownSender), 1);
+    assert_eq!(node.counters().dropped(Refusal::UnknownSender), 2);
     assert_eq!(node.first_drops().len(), 2);
     assert_eq!(node.first_drops().len(), 0);
 }
 
 #[test]
-fn the_addresses_of_the_latest_clients_are_kept() {
+fn a_message_to_a_node_that_is_no_member_is_counted_and_lost() {
     let mut fixture = Fixture::new(NoDisk);
-    let client = UdpSocket::bind("127.0.0.1:0").unwrap();
-    client.set_read_timeout(Some(ms(500))).unwrap();
-    let latest = 70_000 + 2 * CLIENTS_MAX as u64 - 1;
-    let mut buffer = [0; 1500];
-    for id in 70_000..=latest {
-        let wire = Wire::new(&identity(id));
-        let datagram = wire.seal(ME, &Message::Store(1)).unwrap();
-        client.send_to(&datagram, fixture.address).unwrap();
-        fixture.node.run_batch([], ms(500)).unwrap();
-        let length = client.recv(&mut buffer).unwrap();
-        let reply = wire.open(&buffer[..length]);
-        assert_eq!(reply, Ok((ME, Message::Stored(1))));
-    }
-    let calls = [latest, 70_000].map(|to| Call::Send(NodeId(to), Message::Stored(1)));
-    fixture.node.run_batch(calls, ms(0)).unwrap();
+    let call = Call::Send(NodeId(70_000), Message::Stored(1));
+    fixture.node.run_batch([call], ms(0)).unwrap();
     assert_eq!(fixture.node.counters().messages_unaddressed, 1);
 }
 

@@ -226,7 +226,6 @@ fn an_older_member_is_heard_and_gets_tokens_that_it_takes_until_it_is_upgraded()
             socket,
             &Server::identity(&cluster, id),
             cluster.members.clone(),
-            0,
         )
         .ok()
     };

@@ -4,8 +4,7 @@ use fastrand::Rng;
 use quorate_machine::NodeId;
 use quorate_runtime::bulk::{self, Bulk};
 use quorate_runtime::parts::{
-    CLIENT_MESSAGES_MAX, Joiner, MEMBER_MESSAGES_MAX, MESSAGE_BYTES_MAX, PART_BYTES_MAX,
-    PART_HEADER_BYTES, Sender, cut,
+    Joiner, MEMBER_MESSAGES_MAX, MESSAGE_BYTES_MAX, PART_BYTES_MAX, PART_HEADER_BYTES, cut,
 };
 use quorate_runtime::wire::{
     Content, DATAGRAM_BYTES_MAX, FRAME_BYTES, Form, Refusal, Wire, pack_parts,
@@ -13,7 +12,7 @@ use quorate_runtime::wire::{
 
 use crate::identity;
 
-const FROM: Sender = Sender::Member(NodeId(1));
+const FROM: NodeId = NodeId(1);
 
 #[test]
 fn parts_are_joined_in_any_order() {
@@ -79,12 +78,11 @@ fn incomplete_messages_take_bounded_memory() {
     let mut joiner = Joiner::default();
     for number in 0..1_000 {
         let first = cut(number, &[7; 3_000]).next().unwrap();
-        let other = Sender::Member(NodeId(2));
-        for from in [FROM, other, Sender::Client(NodeId(number))] {
+        for from in [FROM, NodeId(2)] {
             joiner.join(from, &first).unwrap();
         }
     }
-    let limit = 2 * MEMBER_MESSAGES_MAX + CLIENT_MESSAGES_MAX;
+    let limit = 2 * MEMBER_MESSAGES_MAX;
     assert_eq!(joiner.waiting(), limit);
     // The latest messages are kept.
     let rest: Vec<_> = cut(999, &[7; 3_000]).skip(1).collect();

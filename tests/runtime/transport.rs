@@ -17,7 +17,7 @@ fn transports() -> [Transport; 2] {
     let members = sockets.iter();
     let members = members.map(|(id, socket)| (NodeId(*id), socket.local_addr().unwrap()));
     let members: std::collections::BTreeMap<_, _> = members.collect();
-    sockets.map(|(id, socket)| Transport::new(socket, &identity(id), members.clone(), 0).unwrap())
+    sockets.map(|(id, socket)| Transport::new(socket, &identity(id), members.clone()).unwrap())
 }
 
 fn receive(transport: &mut Transport, count: usize) -> Vec<Message> {

@@ -143,7 +143,7 @@ impl<M: Served> Simulation<M> {
         let is_new = durable == M::Durable::default();
         let mutant = (self.plan.mutant).filter(|it| !is_new || *it != Mutant::BootForgotten);
         let io = Io {
-            transport: Transport::with_socket(socket, &identity, members, 0),
+            transport: Transport::with_socket(socket, &identity, members),
             flush: SimulatedFlush::new(journal, disk, mutant),
             recorder: self.recorder(node).map_err(Stop::Recording)?,
             events: Events::Counted,

@@ -180,7 +180,7 @@ pub fn run_node(machine: Arc<dyn EncodedMachine>, arguments: &NodeArguments) -> 
     };
     let members: BTreeMap<NodeId, SocketAddr> = (0..).map(NodeId).zip(members).collect();
     let io = Io {
-        transport: Transport::new(socket, &identity, members, 0).map_err(message)?,
+        transport: Transport::new(socket, &identity, members).map_err(message)?,
         flush: Inline::new(journal),
         recorder: None,
         events: Events::Counted,

@@ -157,7 +157,6 @@ impl<W: MachineWorkload> MachineNode<W> {
                 MaelstromSocket::of(&cluster),
                 &identity,
                 cluster.members.clone(),
-                0,
             ),
             flush: Inline::new(disk),
             recorder: None,

@@ -25,7 +25,7 @@ use quorate_runtime::channel::Channels;
 use quorate_runtime::configuration::{Cluster, Network};
 use quorate_runtime::keys::{KeyRing, SecretKey};
 use quorate_runtime::served::Served as _;
-use quorate_runtime::transport::{CLIENTS_MAX, Received, Transport};
+use quorate_runtime::transport::{Received, Transport};
 
 /// The number of sequence numbers at which two other replicas can still make progress.
 const MISLEADING_MAX: u64 = 10;
@@ -91,8 +91,7 @@ impl ByzantineReplica {
         let address = *cluster.members.get(&node).ok_or_else(nowhere)?;
         let socket = UdpSocket::bind(address)?;
         let identity = <Pbft<KeyRing>>::identity(cluster, node);
-        let mut transport =
-            Transport::new(socket, &identity, cluster.members.clone(), CLIENTS_MAX)?;
+        let mut transport = Transport::new(socket, &identity, cluster.members.clone())?;
         if cluster.network == Network::Hostile {
             transport = transport.protected(Channels::new(&identity, cluster, &secret));
         }

@@ -19,7 +19,7 @@ use quorate_runtime::keys::{KeyRing, SecretKey};
 use quorate_runtime::resp::Value;
 use quorate_runtime::served::Served as _;
 use quorate_runtime::served::pbft::watermarks;
-use quorate_runtime::transport::{CLIENTS_MAX, Transport};
+use quorate_runtime::transport::Transport;
 use quorate_simulator::recordings::{check_history, replay};
 
 use super::Machine;
@@ -126,7 +126,7 @@ fn run(
     let (cluster, node, secret) = (&members.cluster, NodeId(id as u64), secret(members, id));
     let socket = UdpSocket::bind(cluster.members[&node]).unwrap();
     let identity = Machine::identity(cluster, node);
-    let transport = Transport::new(socket, &identity, cluster.members.clone(), CLIENTS_MAX);
+    let transport = Transport::new(socket, &identity, cluster.members.clone());
     let channels = Channels::new(&identity, cluster, &secret);
     let transport = transport.unwrap().protected(channels);
     let machine = Pbft {
