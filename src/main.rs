@@ -179,7 +179,7 @@ enum Operation {
         /// The key
         key: String,
         /// If the current value is not available, print an older one and say so; for database and cache
-        #[arg(long, alias = "or-stale")]
+        #[arg(long)]
         allow_stale: bool,
     },
     /// Write a key

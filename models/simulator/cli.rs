@@ -21,7 +21,6 @@ use signal_hook::flag;
 pub enum Command {
     /// Simulate clusters in one thread, from seeds: faults, then a recovery, then checks.
     #[command(
-        alias = "cluster",
         after_help = "Examples:\n  cargo simulator simulate-cluster raft --seeds 10000\n  \
                       cargo simulator simulate-cluster raft --seeds 1 --from 7 --log\n  \
                       cargo simulator simulate-cluster gossip --members 1000\n  \
@@ -60,7 +59,6 @@ pub enum Command {
     },
     /// Replay the recordings of a cluster, and check the history of its clients.
     #[command(
-        alias = "judge",
         after_help = "Example: cargo simulator check-history n0.recording n1.recording n2.recording"
     )]
     CheckHistory {
@@ -97,10 +95,10 @@ pub struct SimulateArguments {
     #[arg(long)]
     log: bool,
     /// Seed a bug into the runtime.
-    #[arg(long, alias = "sabotage", value_enum, conflicts_with = "mutants")]
+    #[arg(long, value_enum, conflicts_with = "mutants")]
     mutant: Option<Mutant>,
     /// Print how many seeds catch each seeded bug, by protocol.
-    #[arg(long, alias = "sabotages")]
+    #[arg(long)]
     mutants: bool,
     #[cfg(feature = "built-in")]
     #[command(flatten)]
@@ -129,7 +127,7 @@ pub struct NemesisArguments {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Let killed members lose their journals. This has to be found.
-    #[arg(long, alias = "forgetful")]
+    #[arg(long)]
     lose_journals: bool,
     /// Run each member in a network namespace. Needs root, `ip` and `nft`.
     #[arg(long)]
