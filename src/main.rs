@@ -10,7 +10,8 @@ use std::time::Duration;
 use std::{env, io};
 
 use clap::error::ErrorKind;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
+use clap_complete::Shell;
 
 use quorate_machine::NodeId;
 use quorate_protocols::clients::service::Tenant;
@@ -124,6 +125,12 @@ enum Commands {
         /// The demonstration
         #[arg(value_name = "NAME", value_enum, default_value_t = Demonstration::Raft)]
         show: Demonstration,
+    },
+    /// Print a script that completes commands and flags in a shell
+    #[command(after_help = "Example:\n  source <(quorate completions bash)")]
+    Completions {
+        /// The shell that will read the script
+        shell: Shell,
     },
 }
 
@@ -274,6 +281,7 @@ fn main() -> ExitCode {
         },
         Commands::Export { file, operator } => operator.run(|it| export(it, &file)),
         Commands::Import { file, operator } => operator.run(|it| import(it, &file)),
+        Commands::Completions { shell } => print_completions(shell),
         Commands::Demo { show } => match env::current_exe() {
             Err(error) => fail_with(INVALID, &error),
             Ok(executable) => match demo(show, &executable) {
@@ -282,6 +290,13 @@ fn main() -> ExitCode {
             },
         },
     }
+}
+
+fn print_completions(shell: Shell) -> ExitCode {
+    // The generator panics if a write fails, as it does on a closed pipe, so it writes to memory.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
+    print(String::from_utf8_lossy(&script).trim_end())
 }
 
 fn run_maelstrom(options: maelstrom::Options) -> ExitCode {

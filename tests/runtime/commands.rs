@@ -217,6 +217,17 @@ fn invalid_arguments_are_refused_with_one_line() {
     }
 }
 
+#[test]
+fn the_completions_of_each_shell_know_commands_and_flags() {
+    for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
+        let (status, script, errors) = run(quorate("completions").arg(shell));
+        assert_eq!((status, errors.as_str()), (0, ""), "{shell}");
+        for word in ["serve", "bootstrap", "allow-stale"] {
+            assert!(script.contains(word), "{shell} does not complete {word}");
+        }
+    }
+}
+
 /// A cluster of one register.
 struct Single {
     members: Members,
