@@ -15,19 +15,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
-use std::fs::File;
-use std::io::Read as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use quorate_machine::NodeId;
-use quorate_runtime::configuration::{Cluster, Member, Protocol, Settings};
-use quorate_runtime::init;
+use quorate_runtime::configuration::Protocol;
+use quorate_runtime::local_cluster::LocalCluster;
 use quorate_runtime::loopback::free_addresses;
 use quorate_runtime::registry::answers_alone;
 use quorate_runtime::remote::{Remote, display};
@@ -195,7 +192,7 @@ pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
     });
     tally.answered = answered.into_inner();
     tally.failed = failed.into_inner();
-    let recordings = members.recordings.clone();
+    let recordings = members.local.recordings.take().unwrap_or_default();
     drop(members);
     let older = plan.upgrade_from.as_ref().map_or(0, |_| plan.members);
     let checked = served.and_then(|()| check_upgrade(&recordings, older, 0).map(drop));
@@ -355,16 +352,13 @@ enum Network {
 
 /// The members' processes and the network between them. Dropping this value ends all of it.
 struct Members<'a> {
-    program: &'a Path,
+    /// Declared before the network, so that the members are killed before their network is removed.
+    local: LocalCluster,
     plan: &'a Plan,
     directory: &'a Path,
     rng: Rng,
-    settings: Vec<PathBuf>,
-    cluster: Cluster,
     client_addresses: Vec<SocketAddr>,
     network: Network,
-    children: Vec<Option<Child>>,
-    recordings: Vec<PathBuf>,
     /// The members that still run the older program.
     outdated: BTreeSet<usize>,
     /// The member that lost its disk, and the time of its replacement.
@@ -372,7 +366,7 @@ struct Members<'a> {
 }
 
 impl<'a> Members<'a> {
-    fn new(program: &'a Path, directory: &'a Path, plan: &'a Plan) -> Result<Self, Failure> {
+    fn new(program: &Path, directory: &'a Path, plan: &'a Plan) -> Result<Self, Failure> {
         let mut rng = Rng::with_seed(plan.seed);
         let count = plan.members;
         let (network, addresses, client_addresses) = if plan.namespaces {
@@ -387,31 +381,22 @@ impl<'a> Members<'a> {
             let client_addresses: Vec<SocketAddr> = free.map(|(_, clients)| clients).collect();
             (Network::Proxies(proxies), addresses, client_addresses)
         };
-        let members = (0..).zip(addresses).zip(&client_addresses);
-        let members = members.map(|((id, address), clients)| Member {
-            id,
-            address: address.to_string(),
-            clients: Some(clients.to_string()),
-        });
-        let settings = Settings {
-            cluster: Some(rng.u64(..1 << 62)),
-            protocol: Some(plan.protocol.name().into()),
-            members: Some(members.collect()),
-            ..Settings::default()
-        };
-        let settings = init::write(&directory.join("cluster"), settings).map_err(environment)?;
-        let cluster = Settings::read(&settings[0]).and_then(|settings| settings.cluster());
+        let addresses: Vec<_> = addresses
+            .into_iter()
+            .zip(client_addresses.clone())
+            .collect();
+        let cluster_id = rng.u64(..1 << 62);
+        let protocol = plan.protocol.name();
+        let mut local = LocalCluster::create(program, directory, cluster_id, protocol, &addresses)
+            .map_err(environment)?;
+        local.recordings = Some(Vec::new());
         Ok(Self {
-            program,
+            local,
             plan,
             directory,
             rng,
-            settings,
-            cluster: cluster.map_err(environment)?,
             client_addresses,
             network,
-            children: (0..count).map(|_| None).collect(),
-            recordings: Vec::new(),
             replaced: None,
             outdated: (0..count).filter(|_| plan.upgrade_from.is_some()).collect(),
         })
@@ -419,58 +404,27 @@ impl<'a> Members<'a> {
 
     /// Starts a member, and waits until it is ready.
     fn start(&mut self, id: usize, is_new: bool) -> Result<(), String> {
-        let recording = format!("{}.rec", self.recordings.len());
-        let recording = self.directory.join(recording);
-        let (program, settings) = self.version(id)?;
-        let mut command = match &self.network {
-            Network::Proxies(_) => Command::new("sh"),
-            Network::Namespaces(namespaces) => namespaces.command(id, Path::new("sh")),
-        };
-        let limited = format!("ulimit -n {}; exec \"$0\" \"$@\"", hosts::DESCRIPTORS);
-        command.args(["-c", &limited]).arg(program);
-        command
-            .args(["serve", "--until-input-ends", "--chaos", "--config"])
-            .arg(settings)
-            .arg("--record")
-            .arg(&recording);
-        if let Network::Proxies(proxies) = &self.network {
-            command.args(["--listen", &proxies.member(id).to_string()]);
+        let options = ["--chaos"]
+            .into_iter()
+            .chain(is_new.then_some("--bootstrap"));
+        let mut launch = self.local.launch(id, options);
+        launch.ulimit = Some(format!("-n {}", hosts::DESCRIPTORS));
+        if let Some(older) = &self.plan.upgrade_from
+            && self.outdated.contains(&id)
+        {
+            launch.program.clone_from(older);
+            launch.settings = self.older_settings(id)?;
         }
-        if is_new {
-            command.arg("--bootstrap");
-        }
-        let log = self.directory.join(format!("n{id}.log"));
-        let started = File::options().create(true).append(true).open(&log);
-        let started = started.and_then(|log| {
-            command.stdin(Stdio::piped()).stdout(Stdio::piped());
-            let mut child = command.stderr(log).spawn()?;
-            let output = child.stdout.as_mut();
-            let read = output.map_or(Ok(0), |output| output.read(&mut [0]))?;
-            Ok((child, read))
-        });
-        match started {
-            Ok((child, 1)) => {
-                self.children[id] = Some(child);
-                self.recordings.push(recording);
-                Ok(())
+        match &self.network {
+            Network::Proxies(proxies) => {
+                launch
+                    .options
+                    .push(format!("--listen={}", proxies.member(id)));
             }
-            Ok((mut child, _)) => {
-                // Its recording, if there is one, has no boot.
-                let _ = (child.wait(), std::fs::remove_file(recording));
-                let log = std::fs::read_to_string(&log).unwrap_or_default();
-                let last = log.lines().last().unwrap_or("its log is empty");
-                Err(format!("n{id} did not start: {last}"))
-            }
-            Err(error) => Err(format!("cannot start {}: {error}", self.program.display())),
+            Network::Namespaces(namespaces) => launch.wrapper = namespaces.wrapper(id),
         }
-    }
-
-    fn kill(&mut self, id: usize) {
-        if let Some(mut child) = self.children[id].take() {
-            // Both fail only if it has ended already.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        let started = self.local.start(&launch);
+        started.map(drop).map_err(|error| error.to_string())
     }
 
     fn restart(&mut self, id: usize, tally: &mut Tally) -> Result<(), String> {
@@ -487,20 +441,9 @@ impl<'a> Members<'a> {
 
     /// Fails if a member has ended by itself.
     fn check_running(&mut self) -> Result<(), String> {
-        for (id, child) in self.children.iter_mut().enumerate() {
-            if let Some(Ok(Some(status))) = child.as_mut().map(Child::try_wait) {
-                return Err(format!("n{id} ended by itself, with {status}"));
-            }
-        }
-        Ok(())
-    }
-
-    fn signal(&self, id: usize, name: &str) {
-        if let Some(child) = &self.children[id] {
-            // The standard library cannot send signals. If the shell fails, there is no fault.
-            let mut shell = Command::new("sh");
-            shell.args(["-c", "kill -$0 $1", name, &child.id().to_string()]);
-            let _ = shell.status();
+        match self.local.ended() {
+            Some((id, status)) => Err(format!("n{id} ended by itself, with {status}")),
+            None => Ok(()),
         }
     }
 
@@ -536,15 +479,16 @@ impl<'a> Members<'a> {
             self.check_running()?;
             let killed_at = Instant::now();
             for id in &order {
-                self.kill(*id);
+                self.local.kill(*id);
             }
             if let Some(id) = paused {
                 tally.fault("pauses");
-                self.signal(id, "STOP");
+                // If the signal cannot be sent, there is one fault less.
+                let _ = self.local.signal(id, "STOP");
             }
             thread::sleep(Duration::from_millis(self.rng.u64(100..1500)));
             if let Some(id) = paused {
-                self.signal(id, "CONT");
+                let _ = self.local.signal(id, "CONT");
             }
             for id in order {
                 self.restart(id, tally)?;
@@ -562,7 +506,7 @@ impl<'a> Members<'a> {
             }
         }
         while let Some(&id) = self.outdated.first() {
-            self.kill(id);
+            self.local.kill(id);
             self.restart(id, tally)?;
         }
         self.set_network(NetworkFaults::default())?;
@@ -580,7 +524,7 @@ impl<'a> Members<'a> {
 
     /// Sets the error of a member's clock. A member that is down has none.
     fn set_clock_error(&self, id: usize, ms: i64) {
-        let _ = Remote::operator(&self.cluster, NodeId(id as u64), CLIENT_TIMEOUT)
+        let _ = Remote::operator(&self.local.cluster, NodeId(id as u64), CLIENT_TIMEOUT)
             .and_then(|mut remote| remote.ask(&["CHAOS", "CLOCK", &ms.to_string()]));
     }
 
@@ -658,13 +602,5 @@ impl<'a> Members<'a> {
             thread::sleep(RETRY_PAUSE / 4);
         }
         Ok(())
-    }
-}
-
-impl Drop for Members<'_> {
-    fn drop(&mut self) {
-        for id in 0..self.children.len() {
-            self.kill(id);
-        }
     }
 }

@@ -12,13 +12,14 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use quorate_checker::replay::{Bytes, Instruction, Line, LocalInput, Outcome, Script};
 use quorate_checker::world::Disk;
 use quorate_machine::NodeId;
 use quorate_runtime::Identity;
+use quorate_runtime::local_cluster::Process;
 use quorate_runtime::transport::{Received, Transport};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -63,19 +64,8 @@ pub fn replay(
     Ok(script.byzantine.len() - byzantine.count())
 }
 
-/// A child process that is killed when this value is dropped.
-struct KillOnDrop(Child);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        // Killing fails if the process has ended already. Waiting releases it in any case.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-struct Process {
-    _child: KillOnDrop,
+struct NodeProcess {
+    _child: Process,
     stream: BufReader<TcpStream>,
 }
 
@@ -118,7 +108,7 @@ struct Controller<'a> {
     folder: &'a Path,
     command: &'a NodeCommand<'a>,
     listener: TcpListener,
-    processes: BTreeMap<usize, Process>,
+    processes: BTreeMap<usize, NodeProcess>,
     /// One socket in the place of each node: the others send to it, and receive from it.
     sockets: Vec<UdpSocket>,
     /// The addresses of the processes.
@@ -210,7 +200,7 @@ impl<'a> Controller<'a> {
         }
     }
 
-    fn process(&mut self, node: usize) -> Result<&mut Process, String> {
+    fn process(&mut self, node: usize) -> Result<&mut NodeProcess, String> {
         let process = self.processes.get_mut(&node);
         process.ok_or("the process is not running".into())
     }
@@ -254,7 +244,7 @@ impl<'a> Controller<'a> {
         self.save_journal(node, line)?;
         let (stream, process) = (self.spawn(node))
             .map_err(|error| format!("the process cannot be started: {error}"))?;
-        let mut process = Process {
+        let mut process = NodeProcess {
             _child: process,
             stream: BufReader::new(stream),
         };
@@ -268,13 +258,13 @@ impl<'a> Controller<'a> {
         self.request(node, &Request::Boot { members })
     }
 
-    fn spawn(&self, node: usize) -> io::Result<(TcpStream, KillOnDrop)> {
+    fn spawn(&self, node: usize) -> io::Result<(TcpStream, Process)> {
         let arguments = NodeArguments {
             node,
             controller: self.listener.local_addr()?,
             data: self.data(node),
         };
-        let mut process = KillOnDrop((self.command)(&arguments).spawn()?);
+        let mut process = Process((self.command)(&arguments).spawn()?);
         let stream = accept(&self.listener, &mut process)?;
         stream.set_read_timeout(Some(STEP_TIMEOUT))?;
         stream.set_nodelay(true)?;
@@ -314,7 +304,7 @@ impl<'a> Controller<'a> {
 }
 
 /// Waits for the process to connect.
-fn accept(listener: &TcpListener, process: &mut KillOnDrop) -> io::Result<TcpStream> {
+fn accept(listener: &TcpListener, process: &mut Process) -> io::Result<TcpStream> {
     listener.set_nonblocking(true)?;
     let deadline = Instant::now() + STEP_TIMEOUT;
     loop {

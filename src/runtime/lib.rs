@@ -33,6 +33,7 @@ mod imported;
 pub mod init;
 pub mod journal;
 pub mod keys;
+pub mod local_cluster;
 pub mod log;
 pub mod loopback;
 #[cfg(feature = "built-in")]

@@ -22,13 +22,14 @@ use std::process::{Command, Stdio};
 
 use std::time::Duration;
 
+use quorate_runtime::local_cluster::Process;
 use quorate_runtime::resp::write_request;
 use tempfile::TempDir;
 
 #[expect(dead_code, reason = "other benchmarks need more of it")]
 mod measure;
 
-use measure::members::{Members, Process, TIMEOUT, ask, eventually};
+use measure::members::{Members, TIMEOUT, ask, eventually};
 use measure::{COLUMNS, Latencies, median};
 
 const MEASURED: Duration = Duration::from_secs(3);
@@ -237,33 +238,22 @@ impl Grpc {
 
 /// Members of any version of quorate.
 struct Quorate {
-    _processes: Vec<Process>,
     members: Members,
 }
 
 impl Quorate {
     fn start(program: &str, count: usize) -> Self {
-        let members = Members::prepare("raft", count, "");
-        let start = |(file, address)| {
-            let settings = std::fs::read_to_string(file).expect("settings");
-            std::fs::write(file, settings.replace("\noperator_password", "\n#")).expect("settings");
-            let process = Process::spawn(
-                Command::new(program)
-                    .args(["serve", "--bootstrap", "--config"])
-                    .arg(file),
-            );
-            eventually("a start", || connect(address).is_ok());
-            process
-        };
-        Self {
-            _processes: members
-                .settings
-                .iter()
-                .zip(members.addresses())
-                .map(start)
-                .collect(),
-            members,
+        let mut members = Members::prepare("raft", count, "");
+        for id in 0..count {
+            let mut launch = members.launch(id, ["--bootstrap"]);
+            launch.program = program.into();
+            // Older versions do not know this setting.
+            let settings = std::fs::read_to_string(&launch.settings).expect("settings");
+            let settings = settings.replace("\noperator_password", "\n#");
+            std::fs::write(&launch.settings, settings).expect("settings");
+            members.start(&launch).expect("a start");
         }
+        Self { members }
     }
 
     /// The members whose reply to a command contains a text.

@@ -7,9 +7,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
+use quorate_runtime::local_cluster::Process;
 use tempfile::TempDir;
 
-use crate::members::{Process, eventually, quorate, run};
+use crate::members::{eventually, quorate, run};
 
 fn demo(arguments: &str, directory: &Path) -> Command {
     let mut command = quorate("demo");
@@ -53,7 +54,7 @@ fn an_interrupted_or_killed_demonstration_leaves_no_process_behind() {
     for signal in ["INT", "TERM", "KILL"] {
         let directory = TempDir::new().unwrap();
         let mut command = demo("raft", directory.path());
-        let mut process = Process::spawn(command.stderr(Stdio::null()));
+        let mut process = Process::spawn(command.stderr(Stdio::null())).unwrap();
         let mut lines = BufReader::new(process.0.stdout.take().unwrap()).lines();
         let mut addresses = Vec::new();
         for line in lines.by_ref().map(Result::unwrap) {
@@ -65,7 +66,7 @@ fn an_interrupted_or_killed_demonstration_leaves_no_process_behind() {
                 break;
             }
         }
-        process.signal(signal);
+        process.signal(signal).unwrap();
         let rest: Vec<_> = lines.collect();
         let status = process.0.wait().unwrap();
         assert!(!status.success(), "{signal}: {status}, {rest:?}");

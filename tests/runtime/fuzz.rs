@@ -188,9 +188,9 @@ impl ServedVisitor for Datagrams {
 
     /// Most mutations get a valid frame, so that they reach the decoder. The others hit frames and handshakes.
     fn visit<M: Served>(self) {
-        let Members {
-            cluster, settings, ..
-        } = &self.0;
+        let members = self.0;
+        let cluster = &members.cluster;
+        let settings = &members.settings;
         let local = |id: usize| {
             Settings::read(&settings[id])
                 .unwrap()

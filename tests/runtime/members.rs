@@ -1,22 +1,22 @@
 //! Processes of the `quorate` command, for tests and benchmarks: single commands, and the members of a
 //! cluster.
 
-use std::fs::{self, File};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::ops::{Deref, DerefMut};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_machine::NodeId;
-use quorate_runtime::configuration::{Cluster, Member, Settings};
-use quorate_runtime::init;
+use quorate_runtime::local_cluster::{Launch, LocalCluster, Process};
 use quorate_runtime::loopback::free_addresses;
 use quorate_runtime::remote::{Remote, display};
 use quorate_runtime::resp::Value;
 use tempfile::TempDir;
 
+const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 /// The timeout of a reply: longer than members wait for a quorum, so that they answer in any case.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// The time by which any awaited condition has to hold, on a busy machine too.
@@ -24,7 +24,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The `quorate` command with these arguments, separated by spaces.
 pub(crate) fn quorate(arguments: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = Command::new(PROGRAM);
     command.args(arguments.split_whitespace());
     command
 }
@@ -62,43 +62,28 @@ pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// A process with piped input and output. It is killed when this value is dropped.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Process {
-    pub(crate) fn spawn(command: &mut Command) -> Self {
-        command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        Self(command.spawn().unwrap())
-    }
-
-    /// Sends a signal by name, such as `TERM`.
-    pub(crate) fn signal(&self, name: &str) {
-        let kill = format!("kill -{name} {}", self.0.id());
-        let status = Command::new("sh").args(["-c", &kill]).status().unwrap();
-        assert!(status.success());
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // Both fail only if it has ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// The members of a cluster on this machine, each with keys, a journal and an address for clients.
+/// A [`LocalCluster`] in a temporary directory, with methods that panic instead of returning errors.
 pub(crate) struct Members {
-    pub(crate) cluster: Cluster,
+    /// Declared before the directory, so that the members are killed before their files are removed.
+    local: LocalCluster,
     pub(crate) directory: TempDir,
-    /// The members' settings files.
-    pub(crate) settings: Vec<PathBuf>,
-    /// The recordings of all starts so far, if starts are recorded.
-    pub(crate) recordings: Option<Vec<PathBuf>>,
     /// The arguments of `ulimit` for members that start from now on.
     pub(crate) limit: Option<&'static str>,
     options: String,
-    processes: Vec<Option<Process>>,
+}
+
+impl Deref for Members {
+    type Target = LocalCluster;
+
+    fn deref(&self) -> &LocalCluster {
+        &self.local
+    }
+}
+
+impl DerefMut for Members {
+    fn deref_mut(&mut self) -> &mut LocalCluster {
+        &mut self.local
+    }
 }
 
 impl Members {
@@ -109,33 +94,25 @@ impl Members {
 
     /// Creates the settings and keys of a new cluster, and starts nothing.
     pub(crate) fn prepare(protocol: &str, count: usize, options: &str) -> Self {
-        let addresses = free_addresses(count).unwrap().into_iter();
-        let members = (0..).zip(addresses).map(|(id, (address, clients))| Member {
-            id,
-            address: address.to_string(),
-            clients: Some(clients.to_string()),
-        });
-        let settings = Settings {
-            cluster: Some(7),
-            protocol: Some(protocol.into()),
-            members: Some(members.collect()),
-            ..Settings::default()
-        };
+        let addresses = free_addresses(count).unwrap();
         let directory = TempDir::new().unwrap();
-        let settings = init::write(&directory.path().join("cluster"), settings).unwrap();
-        Self::configured(directory, settings, options)
+        let program = Path::new(PROGRAM);
+        let local = LocalCluster::create(program, directory.path(), 7, protocol, &addresses);
+        Self::new(local.unwrap(), directory, options)
     }
 
     /// The cluster of these settings files.
     pub(crate) fn configured(directory: TempDir, settings: Vec<PathBuf>, options: &str) -> Self {
+        let local = LocalCluster::open(Path::new(PROGRAM), directory.path(), settings);
+        Self::new(local.unwrap(), directory, options)
+    }
+
+    fn new(local: LocalCluster, directory: TempDir, options: &str) -> Self {
         Self {
-            cluster: Settings::read(&settings[0]).unwrap().cluster().unwrap(),
+            local,
             directory,
-            recordings: None,
             limit: None,
             options: options.into(),
-            processes: settings.iter().map(|_| None).collect(),
-            settings,
         }
     }
 
@@ -152,84 +129,59 @@ impl Members {
     }
 
     pub(crate) fn serve_all(&mut self, options: &str) {
-        (0..self.settings.len()).for_each(|id| self.spawn(id, options));
-        (0..self.settings.len()).for_each(|id| drop(self.await_ready(id)));
+        let ids = 0..self.settings.len();
+        let launches: Vec<Launch> = ids.map(|id| self.launch_with(id, options)).collect();
+        for ready in self.local.start_all(&launches).unwrap() {
+            assert!(ready.contains(" serves "), "{ready}");
+        }
     }
 
     /// Starts a member, and returns the line in which it reports that it is ready.
     pub(crate) fn serve(&mut self, id: usize, options: &str) -> String {
-        self.spawn(id, options);
-        self.await_ready(id)
-    }
-
-    fn spawn(&mut self, id: usize, options: &str) {
-        let mut command = quorate("serve --until-input-ends --config");
-        if let Some(limit) = self.limit {
-            let mut shell = Command::new("sh");
-            shell.args(["-c", &format!("ulimit {limit}; exec \"$0\" \"$@\"")]);
-            shell.arg(command.get_program()).args(command.get_args());
-            command = shell;
-        }
-        command.arg(&self.settings[id]);
-        command.args(self.options.split_whitespace());
-        command.args(options.split_whitespace());
-        if let Some(recordings) = &mut self.recordings {
-            let name = format!("{}.recording", recordings.len());
-            recordings.push(self.directory.path().join(name));
-            command.arg("--record").args(recordings.last());
-        }
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.log_file(id));
-        command.stderr(log.unwrap());
-        self.processes[id] = Some(Process::spawn(&mut command));
-    }
-
-    fn await_ready(&mut self, id: usize) -> String {
-        let output = self.process(id).0.stdout.take().unwrap();
-        let mut ready = String::new();
-        BufReader::new(output).read_line(&mut ready).unwrap();
+        let launch = self.launch_with(id, options);
+        let ready = self.local.start(&launch).unwrap();
         assert!(ready.contains(" serves "), "n{id}: {}", self.log(id));
         ready
     }
 
-    /// The process of a member that runs.
-    pub(crate) fn process(&mut self, id: usize) -> &mut Process {
-        self.processes[id].as_mut().expect("the member runs")
+    /// The command line of a member, with the cluster's options and limit, and these further options.
+    fn launch_with(&self, id: usize, options: &str) -> Launch {
+        let shared = self.options.split_whitespace();
+        let mut launch = self
+            .local
+            .launch(id, shared.chain(options.split_whitespace()));
+        launch.ulimit = self.limit.map(String::from);
+        launch
     }
 
-    /// Kills a member (SIGKILL).
+    /// The process of a member that runs.
+    pub(crate) fn process(&mut self, id: usize) -> &mut Process {
+        self.local.process(id).unwrap()
+    }
+
+    /// Sends a signal by its name, such as `TERM`, to a member that runs.
+    pub(crate) fn signal(&mut self, id: usize, name: &str) {
+        self.local.signal(id, name).unwrap();
+    }
+
+    /// Kills a member that runs (SIGKILL).
     pub(crate) fn kill(&mut self, id: usize) {
-        drop(self.processes[id].take().expect("the member runs"));
+        assert!(self.running().contains(&id), "n{id} does not run");
+        self.local.kill(id);
     }
 
     /// Kills all members, and returns their recordings.
     pub(crate) fn stop_recording(&mut self) -> Vec<PathBuf> {
-        self.processes.fill_with(|| None);
+        self.running().into_iter().for_each(|id| self.kill(id));
         self.recordings.take().expect("the members are recorded")
     }
 
     /// Waits until a member stops by itself with status 0, and returns the last line of its log.
     pub(crate) fn await_stop(&mut self, id: usize) -> String {
-        let mut process = self.processes[id].take().expect("the member runs");
-        let mut status = None;
-        eventually("a clean stop", || {
-            status = process.0.try_wait().unwrap();
-            status.is_some()
-        });
+        let status = self.local.await_exit(id).unwrap();
         let log = self.log(id);
-        assert!(status.unwrap().success(), "{log}");
+        assert!(status.success(), "{log}");
         log.lines().last().unwrap().to_owned()
-    }
-
-    fn log_file(&self, id: usize) -> PathBuf {
-        self.directory.path().join(format!("n{id}.log"))
-    }
-
-    /// Everything that a member logged.
-    pub(crate) fn log(&self, id: usize) -> String {
-        fs::read_to_string(self.log_file(id)).unwrap()
     }
 
     /// The members' addresses for clients.
@@ -283,7 +235,7 @@ impl Members {
     pub(crate) fn serving(&self) -> Vec<usize> {
         let mut serving = Vec::new();
         eventually("a member that serves", || {
-            let running = (0..self.processes.len()).filter(|id| self.processes[*id].is_some());
+            let running = self.running().into_iter();
             let leads = |id: &usize| {
                 !matches!(self.cluster.protocol.name(), "raft" | "store")
                     || self.info(*id, "role") == "leader"

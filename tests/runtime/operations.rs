@@ -167,7 +167,7 @@ fn a_member_with_an_older_copy_of_its_files_is_rejected() {
     assert_eq!(members.info(0, "messages_out"), sent);
     // It remembers the rejection, with nobody to repeat it.
     members.kill(0);
-    members.process(1).signal("TERM");
+    members.signal(1, "TERM");
     members.await_stop(1);
     members.serve(1, "");
     await_rejection(&members, 1);
@@ -634,7 +634,7 @@ fn members_have_host_names_and_reload_only_what_may_change() {
     assert!(members.log(0).contains("a host name of n2 has no address"));
     let text = fs::read_to_string(&members.settings[1]).unwrap();
     fs::write(&members.settings[1], format!("read_quorum = 3\n{text}")).unwrap();
-    members.process(1).signal("HUP");
+    members.signal(1, "HUP");
     eventually("a refusal", || {
         members.log(1).contains("event=reload_failed")
     });

@@ -213,7 +213,7 @@ fn invalid_datagrams_are_counted_and_dropped() {
     let mut client = caller.client(Tenant(0)).unwrap();
     assert_eq!(get(&mut client, "key"), None);
     put(&mut client, "key", "value").unwrap();
-    members.process(1).signal("TERM");
+    members.signal(1, "TERM");
     let last = members.await_stop(1);
     for expected in [
         "n1 stopped as requested",
@@ -261,11 +261,10 @@ fn nodes_with_other_quorum_sizes_are_ignored() {
 fn a_member_stops_on_each_signal_and_when_its_input_ends() {
     let mut members = start();
     for (id, signal) in [(0, "TERM"), (1, "INT"), (2, "")] {
-        let process = members.process(id);
         if signal.is_empty() {
-            process.0.stdin = None;
+            members.process(id).0.stdin = None;
         } else {
-            process.signal(signal);
+            members.signal(id, signal);
         }
         let last = members.await_stop(id);
         let expected = format!("n{id} stopped as requested: ");

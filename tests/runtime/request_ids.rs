@@ -71,7 +71,7 @@ fn increment_while_members_restart(protocol: &str, count: usize) {
         assert_eq!(client.call(words, TIMEOUT), Ok(reply), "{words:?}");
     }
     for id in 0..count {
-        members.process(id).signal("TERM");
+        members.signal(id, "TERM");
         let last = members.await_stop(id);
         assert!(last.contains(" stopped as requested: "), "{last}");
     }

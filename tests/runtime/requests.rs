@@ -15,7 +15,7 @@ use crate::members::Members;
 
 #[test]
 fn pending_calls_are_limited_in_number_and_time() {
-    let cluster = Members::prepare("register", 1, "").cluster;
+    let cluster = Members::prepare("register", 1, "").cluster.clone();
     let machine = Register::machine(&cluster, NodeId(0));
     let state = boot(&machine, register::Durable::default()).state;
     let mut requests: RequestTable<Register> = RequestTable::new(1);
@@ -35,7 +35,7 @@ fn pending_calls_are_limited_in_number_and_time() {
 
 #[test]
 fn each_connection_has_a_session_until_it_closes() {
-    let cluster = Members::prepare("raft", 1, "").cluster;
+    let cluster = Members::prepare("raft", 1, "").cluster.clone();
     let machine = Server::machine(&cluster, NodeId(0));
     let state = boot(&machine, raft::Durable::default()).state;
     let node = (&machine, &state);

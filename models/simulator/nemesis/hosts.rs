@@ -35,27 +35,19 @@ impl ServedVisitor for IsRebuilt {
 
 impl Members<'_> {
     pub(super) fn journal(&self, id: usize) -> PathBuf {
-        self.settings[id].with_extension("")
+        self.local.settings[id].with_extension("")
     }
 
-    /// The program and the settings of a member. An older program gets none that it may not know.
-    pub(super) fn version(&self, id: usize) -> Result<(PathBuf, PathBuf), String> {
-        let Some(older) = self
-            .plan
-            .upgrade_from
-            .clone()
-            .filter(|_| self.outdated.contains(&id))
-        else {
-            return Ok((self.program.into(), self.settings[id].clone()));
-        };
-        let settings = fs::read_to_string(&self.settings[id]).map_err(text)?;
-        let path = self.settings[id].with_extension("older.toml");
+    /// Writes settings for an older program, without the settings that it may not know.
+    pub(super) fn older_settings(&self, id: usize) -> Result<PathBuf, String> {
+        let settings = fs::read_to_string(&self.local.settings[id]).map_err(text)?;
+        let path = self.local.settings[id].with_extension("older.toml");
         fs::write(
             &path,
             settings.replace("operator_password", "# operator_password"),
         )
         .map_err(text)?;
-        Ok((older, path))
+        Ok(path)
     }
 
     fn last_segment(&self, id: usize) -> Option<(PathBuf, Vec<u8>)> {
@@ -102,13 +94,13 @@ impl Members<'_> {
             return Ok(None);
         }
         tally.fault(LOST_DISKS);
-        self.kill(id);
+        self.local.kill(id);
         fs::rename(self.journal(id), self.directory.join("lost")).map_err(text)?;
         self.start(id, true).map(|()| Some(id))
     }
 
     fn reaches_all(&self, id: usize) -> bool {
-        let all = format!("reachable:{}", self.cluster.quorums.members());
+        let all = format!("reachable:{}", self.local.cluster.quorums.members());
         display(&ask(self.client_addresses[id], &["INFO"])).contains(&all)
     }
 
@@ -122,15 +114,15 @@ impl Members<'_> {
             (Protocol::Raft | Protocol::Pbft, _) | (Protocol::Cache | Protocol::Log, 1..)
         ) || protocol == Protocol::Membership && id + 2 < self.plan.members;
         if !is_readmitted {
-            self.kill(id);
+            self.local.kill(id);
             fs::remove_dir_all(self.journal(id)).map_err(text)?;
             if !is_rebuilt {
                 fs::rename(self.directory.join("lost"), self.journal(id)).map_err(text)?;
                 return self.start(id, false);
             }
         }
-        let settings = Settings::read(&self.settings[id]).map_err(text)?;
-        let operator = &mut Operator::new(&self.cluster, RECOVERY_MAX);
+        let settings = Settings::read(&self.local.settings[id]).map_err(text)?;
+        let operator = &mut Operator::new(&self.local.cluster, RECOVERY_MAX);
         replace(operator, NodeId(id as u64), &settings, NodeSet::EMPTY).map_err(text)?;
         tally.fault("replaced disks");
         self.replaced = Some((id, Instant::now()));

@@ -7,7 +7,6 @@
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::faults::NetworkFaults;
@@ -97,13 +96,11 @@ impl Namespaces {
         (self.address(id), CLIENTS_PORT).into()
     }
 
-    /// A command that runs the program in a member's namespace.
-    pub(super) fn command(&self, id: usize, program: &Path) -> Command {
-        let mut command = Command::new("ip");
-        command
-            .args(["netns", "exec", &self.namespace(id)])
-            .arg(program);
-        command
+    /// The words of a command that runs a program in a member's namespace.
+    pub(super) fn wrapper(&self, id: usize) -> Vec<String> {
+        ["ip", "netns", "exec", &self.namespace(id)]
+            .map(String::from)
+            .into()
     }
 
     /// Sets the faults of the router. It can neither duplicate nor reorder.

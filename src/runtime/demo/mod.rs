@@ -1,24 +1,20 @@
 //! Demonstrations of Raft and of CAP: `quorate demo` starts members as processes on this machine, kills,
 //! partitions and restarts them, and checks the protocol's guarantees.
 
-use std::collections::BTreeMap;
-use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
+use std::{env, fmt, fs, io, process, thread};
 
-use super::configuration::{Cluster, Member, Protocol, Settings};
-use super::keys::{Password, SecretKey};
+use super::configuration::Protocol;
+use super::local_cluster::LocalCluster;
 use super::loopback::free_addresses;
 use super::random;
 use super::remote::{Remote, display};
 use super::resp::Value;
 use super::serve::stop_on_signals;
 use quorate_machine::{NodeId, NodeSet};
-use std::io::{self, BufRead, BufReader};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::{env, fs, process, thread};
 
 /// Prints a line of the narrative.
 macro_rules! say {
@@ -38,8 +34,8 @@ mod raft;
 /// The number of members of each cluster.
 const MEMBERS: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The time that a member may take to start, or a cluster to settle, on a busy machine.
-const READY_MAX: Duration = Duration::from_secs(20);
+/// The time that a cluster may take to settle on a busy machine.
+const SETTLING_MAX: Duration = Duration::from_secs(20);
 
 /// A failure is a sentence for the user.
 type Result<T = (), E = String> = std::result::Result<T, E>;
@@ -76,11 +72,12 @@ pub fn demo(show: Demonstration, executable: &Path) -> Result {
     let directory = Directory::make().map_err(cannot("create a temporary directory"))?;
     let cluster = |protocol: Protocol, place: PathBuf| {
         fs::create_dir_all(&place).map_err(cannot("create a directory"))?;
+        let id = random().map_err(cannot("generate a random number"))?;
+        let addresses = free_addresses(MEMBERS).map_err(cannot("find free addresses"))?;
+        let members = LocalCluster::create(executable, &place, id, protocol.name(), &addresses);
         Result::<_>::Ok(DemoCluster {
-            executable: executable.into(),
-            configuration: configuration(protocol, MEMBERS, &place)?,
+            members: members.map_err(cannot("create a cluster"))?,
             directory: place,
-            members: BTreeMap::new(),
             stop: Arc::clone(&stop),
         })
     };
@@ -101,22 +98,27 @@ pub fn demo(show: Demonstration, executable: &Path) -> Result {
     Ok(())
 }
 
+/// A cluster that narrates what is done to it.
 struct DemoCluster {
-    executable: PathBuf,
-    configuration: Cluster,
+    members: LocalCluster,
     directory: PathBuf,
-    members: BTreeMap<NodeId, Process>,
     stop: Arc<AtomicBool>,
 }
 
+/// The id of a member in a [`LocalCluster`].
+fn index(node: NodeId) -> usize {
+    usize::try_from(node.0).expect("a demonstration has three members")
+}
+
 impl DemoCluster {
-    /// The file of a member's secret key.
-    fn key(&self, node: NodeId) -> PathBuf {
-        self.directory.join(format!("{node}.key"))
+    fn nodes(&self) -> Vec<NodeId> {
+        self.members.cluster.members.keys().copied().collect()
     }
 
-    fn nodes(&self) -> Vec<NodeId> {
-        self.configuration.members.keys().copied().collect()
+    /// The members that are not killed.
+    fn running(&self) -> Vec<NodeId> {
+        let running = self.members.running().into_iter();
+        running.map(|id| NodeId(id as u64)).collect()
     }
 
     fn start_all(&mut self) -> Result {
@@ -129,30 +131,12 @@ impl DemoCluster {
     fn start(&mut self, node: NodeId, bootstrap: Option<&str>) -> Result {
         self.check()?;
         let started = Instant::now();
-        let mut command = Command::new(&self.executable);
-        command.args(["serve", "--until-input-ends", "--chaos"]);
-        command.args(["--protocol", self.configuration.protocol.name()]);
-        command.args(["--cluster", &self.configuration.id.to_string()]);
-        command.args(["--id", &node.0.to_string()]);
-        command
-            .arg("--data")
-            .arg(self.directory.join(node.to_string()));
-        for (id, address) in &self.configuration.members {
-            let clients = self.configuration.clients.get(id);
-            let clients = clients.map_or_else(String::new, |clients| format!(",{clients}"));
-            command.args(["--member", &format!("{}={address}{clients}", id.0)]);
-        }
-        for (id, key) in &self.configuration.public_keys {
-            command.args(["--public-key", &format!("{}={key}", id.0)]);
-        }
-        command.arg("--key").arg(self.key(node));
-        command
-            .arg("--operator-password")
-            .args(&self.configuration.operator_password);
-        command.args(bootstrap);
-        let log = self.directory.join(format!("{node}.log"));
-        let (process, ready) = Process::spawn(node, &mut command, &log)?;
-        self.members.insert(node, process);
+        let options = ["--chaos"].into_iter().chain(bootstrap);
+        let launch = self.members.launch(index(node), options);
+        let ready = self
+            .members
+            .start(&launch)
+            .map_err(|error| error.to_string())?;
         let directory = format!("{}/", self.directory.display());
         report!(started, "{}", ready.replace(&directory, ""));
         Ok(())
@@ -161,17 +145,18 @@ impl DemoCluster {
     fn kill(&mut self, node: NodeId) -> Result {
         self.check()?;
         let started = Instant::now();
-        // Dropping the process kills it.
-        self.members.remove(&node);
+        self.members.kill(index(node));
         report!(started, "{node} is killed");
         Ok(())
     }
 
     fn terminate_all(&mut self) -> Result {
         say!("\nAll members are asked to stop (SIGTERM).");
-        for (node, process) in std::mem::take(&mut self.members) {
+        for node in self.running() {
             let started = Instant::now();
-            let status = process.terminate(TIMEOUT)?;
+            let signalled = self.members.signal(index(node), "TERM");
+            let status = signalled.and_then(|()| self.members.await_exit(index(node)));
+            let status = status.map_err(|error| error.to_string())?;
             if !status.success() {
                 return Err(format!("{node} stopped with {status}"));
             }
@@ -183,7 +168,7 @@ impl DemoCluster {
     /// Sends a command to a member, on a new connection.
     fn ask(&self, node: NodeId, command: &str) -> Result<Value> {
         self.check()?;
-        Remote::operator(&self.configuration, node, TIMEOUT)
+        Remote::operator(&self.members.cluster, node, TIMEOUT)
             .and_then(|mut remote| remote.ask(&words(command)))
             .map_err(cannot(&format!("ask {node} {command}")))
     }
@@ -259,68 +244,6 @@ impl DemoCluster {
     }
 }
 
-/// A member's process. It is killed when this value is dropped, and stops by itself if the demonstration is
-/// killed, because its standard input ends.
-struct Process {
-    node: NodeId,
-    child: Child,
-}
-
-impl Process {
-    /// Starts a member, and waits for the line that reports that it is ready. Its log goes to a file.
-    fn spawn(node: NodeId, command: &mut Command, log: &Path) -> Result<(Self, String)> {
-        command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let child = fs::File::create(log).and_then(|log| command.stderr(log).spawn());
-        let child = child.map_err(cannot(&format!("start {node}")))?;
-        let mut process = Self { node, child };
-        let output = process.child.stdout.take();
-        let (sender, receiver) = mpsc::channel();
-        thread::spawn(move || {
-            let mut line = String::new();
-            let read = output.map(|output| BufReader::new(output).read_line(&mut line));
-            // An error means that the receiver timed out.
-            let _ = sender.send(matches!(read, Some(Ok(1..))).then_some(line));
-        });
-        if let Ok(Some(line)) = receiver.recv_timeout(READY_MAX) {
-            return Ok((process, line.trim_end().into()));
-        }
-        let log = fs::read_to_string(log).unwrap_or_default();
-        let why = log.lines().next_back().unwrap_or("it logged nothing");
-        Err(format!("{node} did not become ready: {why}"))
-    }
-
-    fn signal(&self, name: &str) -> Result {
-        // The standard library cannot send signals, but every shell can.
-        let mut shell = Command::new("sh");
-        shell.args(["-c", "kill -$0 $1", name, &self.child.id().to_string()]);
-        let sent = shell.status();
-        sent.map_err(cannot(&format!("send SIG{name}")))?;
-        Ok(())
-    }
-
-    /// Asks the process to stop, and waits until it does.
-    fn terminate(mut self, timeout: Duration) -> Result<ExitStatus> {
-        let failed = &cannot("wait for a process");
-        self.signal("TERM")?;
-        let started = Instant::now();
-        while started.elapsed() < timeout {
-            if let Some(status) = self.child.try_wait().map_err(failed)? {
-                return Ok(status);
-            }
-            thread::sleep(Duration::from_millis(2));
-        }
-        Err(format!("{} did not stop in time after SIGTERM", self.node))
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // These fail only if the process has already ended.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 /// A new temporary directory, removed when this value is dropped.
 struct Directory(PathBuf);
 
@@ -340,36 +263,6 @@ impl Drop for Directory {
     }
 }
 
-fn settings(protocol: Protocol, count: usize) -> Result<Settings> {
-    let cluster = random().map_err(cannot("generate a random number"))?;
-    let addresses = free_addresses(count).map_err(cannot("find free addresses of this machine"))?;
-    let members = (0..).zip(addresses).map(|(id, (address, clients))| Member {
-        id,
-        address: address.to_string(),
-        clients: Some(clients.to_string()),
-    });
-    Ok(Settings {
-        cluster: Some(cluster),
-        protocol: Some(protocol.name().into()),
-        members: Some(members.collect()),
-        ..Settings::default()
-    })
-}
-
-/// The configuration of `count` members, whose secret keys are created in `directory`.
-fn configuration(protocol: Protocol, count: usize, directory: &Path) -> Result<Cluster> {
-    let settings = settings(protocol, count)?;
-    let mut cluster = settings.cluster().map_err(cannot("configure"))?;
-    let failed = &cannot("create keys");
-    for node in cluster.members.keys() {
-        let secret = SecretKey::create(&directory.join(format!("{node}.key"))).map_err(failed)?;
-        cluster.public_keys.insert(*node, secret.public());
-    }
-    let password = directory.join("operators.password");
-    Password::create(cluster.operator_password.insert(password)).map_err(failed)?;
-    Ok(cluster)
-}
-
 /// Repeats an attempt until it succeeds or a timeout passes. An attempt returns its result, or the reply that
 /// it got instead.
 fn eventually<T>(
@@ -381,7 +274,7 @@ fn eventually<T>(
     loop {
         match attempt()? {
             Ok(given) => return Ok(given),
-            Err(reply) if started.elapsed() > READY_MAX => {
+            Err(reply) if started.elapsed() > SETTLING_MAX => {
                 return Err(wrong(request, expected, &reply));
             }
             Err(_) => thread::sleep(Duration::from_millis(5)),

@@ -59,11 +59,15 @@ fn leader(cluster: &DemoCluster) -> Result<NodeId> {
 fn leader_but(cluster: &DemoCluster, not: Option<NodeId>) -> Result<NodeId> {
     let started = Instant::now();
     let leader = eventually("every member", "a leader", || {
-        for node in cluster.members.keys().filter(|node| Some(**node) != not) {
-            if display(&cluster.ask(*node, "INFO")?).contains("role:leader")
-                && !matches!(cluster.ask(*node, "GET n")?, Value::Error(_))
+        for node in cluster
+            .running()
+            .into_iter()
+            .filter(|node| Some(*node) != not)
+        {
+            if display(&cluster.ask(node, "INFO")?).contains("role:leader")
+                && !matches!(cluster.ask(node, "GET n")?, Value::Error(_))
             {
-                return Ok(Ok(*node));
+                return Ok(Ok(node));
             }
         }
         Ok(Err("none".into()))
@@ -87,7 +91,7 @@ fn execute(cluster: &DemoCluster, node: &mut NodeId, command: &str) -> Result<Va
     let token = cluster.text(*node, &format!("SESSION KEY {}", words(command)[1]))?;
     eventually(command, "a result", || {
         let mut remote =
-            Remote::operator(&cluster.configuration, *node, TIMEOUT).map_err(failed)?;
+            Remote::operator(&cluster.members.cluster, *node, TIMEOUT).map_err(failed)?;
         if let Value::Error(why) = remote.ask(&["SESSION", &token]).map_err(failed)? {
             return Ok(Err(why));
         }

@@ -8,10 +8,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+use quorate_runtime::local_cluster::Process;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::members::{Process, quorate};
+use crate::members::quorate;
 
 /// The timeout of a client.
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(700);
@@ -36,7 +37,7 @@ impl Node {
         if let Some(data) = data {
             command.arg("--data").arg(data.path());
         }
-        let mut process = Process::spawn(command.stderr(Stdio::null()));
+        let mut process = Process::spawn(command.stderr(Stdio::null())).unwrap();
         let lines = BufReader::new(process.0.stdout.take().unwrap()).lines();
         thread::spawn(move || {
             for line in lines.map_while(Result::ok) {

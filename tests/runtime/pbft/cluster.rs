@@ -87,7 +87,7 @@ fn two_thousand_requests_execute_in_one_order_despite_a_byzantine_primary() {
     }
     drop(byzantine);
     for id in 1..4 {
-        members.process(id).signal("TERM");
+        members.signal(id, "TERM");
         let last = members.await_stop(id);
         assert!(last.contains(" stopped as requested: "), "{last}");
         assert!(!last.contains("too long to send"), "{last}");
