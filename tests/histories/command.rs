@@ -85,6 +85,7 @@ fn log(operations: &str) -> String {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of short cases")]
 fn every_model_accepts_the_right_result_and_refuses_a_wrong_one() {
     let skew = "0 txn [[:r 1 nil] [:w 2 1]]; 1 txn [[:r 2 nil] [:w ? 2]]";
     for (model, options, operations, right, wrong) in [
@@ -195,6 +196,7 @@ fn every_model_accepts_the_right_result_and_refuses_a_wrong_one() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of short cases")]
 fn bad_input_is_named_by_line_with_what_was_expected() {
     let write = log("0 write 1");
     for (text, options, expected) in [

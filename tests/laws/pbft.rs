@@ -585,6 +585,7 @@ fn changes() -> impl Strategy<Value = Signed<ViewChange>> {
     })
 }
 
+#[expect(clippy::too_many_lines, reason = "one table of short cases")]
 fn messages() -> impl Strategy<Value = Message> {
     let batches = prop::sample::select(vec![
         Batch::default(),

@@ -339,6 +339,7 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn cp_mutants() -> Vec<Check> {
     vec![
         Check::violates(MINORITY, 3, || {

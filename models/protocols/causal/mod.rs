@@ -284,6 +284,7 @@ fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
     broadcasts(&name_of(mutant), cluster, clients, &with(mutant))
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn broadcast_mutants() -> Vec<Check> {
     vec![
         Check::violates(NO_NEEDLESS_DELAY, 2, || {

@@ -370,6 +370,7 @@ pub fn protocol() -> Protocol {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(17_200, 85_689, || {

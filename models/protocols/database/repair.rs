@@ -258,6 +258,7 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn mutants() -> Vec<Check> {
     vec![
         Check::violates(CONVERGE, 2, || {

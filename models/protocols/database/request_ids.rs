@@ -322,6 +322,7 @@ fn sees_forgotten(world: Model) -> Model {
     world.sometimes_observed(FORGOTTEN, |seen| seen.ghost.calls.forgotten)
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(496, 616, || {

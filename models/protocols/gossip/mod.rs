@@ -276,6 +276,7 @@ pub fn protocol() -> Protocol {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(344, 1_569, || {
@@ -440,6 +441,7 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(SAME_STATE, 6, || {

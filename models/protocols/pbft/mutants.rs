@@ -203,6 +203,7 @@ impl Mutant {
     }
 
     /// Misinterprets a message, or handles it and returns nothing.
+    #[expect(clippy::too_many_lines, reason = "one table of short cases")]
     fn mutate_message(
         self,
         correct: &Replica,

@@ -566,6 +566,7 @@ fn deep_worlds() -> Vec<Check> {
 }
 
 /// Worlds with one option more each.
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn option_worlds() -> Vec<Check> {
     vec![
         Check::holds(121_806, 602_486, || {

@@ -90,6 +90,7 @@ pub(super) fn checks() -> Vec<Check> {
     checks.into_iter().flatten().collect()
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn of_elections() -> Vec<Check> {
     let one_crash = Cluster {
         crashes: 1,

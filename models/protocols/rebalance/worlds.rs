@@ -134,6 +134,7 @@ fn without(rule: Rule, name: &str, clients: &'static [&'static str]) -> Model<Hi
     mutant(name, scenario(Change::Join, clients), bug)
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn worlds() -> Vec<Check> {
     let join = scenario(Change::Join, WRITE_AND_READ_TWICE);
     let two = two_replicas(WRITE_AND_READ);

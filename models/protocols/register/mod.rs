@@ -192,6 +192,7 @@ pub fn protocol() -> Protocol {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(20_554, 73_429, || {
@@ -288,6 +289,7 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 9, || {

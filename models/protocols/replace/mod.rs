@@ -374,6 +374,7 @@ fn join(plan: Plan) -> Model<Rebalance> {
 }
 
 /// The replacement of a lost disk, with its worlds and mutants.
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub fn protocol() -> Protocol {
     Protocol {
         name: "replace",

@@ -317,6 +317,7 @@ pub fn protocol() -> Protocol {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn worlds() -> Vec<Check> {
     let probes = |world| {
         let world = reaches(world, "a probe closes the breaker", Reached::Closed);

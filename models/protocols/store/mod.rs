@@ -227,6 +227,7 @@ pub fn protocol() -> Protocol {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn live_worlds() -> Vec<Check> {
     vec![
         Check::holds(23_975, 133_721, || {
@@ -303,6 +304,7 @@ fn live_worlds() -> Vec<Check> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn safe_worlds() -> Vec<Check> {
     vec![
         Check::holds(124_040, 711_414, || {
@@ -407,6 +409,7 @@ fn large_worlds() -> Vec<Check> {
 }
 
 /// Bugs of candidates and leaders.
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn mutants_of_leaders() -> Vec<Check> {
     let crash_in_one_term = Cluster { terms: 1, ..CRASH };
     vec![

@@ -211,6 +211,7 @@ pub fn protocol() -> Protocol {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn worlds_of_three() -> Vec<Check> {
     let third: NodeSet = [NodeId(2)].into_iter().collect();
     vec![
@@ -392,6 +393,7 @@ fn partial_mutants() -> Vec<Check> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(NEVER_BACK, 4, || {

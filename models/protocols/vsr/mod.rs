@@ -46,6 +46,7 @@ const STALE_VOTE: &[&str] = &[
 ];
 
 #[rustfmt::skip]
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub fn protocol() -> Protocol {
     let normal = Bounds { clients: &[(0, 1), (1, 1)], ..ONE_CALL };
     let view_change = Bounds { last_view: 1, heartbeats: false, ..normal };

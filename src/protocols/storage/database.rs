@@ -522,6 +522,7 @@ impl Machine for Database {
         self.update_trees(before, state);
     }
 
+    #[expect(clippy::too_many_lines, reason = "one table of short cases")]
     fn on_message(
         &self,
         state: &mut State<Self>,

@@ -103,6 +103,7 @@ pub(super) fn error(what: &str) -> Value {
 /// # Errors
 ///
 /// The reply to an invalid argument.
+#[expect(clippy::too_many_lines, reason = "one table of short cases")]
 pub(super) fn plan(
     name: &str,
     words: &[Bytes],

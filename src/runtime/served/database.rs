@@ -203,6 +203,7 @@ impl Served for Rebalance {
         client.keyed.assign(key.as_deref(), |_| known);
     }
 
+    #[expect(clippy::too_many_lines, reason = "one table of short cases")]
     fn call(
         &self,
         call_id: CallId,
