@@ -1,4 +1,6 @@
-//! Viewstamped Replication: a replicated key-value store whose log is in memory alone.
+//! # Viewstamped Replication
+//!
+//! A replicated key-value store whose log is in memory alone.
 //!
 //! Of 2f + 1 replicas, one after the other is the primary of a *view*. It numbers the requests, and executes each
 //! once f backups have it. If it falls silent, the next primary takes the latest of f + 1 logs. A replica that
