@@ -195,13 +195,19 @@ impl<P: Protocol> WorldOf<P> {
     /// whose contacts are all down is down with them.
     #[must_use]
     pub fn tolerates(self, nodes: impl Into<NodeSet>, count: usize) -> Self {
-        self.recovers_with(
+        let nodes = nodes.into();
+        let world = self.with(|world| {
+            if nodes.is_empty() || count == 0 {
+                world.note_mistake("`.tolerates(..)` lets no node fail: name at least one".into());
+            }
+        });
+        world.recovers_with(
             TOLERATES,
             PATIENCE,
             |world| nobody_waits(world.clients),
             |recovery| {
                 recovery
-                    .despite(count, nodes.into())
+                    .despite(count, nodes)
                     .without_history()
                     .without_messages()
             },
@@ -210,6 +216,8 @@ impl<P: Protocol> WorldOf<P> {
 
     /// Asks that the replies are those of one object that starts as its default and executes each call with
     /// `apply`, at some instant between the call and its return (Herlihy and Wing, TOPLAS 12(3), 1990).
+    ///
+    /// Derive `Eq` and `Hash` for the object. If they ignore a field, a correct history may be refuted.
     #[must_use]
     pub fn linearizable<S: Value + Default>(
         self,
@@ -220,6 +228,7 @@ impl<P: Protocol> WorldOf<P> {
             check_function(S::default(), apply, |_| (), operations, limits)
         });
         self.with(|world| world.specification = Some(Arc::new(Arc::clone(&check))))
+            .except(REPLIES)
             .sometimes_observed(REPLIES, |world| {
                 let operations = world.ghost.operations();
                 operations.iter().any(|one| one.reply.is_some())

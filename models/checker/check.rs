@@ -16,6 +16,7 @@ use crate::engine::{
 };
 use crate::error::CheckError;
 use crate::guard::guarded;
+use crate::inspector::SAMPLES;
 use crate::property::Kind;
 use crate::random_walk::{Walked, Walks, walk};
 use crate::trace::{self, Source};
@@ -24,14 +25,13 @@ use crate::{brute_force, fusion, obsolete, persistent_sets, symmetry};
 pub use second_opinion::Confirmation;
 pub use witness::Trace;
 
-/// The number of [samples](Options::samples) that the checks of one command share ...
-const SAMPLES: usize = 5_000;
-/// ... and the least that each check gets.
+/// The least number of [samples](Options::samples) that a check gets.
 const SAMPLES_MIN: usize = 50;
 
 /// The expected result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub enum Expected {
     /// Every property holds; the counts are not pinned yet.
     Unpinned,
@@ -63,7 +63,7 @@ pub enum Depth {
 
 /// A search that can check a world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum, schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Engine {
     /// quorate's own search.
@@ -84,12 +84,13 @@ pub struct Check {
     pub is_cross_checked: bool,
 }
 
-/// The result of a check.
+/// The result of one search.
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub struct Report {
-    /// The protocol.
+    /// The name of the protocol.
     pub protocol: String,
-    /// The world.
+    /// The name of the world or of the seeded bug.
     pub world: String,
     /// The expected result.
     pub expected: Expected,
@@ -99,7 +100,7 @@ pub struct Report {
     pub unique: usize,
     /// Transitions, and the initial state.
     pub generated: usize,
-    /// Levels.
+    /// The number of levels of the breadth-first search.
     pub depth: usize,
     /// Transitions across the boundary, not followed.
     pub cut_off: usize,
@@ -111,12 +112,13 @@ pub struct Report {
     pub coverage: Vec<TransitionCount>,
     /// The number of properties checked.
     pub properties: usize,
-    /// The verdict: EXHAUSTED, BOUNDED or REFUTED.
+    /// EXHAUSTED (all states were visited, and all properties hold), BOUNDED (states were left out)
+    /// or REFUTED.
     pub verdict: String,
-    /// The property that was violated or never reached.
+    /// The property that was violated, or the `sometimes` property that was never reached.
     pub refuted: Option<&'static str>,
-    /// Every property that the search found violated, the one with the shortest trace first. Unless
-    /// the search [keeps going](Settings::keeps_going), it stops after the level of the first.
+    /// Every property that the search found violated, the one of the counterexample first. The list
+    /// is complete only if the search keeps going after a violation (`--keep-going`).
     pub violated: Vec<&'static str>,
     /// Every `sometimes` property that is false in all states. Empty if states were left out.
     pub unreached: Vec<&'static str>,
@@ -124,9 +126,9 @@ pub struct Report {
     pub premises: Vec<String>,
     /// The shortest trace to the violation.
     pub trace: Option<String>,
-    /// The same as data.
+    /// The same trace as data.
     pub counterexample: Option<Counterexample>,
-    /// The difference from the expected result, if there is one.
+    /// The difference from the expected result. The check passes if there is none.
     pub mismatch: Option<String>,
 }
 
@@ -142,8 +144,9 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The settings for each of so many checks. The checks share a budget for the tests that are
-    /// made on samples, so a world is tested further when it is checked alone.
+    /// The settings for each of so many worlds with pinned counts. They share a budget for the tests
+    /// that are made on samples, so such a world is tested further when it is checked alone. A world
+    /// whose counts are not pinned always has the whole budget.
     pub fn one_of(checks: usize) -> Self {
         Self {
             options: Options {
@@ -294,6 +297,9 @@ impl Check {
         watch: &mut Watch<'_>,
     ) -> Result<(Report, Verdict), CheckError> {
         let mut options = self.options(settings.options);
+        if self.expected == Expected::Unpinned {
+            options.samples = options.samples.max(SAMPLES);
+        }
         if settings.keeps_going {
             options.stop = Stop::Never;
         }
@@ -345,6 +351,17 @@ impl Check {
             .iter()
             .filter(|it| is_complete && it.steps.is_none());
         let sizes = outcome.sizes;
+        let counterexample = violation.and_then(|(property, path)| {
+            Counterexample::new(protocol, world, property, path, Source::Search)
+        });
+        let mut mismatch = self.mismatch(&outcome.verdict, counts, steps);
+        // A panic in a recovery ends it, and would otherwise look like a lack of progress.
+        let failure = counterexample
+            .as_ref()
+            .and_then(Counterexample::failure_in_recovery);
+        if let (Some(mismatch), Some(failure)) = (&mut mismatch, failure) {
+            *mismatch += &format!(", because {failure}");
+        }
         Report {
             protocol: protocol.into(),
             world: world.name().into(),
@@ -368,11 +385,8 @@ impl Check {
             trace: violation.map(|(property, path)| {
                 trace::page(protocol, world, property, path, Source::Search)
             }),
-            counterexample: violation.and_then(|(property, path)| {
-                Counterexample::new(protocol, world, property, path, Source::Search)
-            }),
-            mismatch: (self.mismatch(&outcome.verdict, counts, steps))
-                .or_else(|| self.vacuity(world, &outcome)),
+            counterexample,
+            mismatch: mismatch.or_else(|| self.vacuity(world, &outcome)),
             coverage: outcome.coverage,
         }
     }
@@ -396,14 +410,19 @@ impl Check {
             (
                 Expected::Unpinned | Expected::Holds { .. },
                 Verdict::Bounded { cut_off, waiting },
-            ) => Some(format!(
-                "a boundary cut {cut_off} transitions off, and {waiting} states were not expanded"
-            )),
+            ) => Some(if *waiting > 0 {
+                format!("nothing is proved: the search was stopped while {waiting} states waited")
+            } else {
+                format!(
+                    "nothing is proved beyond the boundary, which cut {cut_off} transitions off"
+                )
+            }),
             (Expected::Unpinned | Expected::Holds { .. }, Verdict::Refuted { property }) => {
                 Some(match found_steps {
                     Some(_) => format!("expected to hold, but {property:?} is violated"),
                     None => format!(
-                        "{property:?} never happens: add the clients or faults that lead to it"
+                        "{property:?} never happens: add the clients or faults that lead to it, \
+                         or mend the protocol if it should happen already"
                     ),
                 })
             }
@@ -536,6 +555,7 @@ fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
 
 /// The number of states of a world with its reductions and without.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub struct Reductions {
     /// The world.
     pub world: String,
@@ -554,10 +574,11 @@ pub struct Reductions {
 /// A number of states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub enum Count {
-    /// So many.
+    /// Exactly so many states.
     Exactly(usize),
-    /// More: the budget was used up.
+    /// More than so many states: the budget was used up.
     MoreThan(usize),
 }
 

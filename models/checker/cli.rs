@@ -1,7 +1,8 @@
 //! The command line of a registry of protocols: [`main`] is all of `main`.
 
-use std::collections::BTreeMap;
-use std::io::{IsTerminal as _, Write as _};
+mod progress;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpListener};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
-
+use indicatif::ProgressBar;
 use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
 
@@ -21,13 +22,12 @@ use crate::check::{Check, Count, Depth, Engine, Expected, Protocol, Report, Sett
 use crate::engine::{Options, Processes, Progress, Workers};
 use crate::error::CheckError;
 use crate::explorer::{Explorer, Violation};
-use crate::export::{Listed, SCHEMA, WalkReport, export, json, render};
+use crate::export::{Listed, WalkReport, export, json, render, schema};
 use crate::growth::growing_fields;
 use crate::guard::guarded;
 use crate::random_walk::Walks;
 use crate::record::Recorder;
 use crate::trace::{self, Source, quoted, set_program, wrap};
-use crate::watchdog::resident_megabytes;
 use crate::world::AnyWorld;
 
 /// Checks distributed protocols in every reachable state of finite worlds, and shows how seeded bugs violate them.
@@ -241,7 +241,6 @@ pub fn execute_with(registry: &[Protocol], matches: &ArgMatches, atlas: Atlas) -
     let done = guarded(|| run(registry, arguments.command.unwrap_or_else(check_all), atlas));
     done.unwrap_or_else(|error| Err(error.into()))
         .unwrap_or_else(|problem| {
-            clear();
             eprintln!("{}: {problem}", program());
             ExitCode::from(2)
         })
@@ -293,10 +292,11 @@ fn print_wrapped(label: &str, text: &str) {
 }
 
 fn run(registry: &[Protocol], command: Command, atlas: Atlas) -> Result<ExitCode, String> {
+    registry.iter().try_for_each(require_distinct_names)?;
     match command {
         Command::Atlas { out } => atlas(registry, &out).map(|()| ExitCode::SUCCESS),
         Command::Schema => {
-            print!("{SCHEMA}");
+            print!("{}", schema());
             Ok(ExitCode::SUCCESS)
         }
         Command::List {
@@ -347,6 +347,19 @@ fn run(registry: &[Protocol], command: Command, atlas: Atlas) -> Result<ExitCode
             world,
             states,
         } => audit(&chosen(registry, &protocols)?, world.as_deref(), states),
+    }
+}
+
+/// Commands, checkpoints and records know a check by its name alone.
+fn require_distinct_names(protocol: &Protocol) -> Result<(), String> {
+    let mut names = BTreeSet::new();
+    let mut all = protocol.checks().map(Check::name);
+    match all.find(|name| !names.insert(name.clone())) {
+        Some(name) => Err(format!(
+            "{} has two worlds called {name:?}: give one another name, with `.named(..)`",
+            protocol.name
+        )),
+        None => Ok(()),
     }
 }
 
@@ -496,7 +509,8 @@ impl Totals {
 
 fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, String> {
     let jobs = jobs(registry, arguments)?;
-    let settings = settings(arguments, jobs.len())?;
+    let is_pinned = |(_, check): &&Job<'_>| matches!(check.expected, Expected::Holds { .. });
+    let settings = settings(arguments, jobs.iter().filter(is_pinned).count())?;
     let record = arguments.record.as_deref();
     let recorder = record
         .map(|file| Recorder::open(file, settings.workers.threads))
@@ -525,38 +539,51 @@ fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, 
             arguments.engine,
             &settings,
             &stopped,
-            &mut |protocol, report| {
+            &mut |(protocol, check), report| {
+                if let Some(recorder) = &recorder {
+                    recorder.add(protocol.name, &check.name(), &report)?;
+                }
+                let report = report.map_err(|error| no_verdict(protocol, check, &error))?;
                 if is_text {
-                    let title = match report.expected {
-                        Expected::Violates { .. } => "Seeded bugs: each must be caught",
-                        Expected::Unpinned | Expected::Holds { .. } => {
-                            "Worlds: every property must hold in every state"
-                        }
-                    };
-                    if heading.0 != protocol.name {
-                        println!("\n{}: {}", protocol.name, protocol.summary);
-                    }
-                    if heading != (protocol.name, title) {
-                        println!("\n  {title}");
-                    }
-                    heading = (protocol.name, title);
+                    print_heading(protocol, report.expected, &mut heading);
                     print_row(&report, arguments.coverage);
                 }
                 totals.add(&report);
-                let recorded = recorder.as_ref().map_or(Ok(()), |it| it.add(&report));
                 reports.push(report);
-                recorded
+                Ok(())
             },
         )?;
     }
     if is_text {
         totals.print(stopped.load(Ordering::Relaxed));
+        let chosen = chosen(registry, &arguments.protocols)?;
+        let skipped = chosen.into_iter().flat_map(Protocol::checks).count() - jobs.len();
+        if skipped > 0 && arguments.world.is_none() {
+            println!("Deep checks that were not run: {skipped}. --deep adds them.");
+        }
     } else {
         println!("{}", json(&reports));
     }
     Ok(ExitCode::from(u8::from(
         0 < totals.mismatches || reports.len() < jobs.len(),
     )))
+}
+
+/// Prints the protocol and the kind of a check, as far as they differ from the `last` ones.
+fn print_heading(protocol: &Protocol, expected: Expected, last: &mut (&str, &str)) {
+    let title = match expected {
+        Expected::Violates { .. } => "Seeded bugs: each must be caught",
+        Expected::Unpinned | Expected::Holds { .. } => {
+            "Worlds: every property must hold in every state"
+        }
+    };
+    if last.0 != protocol.name {
+        println!("\n{}: {}", protocol.name, protocol.summary);
+    }
+    if *last != (protocol.name, title) {
+        println!("\n  {title}");
+    }
+    *last = (protocol.name, title);
 }
 
 type Job<'a> = (&'a Protocol, &'a Check);
@@ -586,18 +613,19 @@ fn run_all(
     engine: Engine,
     settings: &Settings,
     stopped: &AtomicBool,
-    take: &mut dyn FnMut(&Protocol, Report) -> Result<(), String>,
+    take: &mut dyn FnMut(Job<'_>, Result<Report, CheckError>) -> Result<(), String>,
 ) -> Result<(), String> {
     let (mut settings, lanes) = (settings.clone(), settings.workers.threads.min(jobs.len()));
     settings.workers.threads /= lanes;
     let (started, taken, (sender, finished)) =
         (AtomicUsize::new(0), AtomicUsize::new(0), channel());
+    let bar = progress::shared_bar();
     let run_next = || {
         let at = started.fetch_add(1, Ordering::Relaxed);
         let job = jobs.get(at).filter(|_| unless(stopped).is_continue())?;
         Some((
             at,
-            run_one(*job, engine, &settings, stopped, &|| {
+            run_one(*job, engine, &settings, stopped, &bar, &|| {
                 taken.load(Ordering::Relaxed) == at
             }),
         ))
@@ -610,11 +638,7 @@ fn run_all(
         for (at, report) in finished {
             early.insert(at, report);
             while let Some(report) = early.remove(&next) {
-                clear();
-                let (protocol, check) = jobs[next];
-                report
-                    .map_err(|error| no_verdict(protocol, check, &error))
-                    .and_then(|report| take(protocol, report))
+                bar.suspend(|| take(jobs[next], report))
                     .inspect_err(|_| stopped.store(true, Ordering::Relaxed))?;
                 next += 1;
             }
@@ -628,7 +652,7 @@ fn no_verdict(protocol: &Protocol, check: &Check, error: &CheckError) -> String 
     format!("{}/{} has no verdict: {error}", protocol.name, check.name())
 }
 
-fn settings(arguments: &CheckArguments, checks: usize) -> Result<Settings, String> {
+fn settings(arguments: &CheckArguments, pinned_worlds: usize) -> Result<Settings, String> {
     let settings = Settings {
         keeps_going: arguments.keep_going,
         options: Options {
@@ -637,7 +661,7 @@ fn settings(arguments: &CheckArguments, checks: usize) -> Result<Settings, Strin
             memory: arguments
                 .memory
                 .map(|megabytes| megabytes.saturating_mul(1_000_000)),
-            ..Settings::one_of(checks).options
+            ..Settings::one_of(pinned_worlds).options
         },
         workers: Workers {
             threads: arguments.workers.map_or_else(
@@ -668,13 +692,13 @@ fn run_one(
     engine: Engine,
     settings: &Settings,
     stopped: &AtomicBool,
+    bar: &ProgressBar,
     is_shown: &(dyn Fn() -> bool + Sync),
 ) -> Result<Report, CheckError> {
-    let name = check.name();
-    let mut due = Duration::ZERO;
+    let mut display = progress::Display::new(bar, check.name(), check.expected);
     let mut watch = |progress: &Progress| {
         if is_shown() {
-            show(&name, check.expected, progress, &mut due);
+            display.update(progress);
         }
         unless(stopped)
     };
@@ -684,7 +708,7 @@ fn run_one(
             let is_long = ended.recv_timeout(LONG) == Err(RecvTimeoutError::Timeout);
             if is_long && check.expected == Expected::Unpinned {
                 // The search reports whatever goes wrong in these walks.
-                let _ = guarded(|| warn_of_growth(&check.world()));
+                let _ = guarded(|| warn_of_growth(&check.world(), bar));
             }
         });
         match engine {
@@ -694,17 +718,19 @@ fn run_one(
     })
 }
 
-/// The time after which a search says why it may not end, and shows its progress in a file, too.
+/// The time after which a search says why it may not end.
 const LONG: Duration = Duration::from_secs(3);
 
-fn warn_of_growth(world: &AnyWorld) {
+fn warn_of_growth(world: &AnyWorld, bar: &ProgressBar) {
     let (name, fields) = (world.name(), growing_fields(world).join("`, `"));
     if !fields.is_empty() {
-        clear();
-        eprintln!("    {name} may have no end: `{fields}` only grows.");
-        eprintln!(
-            "    Ignore repeated messages, or bound it with `.timers_fire_if(..)` or `.within(..)`."
-        );
+        bar.suspend(|| {
+            eprintln!("    {name} may have no end: `{fields}` only grows.");
+            eprintln!(
+                "    Ignore repeated messages, or bound it with `.timers_fire_if(..)` or \
+                 `.within(..)`."
+            );
+        });
     }
 }
 
@@ -786,56 +812,6 @@ fn print_further_failures(report: &Report) {
     }
     for property in report.unreached.iter().filter(is_further) {
         println!("      also never happens: {property:?}");
-    }
-}
-
-/// Shows the progress of a search if it is `due`: on a terminal in a line that is written over, elsewhere in ever
-/// fewer lines.
-fn show(world: &str, expected: Expected, progress: &Progress, due: &mut Duration) {
-    let (mut out, now) = (std::io::stderr(), progress.elapsed);
-    if now < *due {
-        return;
-    }
-    if now < LONG && !out.is_terminal() {
-        *due = LONG;
-        return;
-    }
-    let end = if out.is_terminal() {
-        *due = now + Duration::from_millis(100);
-        ""
-    } else {
-        *due = now + now.min(20 * LONG);
-        "\n"
-    };
-    clear();
-    #[expect(clippy::cast_precision_loss, reason = "figures for people")]
-    let share = match expected {
-        Expected::Holds { unique, .. } if progress.unique <= unique => {
-            let done = progress.unique as f64 / unique.max(1) as f64;
-            let found = progress.unique.saturating_sub(progress.resumed).max(1);
-            let left = now.as_secs_f64() * (unique - progress.unique) as f64 / found as f64;
-            let (left, unit) = if left < 120.0 {
-                (left, "s")
-            } else {
-                (left / 60.0, "min")
-            };
-            format!(", {:.0}%, {left:.0} {unit} left", 100.0 * done)
-        }
-        Expected::Unpinned | Expected::Holds { .. } | Expected::Violates { .. } => String::new(),
-    };
-    let _ = write!(
-        out,
-        "    {world}: {} states{share}, depth {}, {} MB{end}",
-        thousands(progress.unique),
-        progress.depth,
-        resident_megabytes()
-    );
-}
-
-fn clear() {
-    let mut out = std::io::stderr();
-    if out.is_terminal() {
-        let _ = write!(out, "\r\x1b[K");
     }
 }
 
@@ -987,14 +963,13 @@ fn walk(
 ) -> Result<ExitCode, String> {
     let name = check.name();
     let stopped = stop_on_interrupt()?;
+    let bar = progress::of_walks(&name, walks.walks);
     let mut watch = |walk: usize| {
-        if walk.is_multiple_of(100) && std::io::stderr().is_terminal() {
-            eprint!("\r\x1b[K{name}: {walk} of {} walks", walks.walks);
-        }
+        bar.set_position(walk as u64);
         unless(&stopped)
     };
     let (found, trace) = check.walk(protocol.name, walks, &mut watch);
-    clear();
+    drop(bar);
     if format == Format::Json {
         let report = WalkReport::new(protocol.name, check, walks.seed, &found);
         println!("{}", json(&report));

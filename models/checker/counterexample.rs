@@ -1,4 +1,5 @@
-//! Counterexamples as data, for tools and for the atlas. `schema.json` documents the fields.
+//! Counterexamples as data, for tools and for the atlas. The doc comments of the fields
+//! become the descriptions of the JSON Schema.
 
 use serde::Serialize;
 
@@ -11,37 +12,70 @@ use crate::step::Step;
 use crate::trace::{self, Source};
 use crate::world::AnyWorld;
 
-/// A path to a violation, with the effects of each step. Its content is read by serializing it.
+/// A run that violates a property, or reaches a `sometimes` property, with the effect of each step.
+/// It leads from `nodes` through `prefix`, `steps` and `recovery`. Read it by serializing it.
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub struct Counterexample {
+    /// The name of the protocol.
     protocol: String,
+    /// The name of the world or of the seeded bug.
     world: String,
+    /// A description of the world in one sentence.
     summary: String,
+    /// The property that is violated or reached.
     property: Named,
+    /// True if no run from the prefix to a violation, or into a violating cycle, is shorter.
     shortest: bool,
+    /// The command that finds the run again. A random walk has none.
     command: Option<String>,
+    /// A condition that all runs of the world meet.
     assumption: Option<String>,
+    /// The nodes after their first boot.
     nodes: Vec<Printed>,
+    /// The scripted steps after which the search begins.
     prefix: Vec<Step>,
+    /// The steps that the search found.
     steps: Vec<Step>,
+    /// For `eventually`: the step, counted from 1, from which the steps repeat for ever. Null if
+    /// the run stops instead.
     cycle: Option<usize>,
+    /// For `recovers`: the schedule without faults that does not reach the goal.
     recovery: Option<Recorded>,
 }
 
 /// The name and the kind of a property.
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub(crate) struct Named {
+    /// The name, which is unique within the world.
     name: &'static str,
-    kind: &'static str,
+    /// The states or runs of which the property is asked.
+    kind: PropertyKind,
+}
+
+/// The kind of a property.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+enum PropertyKind {
+    /// True in every state.
+    Always,
+    /// True in some state.
+    Sometimes,
+    /// Reached from every state, once all faults end.
+    Recovers,
+    /// Reached on every fair run.
+    Eventually,
 }
 
 impl Named {
     pub(crate) fn new(property: &Property) -> Self {
         let kind = match property.kind {
-            Kind::Always => "always",
-            Kind::Sometimes => "sometimes",
-            Kind::Recovers { .. } => "recovers",
-            Kind::Eventually => "eventually",
+            Kind::Always => PropertyKind::Always,
+            Kind::Sometimes => PropertyKind::Sometimes,
+            Kind::Recovers { .. } => PropertyKind::Recovers,
+            Kind::Eventually => PropertyKind::Eventually,
         };
         let name = property.name;
         Self { name, kind }
@@ -49,6 +83,11 @@ impl Named {
 }
 
 impl Counterexample {
+    /// The panic or the violated invariant that ends the recovery, if one does, as a clause.
+    pub(crate) fn failure_in_recovery(&self) -> Option<&str> {
+        self.recovery.as_ref()?.failure.as_deref()
+    }
+
     /// The number of steps that the search found, without those of a prefix or a recovery.
     pub fn steps(&self) -> usize {
         self.steps.len()

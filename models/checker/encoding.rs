@@ -4,7 +4,9 @@
 //! formatting to functions that are not generic.
 
 use std::fmt::Debug;
+use std::hash::BuildHasher as _;
 
+use foldhash::fast::FixedState;
 use quorate_machine::{Durable, Value};
 
 /// The bytes of a value in datagrams and journals.
@@ -17,8 +19,10 @@ pub(crate) fn encoding(value: &impl serde::Serialize) -> Encoding {
 /// Encodes and decodes a value. The error says how the value failed to come back equal.
 pub(crate) fn round_trip<T: Value>(value: &T) -> Result<T, String> {
     let bytes = encoding(value).map_err(|error| failed(value, "cannot be encoded", &error))?;
+    let hash = |value: &T| FixedState::default().hash_one(value);
     match postcard::take_from_bytes::<T>(&bytes) {
-        Ok((back, [])) if back == *value => Ok(back),
+        // `Hash` is asked too, because `Eq` may ignore the very field that serde has skipped.
+        Ok((back, [])) if back == *value && hash(&back) == hash(value) => Ok(back),
         Ok((back, _)) => Err(changed(value, &back)),
         Err(error) => Err(failed(value, "cannot be decoded", &error)),
     }

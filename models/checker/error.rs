@@ -20,8 +20,8 @@ pub enum CheckError {
     /// Code other than a handler panicked. (A panic of a handler is a counterexample instead.)
     #[error(
         "a panic at {location}: {message}\n\
-         Properties, ghosts, forgers and `delay` must not panic in any reachable state. \
-         If that place is in quorate itself, please report it."
+         Properties, ghosts, forgers, encodings and `delay` must not panic in any reachable \
+         state. If that place is in quorate itself, please report it."
     )]
     Panicked {
         /// The file, line and column of the panic.
@@ -71,9 +71,9 @@ impl Rule {
                  and move global variables into the state."
             }
             Self::Encodable => {
-                "Deployed nodes encode with postcard, which writes every field by its position. \
-                 Remove serde attributes such as `skip`, `skip_serializing_if`, `flatten`, \
-                 `tag` and `untagged` from this type."
+                "Datagrams, journals and the checker's own comparisons use postcard, which writes \
+                 every field by its position. Remove serde attributes such as `skip`, \
+                 `skip_serializing_if`, `flatten`, `tag` and `untagged` from this type."
             }
             Self::Journaled => {
                 "A deployed node restarts from its journal. Correct `Durable::changes_since` or \

@@ -4,35 +4,82 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
 use serde::Serialize;
 
-use crate::check::{Check, Depth, Expected, Protocol, Settings};
+use crate::check::{Check, Depth, Expected, Protocol, Reductions, Report, Settings};
 use crate::counterexample::{Counterexample, Named};
 use crate::engine::ignore_progress;
 use crate::random_walk::Walked;
 
-/// The JSON Schema of everything that the command line prints as JSON.
-pub const SCHEMA: &str = include_str!("schema.json");
+/// The output of quorate's checker with `--format json`.
+///
+/// Calls, messages, timers, events and states are strings, as Rust's `Debug` prints them. Later
+/// versions may add fields.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "only its schema is used")]
+enum Output {
+    /// The output of `list`.
+    List(Vec<Listed>),
+    /// The output of `check`.
+    Check(Vec<Report>),
+    /// The output of `trace`.
+    Trace(Counterexample),
+    /// The output of `random-walk`.
+    Walk(WalkReport),
+    /// The output of `reductions`.
+    Reductions(Vec<Reductions>),
+}
 
-#[derive(Serialize)]
+/// The JSON Schema of everything that the command line prints as JSON. The descriptions are the doc
+/// comments of the types.
+pub fn schema() -> String {
+    let generator = SchemaSettings::draft2020_12()
+        .for_serialize()
+        .into_generator();
+    format!(
+        "{:#}\n",
+        generator.into_root_schema_for::<Output>().as_value()
+    )
+}
+
+/// A protocol of the registry.
+#[derive(Serialize, JsonSchema)]
 pub(crate) struct Listed {
+    /// The name that commands take.
     name: &'static str,
+    /// A description in one sentence.
     summary: &'static str,
+    /// The worlds in which every property is expected to hold.
     worlds: Vec<ListedWorld>,
+    /// The seeded bugs.
     mutants: Vec<ListedWorld>,
 }
 
-#[derive(Serialize)]
+/// A finite model and its expected result. Nothing is searched to list it.
+#[derive(Serialize, JsonSchema)]
 struct ListedWorld {
+    /// The name, which is unique within the protocol.
     name: String,
+    /// A description in one sentence, or empty.
     summary: String,
+    /// The number of nodes. They are printed as n0, n1 and so on.
     nodes: usize,
+    /// The calls of each client, in order.
     clients: Vec<Vec<String>>,
+    /// The most crashes in a run.
     crashes: u32,
+    /// The most partitions in a run. Messages are lost, repeated and reordered without any.
     cuts: u32,
+    /// The number of Byzantine nodes.
     byzantine: usize,
+    /// The properties; for a seeded bug, only the one that it violates.
     properties: Vec<Named>,
+    /// True if `check` skips the world unless it is named or `--deep` is given.
     deep: bool,
+    /// The pinned result.
     expected: Expected,
 }
 
@@ -67,14 +114,22 @@ impl ListedWorld {
     }
 }
 
-#[derive(Serialize)]
+/// The result of random walks. Without a counterexample it proves nothing.
+#[derive(Serialize, JsonSchema)]
 pub(crate) struct WalkReport {
+    /// The name of the protocol.
     protocol: &'static str,
+    /// The name of the world or of the seeded bug.
     world: String,
+    /// The seed. Two runs with one seed take the same walks.
     seed: u64,
+    /// The number of walks that were taken.
     walks: usize,
+    /// The number of steps of all walks together.
     steps: usize,
+    /// The `sometimes` properties that no walk reached.
     unreached: Vec<&'static str>,
+    /// The last walk without its needless steps, if it violates a property.
     counterexample: Option<Counterexample>,
 }
 
@@ -111,7 +166,7 @@ pub fn export(registry: &[Protocol], kept: Option<&Path>, out: &Path) -> Result<
         ));
     }
     let list: Vec<Listed> = registry.iter().map(Listed::new).collect();
-    write(&out.join("schema.json"), SCHEMA)?;
+    write(&out.join("schema.json"), &schema())?;
     write(&out.join("list.json"), &json(&list))?;
     for protocol in registry {
         for check in protocol.checks() {

@@ -14,6 +14,7 @@ use quorate_machine::{CallId, Machine, NodeId};
 
 use crate::permutation::Permutation;
 use crate::value::{AnyValue, Hashed};
+use crate::watchdog::{Code, Running};
 
 /// A history variable: folded from calls, events and crashes, in the order in which they happen.
 pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
@@ -132,6 +133,7 @@ trait Erased: Any + Debug + Send + Sync {
 
 impl<M: Machine, G: Ghost<M>> Typed<M, G> {
     fn fold(&self, change: impl FnOnce(&mut G)) -> AnyGhost {
+        let _running = Running::new(Code::Ghost);
         let mut next = self.ghost.value.clone();
         change(&mut next);
         AnyGhost::new::<M, G>(next)

@@ -13,8 +13,9 @@
 //! | computing the step again gives the same result | sampled steps, [`REPEATS`] times each |
 //! | swapping symmetric nodes swaps the result | sampled steps |
 //!
-//! The sampled steps are the first so many, and after them one in [`STRIDE`]. The steps of
-//! recoveries are not inspected.
+//! The sampled steps are the first so many, and after them one in [`STRIDE`]. With the full budget
+//! of [`SAMPLES`], each of the other steps is computed twice as well; with a tenth of that budget,
+//! every tenth step. The steps of recoveries are not inspected.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -32,11 +33,14 @@ use crate::narration::outputs;
 use crate::node::{AnyNode, Detail, Effect};
 use crate::permutation::Permutation;
 use crate::value::{AnyValue, Shared, fingerprint};
+use crate::watchdog::{Code, Running};
 use crate::world::AnyWorld;
 
 /// The number of times that a sampled step is computed again. A step that takes one of two results
 /// at random escapes with a chance of one in a million.
 const REPEATS: usize = 20;
+/// The full budget of a check: the number of first steps that are sampled.
+pub(crate) const SAMPLES: usize = 5_000;
 /// One in so many steps is sampled after the first ones.
 const STRIDE: usize = 1024;
 
@@ -51,6 +55,12 @@ impl Sampler {
     fn takes_next(&mut self) -> bool {
         self.seen += 1;
         self.seen <= self.first || self.seen.is_multiple_of(STRIDE)
+    }
+
+    /// True if the latest item, which was not sampled, gets the cheap test.
+    fn rechecks_latest(self) -> bool {
+        let stride = SAMPLES.checked_div(self.first);
+        stride.is_some_and(|stride| self.seen.is_multiple_of(stride.max(1)))
     }
 }
 
@@ -222,6 +232,7 @@ impl<'w> Inspector<'w> {
             Detail::Quick
         };
         let mut effect = self.compute(at, detail)?;
+        let _running = Running::new(Code::Encoding);
         if !effect.after.is_same_allocation(before) {
             // The first copy of the node is used from here on, which compares by its address.
             effect.after = self.inspect_node(at, &effect.after);
@@ -236,11 +247,13 @@ impl<'w> Inspector<'w> {
             self.events.inspect(at, "a reply or an event", event);
         }
         if is_sampled {
-            self.repeat(at, &effect);
+            self.repeat(at, &effect, REPEATS, detail);
             self.inspect_invariant(at, &effect);
             for swap in &self.swaps {
                 self.inspect_symmetry(at, &effect, *swap);
             }
+        } else if self.steps.rechecks_latest() {
+            self.repeat(at, &effect, 1, detail);
         }
         Some(effect)
     }
@@ -310,9 +323,9 @@ impl<'w> Inspector<'w> {
         disk
     }
 
-    fn repeat(&self, at: At<'_>, effect: &Effect) {
-        for _ in 0..REPEATS {
-            let again = self.compute(at, Detail::Full);
+    fn repeat(&self, at: At<'_>, effect: &Effect, times: usize, detail: Detail) {
+        for _ in 0..times {
+            let again = self.compute(at, detail);
             if let Some(again) = again.filter(|again| again != effect) {
                 let evidence = contrast(at.id, ["once", "another time"], effect, &again);
                 at.fail(
@@ -385,13 +398,25 @@ impl<'w> Inspector<'w> {
     /// The messages that a Byzantine node can forge after it has received `seen`.
     pub(crate) fn forge(&mut self, id: NodeId, seen: &[&AnyEnvelope]) -> Vec<Shared<AnyEnvelope>> {
         let forged = self.world.forge(id, seen);
-        if self.forgeries.takes_next() && (0..REPEATS).any(|_| self.world.forge(id, seen) != forged)
-        {
+        if !self.forgeries.takes_next() {
+            return forged;
+        }
+        if (0..REPEATS).any(|_| self.world.forge(id, seen) != forged) {
             raise(Rule::Deterministic.broken(format!(
                 "the forger of {id} is not deterministic: after {} received messages it returns \
                  different messages, or the same ones in a different order.",
                 seen.len()
             )));
+        }
+        // Two forgeries that `Eq` takes for one would be one attack instead of two.
+        let forger = self.world.machines[0].byzantine();
+        for sent in &forged {
+            let at = At {
+                id: sent.to,
+                before: &forger,
+                input: &NodeInput::Message(sent),
+            };
+            self.messages.inspect(at, "a forged message", &sent.message);
         }
         forged
     }

@@ -18,7 +18,7 @@ use crate::encoding::{Encoding, JournalFault, encoding, replay_journal, round_tr
 use crate::guard::quietly;
 use crate::input::{AnyEnvelope, NodeInput};
 use crate::value::{AnyValue, Hashed, Shared, fingerprint};
-use crate::watchdog::Running;
+use crate::watchdog::{Code, Running};
 
 /// A node of a world.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -217,13 +217,20 @@ impl<M: Machine> ErasedNode for Hashed<Node<M>> {
     }
 }
 
-/// The parts of a node, as `Debug` prints them.
+/// The state of a node. Its parts are strings, as `Debug` prints them.
 #[derive(Clone, Debug, PartialEq, serde::Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub(crate) struct Printed {
+    /// A Byzantine node has no state, and a node that is down has only its disk.
+    #[cfg_attr(feature = "cli", schemars(extend("enum" = ["up", "down", "byzantine"])))]
     status: &'static str,
+    /// The durable state.
     disk: Option<String>,
+    /// Earlier contents of the disk, to which a disk that loses writes may fall back.
     unflushed: Option<String>,
+    /// The volatile state.
     memory: Option<String>,
+    /// The timers that are set.
     timers: Option<String>,
 }
 
@@ -403,7 +410,7 @@ pub enum Disk {
     Lying,
 }
 
-/// How much of a step is computed.
+/// The part of a step that is computed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Detail {
     /// A message that leaves the state equal, and has no outputs, gives the old node back.
@@ -470,7 +477,7 @@ impl<M: Machine> AnyMachine for M {
         input: &NodeInput<'_>,
         detail: Detail,
     ) -> Option<Effect> {
-        let _running = Running::new(me, input);
+        let _running = Running::handler(me, input);
         compute(self, disk, me, before, input, detail)
     }
 
@@ -480,6 +487,7 @@ impl<M: Machine> AnyMachine for M {
     }
 
     fn delay(&self, timer: &AnyValue) -> Range<Duration> {
+        let _running = Running::new(Code::Delay);
         Machine::delay(self, timer.typed())
     }
 

@@ -13,6 +13,7 @@ use crate::input::AnyEnvelope;
 use crate::node::{AnyNode, Node};
 use crate::state::{Client, Observed, Parts, Snapshot, WithoutMessages};
 use crate::value::AnyValue;
+use crate::watchdog::{Code, Running};
 
 /// The kind of a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -126,6 +127,7 @@ pub(crate) enum Condition {
 
 impl Condition {
     pub(crate) fn holds(&self, parts: &Parts<'_>) -> bool {
+        let _running = Running::new(Code::Property);
         match self {
             Self::Clients(condition) => condition(&parts.environment.clients),
             Self::OneValue(pairs) => {
@@ -320,7 +322,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         self
     }
 
-    /// Asks for the goal only from states of which this is true.
+    /// Asks for the goal only from states of which this is true. The world also gets a `sometimes`
+    /// property that there is such a state.
     pub fn when(
         mut self,
         condition: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,

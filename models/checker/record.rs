@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use crate::check::Report;
+use crate::error::CheckError;
 
 /// A search that ended with the expected result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -69,13 +70,29 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// Replaces the earlier run of this world: by the new one, or by none if a property was violated.
-    pub(crate) fn add(&self, report: &Report) -> Result<(), String> {
-        if report.mismatch.is_some() && report.refuted.is_none() {
-            return Ok(());
-        }
+    /// Replaces the earlier run of a world by a successful one. If the world is refuted instead, or
+    /// breaks a rule, the earlier run is removed. A search that was merely stopped changes nothing.
+    pub(crate) fn add(
+        &self,
+        protocol: &str,
+        world: &str,
+        result: &Result<Report, CheckError>,
+    ) -> Result<(), String> {
+        let run = match result {
+            Ok(report) if report.mismatch.is_none() => Some(self.run(report)),
+            Ok(Report { refuted: None, .. }) | Err(CheckError::Search(_)) => return Ok(()),
+            Ok(_) | Err(_) => None,
+        };
+        self.update(|runs| {
+            runs.retain(|other| other.protocol != protocol || other.world != world);
+            runs.extend(run);
+            runs.sort_by_key(|run| (run.protocol.clone(), run.world.clone()));
+        })
+    }
+
+    fn run(&self, report: &Report) -> Run {
         let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
-        let run = Run {
+        Run {
             protocol: report.protocol.clone(),
             world: report.world.clone(),
             verdict: report.verdict.clone(),
@@ -86,12 +103,7 @@ impl Recorder {
             properties: report.properties,
             seconds: (report.seconds * 10.0).round() / 10.0,
             workers: self.workers,
-        };
-        self.update(|runs| {
-            runs.retain(|other| (&other.protocol, &other.world) != (&run.protocol, &run.world));
-            runs.extend(report.mismatch.is_none().then_some(run));
-            runs.sort_by_key(|run| (run.protocol.clone(), run.world.clone()));
-        })
+        }
     }
 
     /// Changes the list. The file is replaced by a rename, so that an interruption loses nothing.

@@ -28,7 +28,7 @@ use quorate_machine::{NodeId, NodeSet};
 
 use crate::action::Action;
 use crate::input::NodeInput;
-use crate::narration::{deviation, sentence_in};
+use crate::narration::{deviation, failure, sentence_in};
 use crate::node::Status;
 use crate::property::{Kind, Plan, Probe, Property, Within};
 use crate::state::{AnyEnvelope, Client, WorldState};
@@ -38,6 +38,9 @@ use crate::world::AnyWorld;
 
 /// More deliveries than this between two timers never end.
 pub(crate) const DELIVERIES_MAX: u32 = 10_000;
+
+/// A longer delay counts as this one, thirty days, so that the sums of delays do not overflow.
+const DELAY_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The beginning of a recovery.
 #[derive(Clone, Copy)]
@@ -84,14 +87,22 @@ pub(crate) fn lines(
     schedule.log.unwrap_or_default()
 }
 
-/// A recovery that fails, as data. `schema.json` documents the fields.
+/// A fair schedule after the last fault that does not reach its goal.
 #[derive(Clone, Debug, Default, serde::Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub(crate) struct Recorded {
+    /// True if the messages that were sent before the schedule arrive, false if they are lost.
     delivers: bool,
+    /// The nodes that stay down.
     down: Vec<u64>,
+    /// The first steps of the schedule.
     steps: Vec<Step>,
+    /// The number of further steps.
     omitted: usize,
+    /// The reason why the schedule is given up.
     end: String,
+    /// The panic or the violated local invariant that ends the schedule, if one does.
+    pub(crate) failure: Option<String>,
 }
 
 impl Recorded {
@@ -122,6 +133,7 @@ pub(crate) fn record(
         delivers: start.delivers,
         down: start.failed.iter().map(|node| node.0).collect(),
         end: schedule.log?.pop()?,
+        failure: schedule.state.environment.failure.as_deref().map(failure),
         ..schedule.recorded
     })
 }
@@ -129,6 +141,7 @@ pub(crate) fn record(
 /// The time after which a timer fires in a recovery.
 pub(crate) fn delay(world: &AnyWorld, id: NodeId, timer: &AnyValue) -> Duration {
     let range = (world.machine(id)).map_or(Duration::ZERO..Duration::ZERO, |m| m.delay(timer));
+    let range = range.start.min(DELAY_MAX)..range.end.min(DELAY_MAX);
     let width = range.end.saturating_sub(range.start);
     let nodes = u32::try_from(world.len()).unwrap_or(u32::MAX);
     let place = u32::try_from(id.0).unwrap_or(u32::MAX).saturating_add(1);

@@ -122,9 +122,13 @@ impl fmt::Debug for WorldState {
         for (index, client) in clients.iter().enumerate() {
             match client.waiting {
                 Some(node) => {
-                    writeln!(f, "client {index} waits at {node} for call {}", client.next)?;
+                    writeln!(
+                        f,
+                        "client {index} waits at {node}; calls finished: {}",
+                        client.next
+                    )?;
                 }
-                None => writeln!(f, "client {index} is at call {}", client.next)?,
+                None => writeln!(f, "client {index} is idle; calls finished: {}", client.next)?,
             }
         }
         write!(f, "faults left: {crashes} crashes, {cuts} cuts")?;

@@ -1,4 +1,5 @@
-//! One step of a trace as data. `schema.json` documents the fields.
+//! One step of a trace as data. The doc comments of the fields become the descriptions of the
+//! JSON Schema.
 
 use quorate_machine::NodeId;
 use serde::Serialize;
@@ -12,30 +13,67 @@ use crate::state::{AnyNode, WorldState};
 use crate::value::AnyValue;
 use crate::world::AnyWorld;
 
+/// One action. It changes at most one node.
 #[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub(crate) struct Step {
-    kind: &'static str,
+    /// The kind of the action.
+    kind: StepKind,
+    /// The action as a sentence.
     text: String,
+    /// The node at which the action happens. Null for a cut and for its healing.
     node: Option<u64>,
+    /// The sender of a message that is delivered or forged.
     from: Option<u64>,
+    /// The client that calls, unless it is the new client of a recovery.
     client: Option<usize>,
+    /// The call, the message or the timer.
     input: Option<String>,
+    /// The effect at the node.
     result: Option<Outcome>,
+    /// The effect that the correct machine has from the same state, where a seeded bug changes it.
     correct: Option<Outcome>,
+    /// The history variable after the action. Null in a recovery.
     pub(crate) history: Option<String>,
 }
 
+/// The kind of an action.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+enum StepKind {
+    #[default]
+    Call,
+    Deliver,
+    Forge,
+    Timer,
+    Crash,
+    Restart,
+    Cut,
+    Heal,
+}
+
+/// The effect of a step.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 struct Outcome {
+    /// The node after the step.
     state: Printed,
+    /// The messages that the node sent, including those that it had sent before.
     sent: Vec<Sent>,
+    /// The events that the node emitted.
     events: Vec<String>,
+    /// A panic, or a violated local invariant.
     failure: Option<String>,
 }
 
+/// A message that a step sent.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 struct Sent {
+    /// The receiver.
     to: u64,
+    /// The content.
     message: String,
 }
 
@@ -70,7 +108,7 @@ impl Step {
         step.kind = match action {
             Action::Call { client, .. } => {
                 step.client = Some(*client);
-                "call"
+                StepKind::Call
             }
             Action::Crash(node) => {
                 let crashed = last.node(*node).and_then(AnyNode::crashed);
@@ -80,14 +118,14 @@ impl Step {
                     events: Vec::new(),
                     failure: None,
                 });
-                "crash"
+                StepKind::Crash
             }
-            Action::Deliver(_) => "deliver",
-            Action::Forge(_) => "forge",
-            Action::Fire { .. } => "timer",
-            Action::Restart { .. } => "restart",
-            Action::Cut(_) => "cut",
-            Action::Heal => "heal",
+            Action::Deliver(_) => StepKind::Deliver,
+            Action::Forge(_) => StepKind::Forge,
+            Action::Fire { .. } => StepKind::Timer,
+            Action::Restart { .. } => StepKind::Restart,
+            Action::Cut(_) => StepKind::Cut,
+            Action::Heal => StepKind::Heal,
         };
         step
     }
@@ -100,7 +138,7 @@ impl Step {
         call: &AnyValue,
     ) -> Self {
         Self {
-            kind: "call",
+            kind: StepKind::Call,
             text: format!("a new client calls {node}: {call:?}"),
             node: Some(node.0),
             ..Self::of_input(world, last, node, &NodeInput::Call(call))

@@ -38,7 +38,8 @@ pub struct Discharged {
 /// reduction: swapping two symmetric nodes commutes with every action, and changes the value of no property. Swaps of
 /// neighbours are enough, since all permutations are made of them.
 ///
-/// A forgery may have another one with the same effect in place of its image. `recovers` is left out: the recovery of an image is the image of the recovery.
+/// A forgery may have another one with the same effect in place of its image. Of a `recovers`
+/// property only the goal is compared: its schedule breaks ties by node ids, and is not symmetric.
 ///
 /// # Errors
 ///
@@ -132,10 +133,9 @@ fn commutes(
         done.permuted += 1;
     }
     for property in world.properties() {
-        if matches!(property.kind, Kind::Recovers { .. }) {
-            continue;
-        }
-        if world.satisfies(property, state) != world.satisfies(property, &image) {
+        // Of a recovery these are the goal, and the condition under which the goal is asked.
+        let mut conditions = std::iter::once(&property.condition).chain(&property.plan.when);
+        if conditions.any(|it| it.holds(&state.parts()) != it.holds(&image.parts())) {
             return Err(format!(
                 "{:?} has one value in {state:?} and another in its image",
                 property.name

@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::sync::OnceLock;
 
+use similar::{Algorithm, ChangeTag, capture_diff_slices};
+
 use crate::action::Action;
 use crate::narration::deviation;
 pub use crate::narration::{consequences, sentence_in};
@@ -89,27 +91,12 @@ pub fn difference(last: &WorldState, next: &WorldState) -> String {
     let (old, new) = (format!("{last:?}"), format!("{next:?}"));
     let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
     let mut text = String::new();
-    let (mut i, mut j) = (0, 0);
-    while i < old.len() || j < new.len() {
-        if i < old.len() && j < new.len() && old[i] == new[j] {
-            i += 1;
-            j += 1;
-            continue;
+    for operation in capture_diff_slices(Algorithm::Myers, &old, &new) {
+        for change in operation.iter_changes(&old, &new) {
+            if change.tag() != ChangeTag::Equal {
+                let _ = writeln!(text, "{} {}", change.tag(), change.value());
+            }
         }
-        // Sections keep their order, so the nearest line that both have is where they meet again.
-        let meet = (i + j..old.len() + new.len()).find_map(|sum| {
-            (i..old.len().min(sum.saturating_sub(j) + 1))
-                .map(|a| (a, sum - a))
-                .find(|(a, b)| j <= *b && *b < new.len() && old[*a] == new[*b])
-        });
-        let (a, b) = meet.unwrap_or((old.len(), new.len()));
-        for line in &old[i..a] {
-            let _ = writeln!(text, "- {line}");
-        }
-        for line in &new[j..b] {
-            let _ = writeln!(text, "+ {line}");
-        }
-        (i, j) = (a, b);
     }
     text
 }

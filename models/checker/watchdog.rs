@@ -1,4 +1,4 @@
-//! Names a handler that does not return, and ends the process.
+//! Names a handler, or other code of the user, that does not return, and ends the process.
 //!
 //! Each thread publishes the step that it is computing, and one background thread looks at those
 //! steps regularly. A thread cannot be stopped from outside, so the only way out of an endless
@@ -12,7 +12,7 @@ use std::fmt::Display;
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
 use std::time::Duration;
 
@@ -25,16 +25,43 @@ const TICK: Duration = Duration::from_millis(50);
 /// A step that lasts this many ticks, ten seconds, is endless. Ticks are counted instead of reading
 /// a clock, so that a suspended process raises no false alarm when it resumes.
 const TICKS_MAX: u32 = 200;
+/// The same for other code, a minute: a property may build a large table when it is first asked.
+const OTHER_TICKS_MAX: u32 = 1_200;
 /// A step is endless, too, if the process grows by this many megabytes during it ...
 const MEGABYTES_MAX: u64 = 512;
 /// ... and the step itself has used this many hundredths of a CPU second. The second condition
 /// spares a thread that merely waited for a core while another thread allocated.
 const CENTISECONDS_MIN: u64 = 10;
 
-/// The step that one thread is computing.
+/// A kind of code that the user has written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Code {
+    Handler = 1,
+    Property,
+    Ghost,
+    Forger,
+    Delay,
+    Encoding,
+}
+
+/// The subject of the message about each kind of code other than a handler.
+const SUBJECTS: [(Code, &str); 5] = [
+    (
+        Code::Property,
+        "A property, or the function given to `linearizable`,",
+    ),
+    (Code::Ghost, "A method of the ghost"),
+    (Code::Forger, "The forger of a Byzantine node"),
+    (Code::Delay, "The method `delay`"),
+    (Code::Encoding, "The encoding or the decoding of a value"),
+];
+
+/// The code of the user that one thread is running.
 struct Slot {
-    /// Incremented when a step begins and when it ends, so it is odd during a step.
+    /// Incremented whenever such code begins or ends.
     sequence: AtomicU64,
+    /// The innermost [`Code`] that runs, or 0.
+    code: AtomicU8,
     /// The node and the input of the latest step.
     cause: Mutex<Option<Cause>>,
     /// The thread's `stat` file, if the system has one.
@@ -64,30 +91,42 @@ thread_local! {
     static SLOT: Arc<Slot> = register();
 }
 
-/// Marks a step as running until it is dropped.
-pub(crate) struct Running(());
+/// Marks code of the user as running, until it is dropped.
+pub(crate) struct Running {
+    /// The code that ran before, and goes on afterwards: a property may take steps, for example.
+    outer: u8,
+}
 
 impl Running {
-    pub(crate) fn new(node: NodeId, input: &NodeInput<'_>) -> Self {
-        SLOT.with(|slot| {
-            *lock(&slot.cause) = Some(Cause::new(node, input));
-            slot.advance();
-        });
-        Self(())
+    #[inline]
+    pub(crate) fn new(code: Code) -> Self {
+        let outer = SLOT.with(|slot| slot.switch_to(code as u8));
+        Self { outer }
+    }
+
+    pub(crate) fn handler(node: NodeId, input: &NodeInput<'_>) -> Self {
+        SLOT.with(|slot| *lock(&slot.cause) = Some(Cause::new(node, input)));
+        Self::new(Code::Handler)
     }
 }
 
 impl Drop for Running {
+    #[inline]
     fn drop(&mut self) {
-        SLOT.with(|slot| slot.advance());
+        SLOT.with(|slot| slot.switch_to(self.outer));
     }
 }
 
 impl Slot {
-    fn advance(&self) {
-        // Only the slot's own thread writes, so the increment need not be atomic as a whole.
+    /// Publishes the code that runs from now on, and returns the previous one.
+    #[inline]
+    fn switch_to(&self, code: u8) -> u8 {
+        // Only the slot's own thread writes, so a load and a store do, and cost no locked instruction.
+        let previous = self.code.load(Relaxed);
+        self.code.store(code, Relaxed);
         self.sequence
             .store(self.sequence.load(Relaxed) + 1, Relaxed);
+        previous
     }
 
     fn usage(&self) -> Usage {
@@ -108,6 +147,7 @@ fn register() -> Arc<Slot> {
     WATCHDOG.call_once(|| drop(std::thread::Builder::new().spawn(watch)));
     let slot = Arc::new(Slot {
         sequence: AtomicU64::new(0),
+        code: AtomicU8::new(0),
         cause: Mutex::new(None),
         stat: fs::canonicalize("/proc/thread-self/stat").ok(),
     });
@@ -133,7 +173,8 @@ fn watch() {
 impl Watched {
     fn look_at(&mut self, slot: &Slot) {
         let sequence = slot.sequence.load(Relaxed);
-        if sequence != self.sequence || sequence.is_multiple_of(2) {
+        let code = slot.code.load(Relaxed);
+        if sequence != self.sequence || code == 0 {
             self.sequence = sequence;
             self.ticks = 0;
             return;
@@ -146,23 +187,41 @@ impl Watched {
         if usage.megabytes >= self.at_first.megabytes + MEGABYTES_MAX
             && usage.centiseconds >= self.at_first.centiseconds + CENTISECONDS_MIN
         {
-            exit(slot, format_args!("has taken over {MEGABYTES_MAX} MB"));
+            exit(
+                slot,
+                code,
+                format_args!("has taken over {MEGABYTES_MAX} MB"),
+            );
         }
-        if self.ticks >= TICKS_MAX {
-            exit(slot, format_args!("has run for {:?}", TICK * TICKS_MAX));
+        let ticks_max = if code == Code::Handler as u8 {
+            TICKS_MAX
+        } else {
+            OTHER_TICKS_MAX
+        };
+        if self.ticks >= ticks_max {
+            exit(
+                slot,
+                code,
+                format_args!("has run for {:?}", TICK * ticks_max),
+            );
         }
     }
 }
 
-fn exit(slot: &Slot, symptom: impl Display) -> ! {
-    if let Some(cause) = &*lock(&slot.cause) {
-        // Not `eprintln!`: a test harness would capture the message, and lose it in the exit.
-        let _ = writeln!(
-            std::io::stderr(),
-            "\nA handler does not return when {cause}. This one step {symptom}.\n\
+fn exit(slot: &Slot, code: u8, symptom: impl Display) -> ! {
+    let subject = SUBJECTS.iter().find(|(other, _)| *other as u8 == code);
+    let message = match (subject, &*lock(&slot.cause)) {
+        (None, Some(cause)) => format!(
+            "A handler does not return when {cause}. This one step {symptom}.\n\
              End its loop or its recursion. A handler cannot wait: it sets a timer, and returns."
-        );
-    }
+        ),
+        (subject, _) => format!(
+            "{} does not return. One call of it {symptom}.\nEnd its loop or its recursion.",
+            subject.map_or("A handler", |(_, subject)| subject)
+        ),
+    };
+    // Not `eprintln!`: a test harness would capture the message, and lose it in the exit.
+    let _ = writeln!(std::io::stderr(), "\n{message}");
     std::process::exit(2)
 }
 

@@ -38,6 +38,7 @@ use crate::state::{
     AnyEnvelope, Bug, Client, Envelope, Observed, Parts, Snapshot, WithoutMessages, WorldState,
 };
 use crate::value::{AnyValue, Shared};
+use crate::watchdog::{Code, Running};
 
 /// The knowledge of a Byzantine node: the protocol's messages and its signatures.
 ///
@@ -168,6 +169,8 @@ pub struct AnyWorld {
     /// [rules](crate::error::Rule). A bug may break them on purpose, say by erasing the disk, and the
     /// only result that is accepted from such a world is a counterexample, which is replayed.
     pub(crate) expects_violation: bool,
+    /// True after [`World::timers_fire_if`].
+    pub(crate) bounds_timers: bool,
     /// The mistakes that the builder noticed. [`AnyWorld::validate`] reports the first.
     mistakes: Vec<String>,
 }
@@ -200,6 +203,7 @@ impl Clone for AnyWorld {
             is_recovering: self.is_recovering,
             specification: self.specification.clone(),
             expects_violation: self.expects_violation,
+            bounds_timers: self.bounds_timers,
             mistakes: self.mistakes.clone(),
             recovering: OnceLock::new(),
             memo: Memo::default(),
@@ -337,11 +341,26 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     // Faults.
 
-    /// These nodes, such as `0..3`, may crash, `crashes` times in all, and restart. Replaces an earlier budget.
+    /// These nodes, such as `0..3`, may crash, `crashes` times in all, and restart.
+    ///
+    /// A world has one budget of each kind of fault. A second call may only enlarge it.
     #[must_use]
     pub fn crashes(self, can_crash: impl Into<NodeSet>, crashes: u32) -> Self {
         let can_crash = can_crash.into();
-        self.with(|world| (world.faults.can_crash, world.faults.crashes) = (can_crash, crashes))
+        self.with(|world| {
+            let earlier = &world.faults;
+            let is_kept = earlier.crashes == 0
+                || earlier.crashes <= crashes && earlier.can_crash.is_subset(can_crash);
+            world.require_kept(is_kept, "crashes");
+            world.faults.can_crash = can_crash;
+            world.faults.crashes = crashes;
+        })
+    }
+
+    /// Removes the budget of crashes, so that [`World::crashes`] can give a smaller one.
+    #[must_use]
+    pub fn without_crashes(self) -> Self {
+        self.with(|world| world.faults.crashes = 0)
     }
 
     /// The kind of disks. Default: [`Disk::Honest`].
@@ -353,7 +372,14 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// The network may be cut in these ways, `budget` times in all, one at a time, and healed.
     #[must_use]
     pub fn cuts(self, cuts: Vec<Cut>, budget: u32) -> Self {
-        self.with(|world| (world.faults.cuts, world.faults.cut_budget) = (cuts, budget))
+        self.with(|world| {
+            let earlier = &world.faults;
+            let is_kept = earlier.cut_budget == 0
+                || earlier.cut_budget <= budget && earlier.cuts.iter().all(|it| cuts.contains(it));
+            world.require_kept(is_kept, "cuts");
+            world.faults.cuts = cuts;
+            world.faults.cut_budget = budget;
+        })
     }
 
     /// These nodes are Byzantine.
@@ -367,6 +393,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
                 .collect()
         };
         self.with(|world| {
+            world.require_kept(world.faults.byzantine.is_empty(), "byzantine");
             world.faults.byzantine = nodes;
             world.faults.forge = Some(Arc::new(forge));
         })
@@ -731,7 +758,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Drops a property that does not hold here.
     #[must_use]
     pub fn except(self, name: &str) -> Self {
-        self.with(|world| world.properties.retain(|property| property.name != name))
+        let names = [name, &precondition_of(name)];
+        self.with(|world| world.properties.retain(|it| !names.contains(&it.name)))
     }
 
     /// Evaluates a function of a state of this world, with its types.
@@ -749,6 +777,7 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
         may_fire: impl Fn(&State<M>, &M::Timer) -> bool + Clone + Send + Sync + 'static,
     ) -> Self {
         self.vary(|machine| machine.within(TimerBound(may_fire.clone())))
+            .with(|world| world.bounds_timers = true)
     }
 
     /// Seeds a bug into every node. Traces mark the step at which it first matters.
@@ -763,6 +792,11 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
         let machines = erase(self.machines().cloned().map(change).collect());
         self.with(|world| world.machines = machines)
     }
+}
+
+/// The name of the property that the [condition](Recovery::when) of a recovery is sometimes true.
+fn precondition_of(recovery: &str) -> String {
+    format!("some state asks that {recovery}")
 }
 
 fn erase<M: Machine>(machines: Vec<M>) -> Vec<Arc<dyn AnyMachine>> {
@@ -805,6 +839,7 @@ impl AnyWorld {
             is_recovering: false,
             specification: None,
             expects_violation: false,
+            bounds_timers: false,
             mistakes: Vec::new(),
             recovering: OnceLock::new(),
             memo: Memo::default(),
@@ -830,6 +865,20 @@ impl AnyWorld {
         self
     }
 
+    /// Notes a mistake unless a second call of a builder `method` keeps the faults of the first.
+    fn require_kept(&mut self, is_kept: bool, method: &str) {
+        if !is_kept {
+            self.mistakes.push(format!(
+                "a second `.{method}(..)` would replace the faults of the first: give all in one call"
+            ));
+        }
+    }
+
+    /// Notes a mistake for [`AnyWorld::validate`] to report.
+    pub(crate) fn note_mistake(&mut self, mistake: String) {
+        self.mistakes.push(mistake);
+    }
+
     fn add_client(&mut self, contacts: Option<NodeSet>, calls: Vec<AnyValue>) {
         self.scripts.push(calls);
         self.own_contacts.push(contacts);
@@ -850,7 +899,14 @@ impl AnyWorld {
     /// Sets the options of the last property.
     fn set_plan(&mut self, plan: Plan, probes: Vec<AnyValue>) {
         self.probes = probes;
-        self.properties.last_mut().expect("a recovery").plan = plan;
+        let when = plan.when.clone();
+        let property = self.properties.last_mut().expect("a recovery");
+        property.plan = plan;
+        // A recovery that no state asks for would hold whatever the protocol does.
+        if let Some(when) = when {
+            let name = precondition_of(property.name).leak();
+            self.add_property(name, Kind::Sometimes, when);
+        }
     }
 
     /// The world in which recoveries run: the same without bounds.
@@ -1075,6 +1131,7 @@ impl AnyWorld {
         let Some(forge) = &self.faults.forge else {
             return Vec::new();
         };
+        let _running = Running::new(Code::Forger);
         let forged = forge(from, seen).into_iter();
         forged
             .map(|(to, message)| Shared::new(AnyEnvelope { to, from, message }))

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::LazyLock;
 
-use quorate_checker::export::{SCHEMA, export};
+use quorate_checker::export::{export, schema};
 use quorate_models::{ROOT, matrix, registry};
 use serde_json::Value;
 
@@ -51,18 +51,28 @@ fn model(arguments: &str) -> Output {
         .unwrap()
 }
 
-static ALL: LazyLock<Value> = LazyLock::new(|| SCHEMA.parse().unwrap());
+static ALL: LazyLock<Value> = LazyLock::new(|| schema().parse().unwrap());
 
 /// Stricter than JSON Schema: a field that the schema does not describe is wrong, too.
 fn fits(value: &Value, schema: &Value) -> bool {
     if let Some(name) = schema["$ref"].as_str() {
         return fits(value, ALL.pointer(&name[1..]).unwrap());
     }
-    if let Some(cases) = schema["anyOf"].as_array() {
+    if let Some(cases) = schema["anyOf"].as_array().or(schema["oneOf"].as_array()) {
         return cases.iter().any(|case| fits(value, case));
     }
-    match (schema["type"].as_str(), value) {
-        (None, _) => schema["enum"].as_array().unwrap().contains(value),
+    let is_listed = schema["enum"]
+        .as_array()
+        .is_none_or(|all| all.contains(value));
+    let is_constant = schema.get("const").is_none_or(|constant| constant == value);
+    let only_type = std::slice::from_ref(&schema["type"]);
+    let types = schema["type"].as_array().map_or(only_type, Vec::as_slice);
+    is_listed && is_constant && types.iter().any(|one| has_type(value, one, schema))
+}
+
+fn has_type(value: &Value, name: &Value, schema: &Value) -> bool {
+    match (name.as_str(), value) {
+        (None, _) => panic!("{schema} has no type"),
         (Some("array"), Value::Array(items)) => {
             items.iter().all(|item| fits(item, &schema["items"]))
         }
@@ -79,6 +89,19 @@ fn fits(value: &Value, schema: &Value) -> bool {
         (Some("boolean"), _) => value.is_boolean(),
         (Some(kind), _) => kind == "null" && value.is_null(),
     }
+}
+
+#[test]
+fn the_schema_in_the_repository_is_the_generated_one() {
+    let file = Path::new(ROOT).join("models/checker/schema.json");
+    if std::env::var_os("BLESS").is_some() {
+        fs::write(&file, schema()).unwrap();
+    }
+    let is_current = fs::read_to_string(file).unwrap() == schema();
+    assert!(
+        is_current,
+        "`BLESS=1 cargo test --test atlas schema` writes it"
+    );
 }
 
 #[test]

@@ -292,7 +292,7 @@ fn a_ghost_whose_comparisons_ignore_a_field_is_noticed() {
 state! {
     /// A broadcast with one mistake: a call is announced to all nodes, which note that in memory.
     #[derive(Copy)]
-    enum Mistake { None, HashSet, GlobalCounter, OnlyAtN0, Loop, Recursion, EndlessOutput, PanickingDelay }
+    enum Mistake { None, HashSet, GlobalCounter, OnlyAtN0, Loop, Recursion, EndlessOutput, PanickingDelay, HugeDelay, PanickingTimer }
 }
 
 impl Protocol for Mistake {
@@ -310,7 +310,10 @@ impl Protocol for Mistake {
             (Self::GlobalCounter, _) => COUNTER.fetch_add(1, Ordering::Relaxed),
             _ => 1,
         };
-        if *self == Self::PanickingDelay {
+        if matches!(
+            self,
+            Self::PanickingDelay | Self::HugeDelay | Self::PanickingTimer
+        ) {
             return node.set_timer(());
         }
         node.broadcast(7);
@@ -332,7 +335,17 @@ impl Protocol for Mistake {
     }
 
     fn delay(&self, (): &()) -> Range<Duration> {
-        panic!("no delay is configured")
+        assert!(*self != Self::PanickingDelay, "no delay is configured");
+        let start = if *self == Self::HugeDelay {
+            Duration::MAX
+        } else {
+            Duration::ZERO
+        };
+        start..start.saturating_add(Duration::from_secs(1))
+    }
+
+    fn on_timer(&self, _: &mut Node<Self>, (): ()) {
+        assert!(*self != Self::PanickingTimer, "no timer was expected");
     }
 }
 
@@ -382,6 +395,96 @@ fn a_symmetry_that_one_node_breaks_is_refused() {
             "{error}"
         );
         assert!(error.contains(Rule::Symmetric.advice()), "{error}");
+    }
+}
+
+#[test]
+fn a_goal_of_a_recovery_that_names_a_symmetric_node_is_refused() {
+    let world = broadcast(Mistake::None)
+        .symmetric(NodeSet::first(3))
+        .recovers_with(
+            "n2 gets the announcement or sends it",
+            1,
+            |world| world.running().any(|(id, it)| id.0 == 2 && it.volatile),
+            |recovery| recovery.when(|world| world.running().all(|(_, it)| it.volatile)),
+        );
+    let error = run(&check_of(world), 1).unwrap_err().to_string();
+    assert!(error.contains("and another in its image"), "{error}");
+}
+
+#[test]
+fn a_recovery_names_a_panic_and_takes_any_delay() {
+    let mismatch = |mistake| {
+        run(&check_of(broadcast(mistake)), 1)
+            .unwrap()
+            .mismatch
+            .unwrap()
+    };
+    assert!(mismatch(Mistake::PanickingTimer).contains("panics: no timer was expected"));
+    assert!(mismatch(Mistake::HugeDelay).contains(RETURNS));
+}
+
+#[test]
+fn forgeries_that_comparisons_take_for_one_are_noticed() {
+    let world = World::of("copier", 2, Copier::<u8, BlindAll, u8>(PhantomData));
+    let world = world.byzantine_any_of(NodeId(1), [1, 2].map(BlindAll::of));
+    assert_breaks(world, Rule::Distinguishable, &["from n1", "`payload`"]);
+}
+
+/// A value with a field that serde and `Eq` both skip.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+struct Unsent {
+    #[serde(skip)]
+    inner: BlindEq,
+}
+
+impl Data for Unsent {}
+
+sample!(Unsent, number => Self { inner: BlindEq::of(number) });
+
+#[test]
+fn a_skipped_field_is_noticed_although_eq_ignores_it() {
+    assert_breaks(
+        copier::<u8, Unsent, u8>(),
+        Rule::Encodable,
+        &["`inner.payload`"],
+    );
+}
+
+#[test]
+fn a_step_with_two_results_is_noticed_after_the_first_samples() {
+    let world = World::of("counter", 1, LateRandom).client([()]);
+    assert_breaks(world, Rule::Deterministic, &["n0's timer () fires"]);
+}
+
+state! {
+    /// Counts its timeouts. Only some counts after the first 5,000 draw a random number.
+    struct LateRandom;
+}
+
+impl Protocol for LateRandom {
+    type Call = ();
+    type Reply = ();
+    type Message = ();
+    type Timer = ();
+    type Disk = u8;
+    type Memory = u16;
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        node.reply(id, ());
+        node.set_timer(());
+    }
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        node.memory += 1;
+        if node.memory > 5_200 {
+            node.disk = HashSet::from([1, 2]).into_iter().next().unwrap();
+        }
+        if node.memory < 5_300 {
+            node.set_timer(());
+        }
     }
 }
 
@@ -536,17 +639,34 @@ fn a_handler_that_does_not_return_is_named() {
     // The memory of a step is watched only on Linux.
     let watched = if cfg!(target_os = "linux") { 3 } else { 1 };
     for mistake in &mistakes[..watched] {
-        let output = Command::new(std::env::current_exe().unwrap())
-            .args([
-                "--exact",
-                "mistakes::a_handler_that_does_not_return_is_named",
-            ])
-            .env(VARIABLE, format!("{mistake:?}"))
-            .output()
-            .unwrap();
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(2), "{mistake:?}: {error}");
+        let test = "a_handler_that_does_not_return_is_named";
+        let error = exit_message(test, VARIABLE, &format!("{mistake:?}"));
         let message = "A handler does not return when n1 receives 7 from n0.";
         assert!(error.contains(message), "{mistake:?}: {error}");
     }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_property_that_does_not_return_is_named() {
+    const VARIABLE: &str = "QUORATE_ENDLESS_PROPERTY";
+    fn descend(depth: u64) -> bool {
+        std::hint::black_box(depth == u64::MAX || descend(std::hint::black_box(depth + 1)))
+    }
+    if std::env::var_os(VARIABLE).is_some() {
+        let world = broadcast(Mistake::None).always("descends", |_| descend(0));
+        panic!("{:?}", run(&check_of(world), 1));
+    }
+    let error = exit_message("a_property_that_does_not_return_is_named", VARIABLE, "1");
+    assert!(error.contains("A property, or the function"), "{error}");
+}
+
+/// Runs a test of this file again with a variable set, and returns the message with which it exits.
+fn exit_message(test: &str, variable: &str, value: &str) -> String {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", &format!("mistakes::{test}")]);
+    let output = command.env(variable, value).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(2), "{value}: {error}");
+    error
 }

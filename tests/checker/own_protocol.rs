@@ -168,6 +168,7 @@ fn a_refuted_world_stops_unless_it_is_asked_to_go_on() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of short cases")]
 fn a_mistake_in_a_world_gets_one_sentence() {
     let of = |count| World::of("echo", count, Echo::Correct);
     for (world, sentence) in [
@@ -188,6 +189,29 @@ fn a_mistake_in_a_world_gets_one_sentence() {
         (
             of(2).timers_fire_if(|_, _| false),
             "ever changes a state: add a client",
+        ),
+        (of(2).tolerates(0..0, 1), "lets no node fail"),
+        (
+            of(2).crashes(0..1, 1).crashes(1..2, 1),
+            "would replace the faults",
+        ),
+        (
+            of(2).cuts(Cut::all(2), 2).cuts(Cut::all(2), 1),
+            "would replace the faults",
+        ),
+        (
+            of(3)
+                .byzantine_any_of(NodeId(1), [1])
+                .byzantine_any_of(NodeId(2), [1]),
+            "would replace the faults",
+        ),
+        (
+            of(3).tolerates(NodeId(2), 1).symmetric(NodeSet::from(1..3)),
+            "lets only one of them fail",
+        ),
+        (
+            of(2).recovers_with("all is well", 1, |_| false, |it| it.when(|_| false)),
+            "\"some state asks that all is well\" never happens",
         ),
         (of(2).disk(Disk::Lying), "only in a crash: add"),
         (of(2).cuts(Cut::all(0), 1), "the list of cuts is empty"),

@@ -27,6 +27,7 @@ use quorate_checker::check::{Depth, Expected, Protocol, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::property::Kind;
 use quorate_checker::record;
+use similar::TextDiff;
 
 /// As in `cargo model`: searches make and drop many small values.
 #[global_allocator]
@@ -39,7 +40,10 @@ fn main() -> ExitCode {
     registry.push(quorate_models::matrix::protocol());
     let registry = Arc::new(registry);
     let mut trials = documents(&registry);
-    trials.extend(second_opinion::trials(&registry));
+    // These tests read the kept traces, which other tests are writing then.
+    if !is_set("BLESS") {
+        trials.extend(second_opinion::trials(&registry));
+    }
     for at in 0..registry.len() {
         trials.extend(trials_of(&registry, at));
     }
@@ -67,7 +71,9 @@ fn compare(path: &Path, expected: &str) -> Result<(), Failed> {
         return Ok(());
     }
     let path = path.display();
-    Err(format!("{path} differs; if it should, BLESS=1 writes it. Expected:\n{expected}").into())
+    let lines = TextDiff::from_lines(kept.as_str(), expected);
+    let difference = lines.unified_diff().header("kept", "found").to_string();
+    Err(format!("{path} differs; if it should, BLESS=1 writes it.\n{difference}").into())
 }
 
 /// The tests of one protocol.

@@ -61,6 +61,9 @@ pub(super) fn premises(world: &AnyWorld, budget: Budget) -> Result<Vec<String>, 
     unchecked(world.is_fused(), "fused steps");
     unchecked(world.has_persistent_sets(), "persistent sets");
     unchecked(world.defers_timers(), "timers that fire only in recoveries");
+    if world.bounds_timers {
+        premises.push("the bound of `timers_fire_if`".to_owned());
+    }
     if !world.prefix.is_empty() {
         premises.push(format!("a fixed beginning of {} steps", world.prefix.len()));
     }

@@ -12,9 +12,9 @@ use crate::world::AnyWorld;
 /// The way in which stateright confirmed a seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Confirmation {
-    /// Its own search found a violation.
+    /// stateright's own search found a violation.
     Searched,
-    /// It replayed the engine's trace, and found the property violated at the end.
+    /// stateright replayed the engine's trace, and found the property violated at the end.
     Replayed,
 }
 

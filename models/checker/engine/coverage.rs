@@ -13,6 +13,7 @@ use super::space::Space;
 
 /// A kind of event, and the number of transitions in which it changed the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub struct TransitionCount {
     /// The kind, such as `deliver Query`, `fire Retry`, `call Put`, `crash`, `restart`, `restart, writes lost`,
     /// `cut`, `heal` or `forge`.

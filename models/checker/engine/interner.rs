@@ -230,12 +230,12 @@ impl<'w> Interner<'w> {
         let parts = Parts::new(Vec::new(), Vec::new(), environment);
         let mut decided = 0;
         for (place, property) in self.world.properties.iter().enumerate() {
-            let Condition::Of(Scope::Observed, condition) = &property.condition else {
+            let condition @ Condition::Of(Scope::Observed, _) = &property.condition else {
                 continue;
             };
             let decides = match property.kind {
-                Kind::Always => !condition(&parts),
-                Kind::Sometimes => condition(&parts),
+                Kind::Always => !condition.holds(&parts),
+                Kind::Sometimes => condition.holds(&parts),
                 Kind::Recovers { .. } | Kind::Eventually => continue,
             };
             decided |= u64::from(decides) << place;

@@ -40,7 +40,8 @@ pub struct Options {
     pub without_trace: bool,
     /// The number of distinct steps, counted from the first, that each worker computes again to
     /// test [determinism](crate::error::Rule::Deterministic) and symmetry. One in 1,024 of the later
-    /// steps is tested whatever this number is. A test costs as much as 20 to 100 steps.
+    /// steps is tested whatever this number is. A test costs as much as 20 to 100 steps. From
+    /// 5,000 on, all other steps are computed twice; below that, a share of them.
     pub samples: usize,
 }
 

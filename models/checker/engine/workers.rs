@@ -29,6 +29,7 @@ use super::outcome::{Options, Progress, Stop, Tally, Watch};
 use super::processes::Processes;
 use super::search::Search;
 use super::state_vectors::StateVectors;
+use super::table::Table;
 use super::{coverage, frame};
 use crate::error::CheckError;
 use crate::guard::{guarded, raise};
@@ -160,6 +161,25 @@ impl Team {
         result.inspect_err(|reason| self.broadcast(me, &Message::Failed(reason.clone())))
     }
 
+    /// Runs a worker other than the first, whose set of visited keys is `table`.
+    fn help(
+        &self,
+        me: usize,
+        world: &AnyWorld,
+        table: Arc<Table>,
+        inbox: Receiver<(usize, Message)>,
+    ) {
+        let done = guarded(|| {
+            let mut search = Search::new(world, self.options, self.inboxes.len());
+            search.table = table;
+            self.work(me, &mut search, inbox, &mut |_| ControlFlow::Continue(()))
+        });
+        if let Err(error) = done {
+            self.raised.get_or_init(|| error);
+            self.broadcast(me, &Message::Failed(STOPPED.into()));
+        }
+    }
+
     fn close(&self) {
         for socket in self.sockets.iter().flatten() {
             let _ = socket.lock().map(|socket| socket.shutdown(Shutdown::Write));
@@ -221,17 +241,8 @@ pub(super) fn run<'w>(
         let inbox = receivers.remove(0);
         for (me, inbox) in (team.first + 1..).zip(receivers) {
             let table = Arc::clone(&search.table);
-            let started = std::thread::Builder::new().spawn_scoped(scope, move || {
-                let done = guarded(|| {
-                    let mut search = Search::new(world, options, threads);
-                    search.table = table;
-                    team.work(me, &mut search, inbox, &mut |_| ControlFlow::Continue(()))
-                });
-                if let Err(error) = done {
-                    team.raised.get_or_init(|| error);
-                    team.broadcast(me, &Message::Failed(STOPPED.into()));
-                }
-            });
+            let help = move || team.help(me, world, table, inbox);
+            let started = std::thread::Builder::new().spawn_scoped(scope, help);
             if let Err(error) = started {
                 team.broadcast(
                     me,

@@ -184,6 +184,15 @@ impl AnyWorld {
             require_alike("the adversary controls", self.faults.byzantine)?;
             for (one, other) in kind.iter().zip(kind.iter().skip(1)) {
                 let swap = Permutation::swap(self.len(), one, other);
+                for Property { name, plan, .. } in &self.properties {
+                    let has_image = |nodes: &NodeSet| plan.failures.contains(&swap.set(*nodes));
+                    require(plan.failures.iter().all(has_image), || {
+                        format!(
+                            "{one} and {other} are declared symmetric, but {name:?} lets only one \
+                             of them fail: let both, or declare fewer nodes"
+                        )
+                    })?;
+                }
                 let cuts = &self.faults.cuts;
                 let lacks_image = |cut: &&Cut| swap.find_cut(cuts, cut).is_none();
                 if let Some(cut) = cuts.iter().find(lacks_image) {

@@ -387,12 +387,14 @@ fn weakened() -> Vec<Check> {
         Check::violates(LARGER, 5, move || {
             correct("lying-disk", ACQUIRE_CRASH)
                 .describe("the authority's disk loses what it acknowledged")
+                .without_crashes()
                 .crashes(lying(AUTHORITY), 1)
                 .disk(Disk::Lying)
         }),
         Check::violates(NEVER_FALL, 14, move || {
             correct("lying-resource", WRITE_CRASH)
                 .describe("the resource's disk loses what it acknowledged")
+                .without_crashes()
                 .crashes(lying(RESOURCE), 1)
                 .disk(Disk::Lying)
         }),

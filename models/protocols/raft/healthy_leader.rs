@@ -48,6 +48,7 @@ fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_
     };
     changing(name, cluster, &[changes], make)
         .contacts(NodeSet::first(1))
+        .without_crashes()
         .crashes(NodeSet::from_iter([NodeId(2)]), cluster.crashes)
         .begins_after(election)
         .always_of_nodes(NOT_DEPOSED, is_led_by_first)

@@ -126,6 +126,7 @@ fn leader_of_four(name: &str, make: Make<'_, Raft>) -> Model {
         ..APART
     };
     drop_obsolete(changing(name, cluster, &[&REMOVE_FIRST], make), cluster)
+        .without_crashes()
         .crashes(NodeSet::first(1), 1)
 }
 
@@ -231,6 +232,7 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn mutants() -> Vec<Check> {
     let one_term = Cluster { terms: 1, ..SPARE };
     let no_crash = Cluster {

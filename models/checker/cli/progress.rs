@@ -1,0 +1,107 @@
+//! Shows on standard error how far a search or a random walk is.
+
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+
+use super::thousands;
+use crate::check::Expected;
+use crate::engine::Progress;
+use crate::watchdog::resident_megabytes;
+
+/// The time before the first line of progress where standard error is not a terminal.
+const FIRST_LINE: Duration = Duration::from_secs(3);
+/// The longest time between two such lines.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The time between two updates on a terminal.
+const REFRESH: Duration = Duration::from_millis(100);
+
+fn style(template: &str) -> ProgressStyle {
+    let style = ProgressStyle::with_template(template).expect("the template is valid");
+    style.progress_chars("=> ")
+}
+
+/// A bar for so many walks, which is erased when it is dropped.
+pub(super) fn of_walks(world: &str, walks: usize) -> ProgressBar {
+    ProgressBar::new(walks as u64)
+        .with_style(style(
+            "    {prefix} [{bar:20}] {human_pos} of {human_len} walks",
+        ))
+        .with_prefix(world.to_owned())
+        .with_finish(ProgressFinish::AndClear)
+}
+
+/// The progress of one search: a bar on a terminal, and elsewhere lines that come ever more rarely.
+pub(super) struct Display<'a> {
+    /// The one bar of the command, so that whoever prints can suspend it.
+    bar: &'a ProgressBar,
+    world: String,
+    /// The pinned number of states, if there is one.
+    total: Option<usize>,
+    /// The time since the start of the search at which the next update is due.
+    due: Duration,
+    /// The time since the start of the search at the last call.
+    last: Option<Duration>,
+}
+
+impl<'a> Display<'a> {
+    pub(super) fn new(bar: &'a ProgressBar, world: String, expected: Expected) -> Self {
+        let total = match expected {
+            Expected::Holds { unique, .. } => Some(unique),
+            Expected::Unpinned | Expected::Violates { .. } => None,
+        };
+        Self {
+            bar,
+            world,
+            total,
+            due: Duration::ZERO,
+            last: None,
+        }
+    }
+
+    pub(super) fn update(&mut self, progress: &Progress) {
+        let now = progress.elapsed;
+        // The time begins anew when stateright's search follows that of the engine.
+        if self.last.replace(now).is_none_or(|last| now < last) {
+            self.due = if self.bar.is_hidden() {
+                FIRST_LINE
+            } else {
+                REFRESH
+            };
+            self.bar.reset();
+        }
+        if now < self.due {
+            return;
+        }
+        // Without its reductions a world has more states than are pinned.
+        let total = self.total.filter(|total| progress.unique <= *total);
+        let (states, depth) = (thousands(progress.unique), progress.depth);
+        let figures = format!(
+            "{states} states, depth {depth}, {} MB",
+            resident_megabytes()
+        );
+        if self.bar.is_hidden() {
+            self.due = now + now.min(PAUSE_MAX);
+            let share = total.map(|total| format!(", {}%", progress.unique * 100 / total.max(1)));
+            eprintln!("    {}: {figures}{}", self.world, share.unwrap_or_default());
+            return;
+        }
+        self.due = now + REFRESH;
+        self.bar.set_style(style(match total {
+            Some(_) => "    {prefix} [{bar:20}] {eta} left, {wide_msg}",
+            None => "    {prefix} {spinner} {wide_msg}",
+        }));
+        // States from a checkpoint took no time, and would spoil the estimate.
+        let searched = |states: usize| states.saturating_sub(progress.resumed) as u64;
+        self.bar.set_length(searched(total.unwrap_or(usize::MAX)));
+        self.bar.set_position(searched(progress.unique));
+        self.bar.set_prefix(self.world.clone());
+        self.bar.set_message(figures);
+    }
+}
+
+/// The bar that the searches of one command take turns to use. It shows nothing until one does.
+pub(super) fn shared_bar() -> ProgressBar {
+    let bar = ProgressBar::no_length().with_finish(ProgressFinish::AndClear);
+    bar.with_style(style(""))
+}
