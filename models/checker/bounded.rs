@@ -49,6 +49,10 @@ impl<M: Machine, F: Fn(&State<M>, &M::Timer) -> bool + Send + Sync + 'static> Bo
 struct Bounded<B>(B);
 
 impl<M: Machine, B: Bound<M>> Mutation<M> for Bounded<B> {
+    fn mutates_outputs(&self) -> bool {
+        false
+    }
+
     fn mutate_input(
         &self,
         _: &M,

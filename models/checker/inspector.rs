@@ -7,14 +7,15 @@
 //!
 //! | tested | for |
 //! |---|---|
-//! | the value survives its encoding | every distinct message, timer, event, disk and memory |
-//! | values with one hash have one encoding | the results of every step that changes something |
+//! | the value survives its encoding | every distinct message, timer, event and disk; sampled memories |
+//! | values with one hash are equal | the results of every step |
+//! | equal values have one encoding | sampled and rechecked steps |
 //! | the changes, replayed, give the new disk | every distinct step, and every disk from an empty one |
-//! | computing the step again gives the same result | sampled steps, [`REPEATS`] times each |
+//! | computing the step again gives the same result | sampled steps, [`REPEATS`] times each; rechecked steps, once |
 //! | swapping symmetric nodes swaps the result | sampled steps |
 //!
 //! The sampled steps are the first so many, and after them one in [`STRIDE`]. With the full budget
-//! of [`SAMPLES`], each of the other steps is computed twice as well; with a tenth of that budget,
+//! of [`SAMPLES`], each of the other steps is *rechecked*; with a tenth of that budget,
 //! every tenth step. The steps of recoveries are not inspected.
 
 use std::collections::BTreeSet;
@@ -24,7 +25,7 @@ use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use quorate_machine::NodeId;
 
-use crate::encoding::{Encoding, JournalFault, differing_field};
+use crate::encoding::{JournalFault, differing_field};
 use crate::error::Rule;
 use crate::ghost::AnyGhost;
 use crate::guard::{quietly, raise};
@@ -67,17 +68,14 @@ impl Sampler {
 /// A distinct node, by its `Hash`.
 struct Known {
     node: AnyNode,
-    /// The hashes of the encodings of its disk and of its memory.
-    digests: [u64; 2],
-    /// The identity of its disk: see [`identities`].
+    /// The content hash of its disk.
     disk: u64,
 }
 
 /// The distinct values of one type that steps have produced.
 #[derive(Default)]
 struct Values {
-    /// Each value by its `Hash`, with the hash of its encoding.
-    by_hash: HashMap<u64, (u64, AnyValue), FixedState>,
+    by_hash: HashMap<u64, AnyValue, FixedState>,
     by_order: BTreeSet<AnyValue>,
 }
 
@@ -87,13 +85,13 @@ pub(crate) struct Inspector<'w> {
     steps: Sampler,
     forgeries: Sampler,
     folds: Sampler,
+    memories: Sampler,
     /// Each swap of two symmetric nodes.
     swaps: Vec<[NodeId; 2]>,
     nodes: HashMap<u64, Known, FixedState>,
-    /// The [`identities`] of the memories and of the disks that have taken their round trip.
-    memories: HashSet<u64, FixedState>,
+    /// The hashes of the disks that have taken their round trip.
     disks: HashSet<u64, FixedState>,
-    /// The identities of the disk before and after each step whose journal was replayed.
+    /// The hashes of the disk before and after each step whose journal was replayed.
     writes: HashSet<(u64, u64), FixedState>,
     messages: Values,
     timers: Values,
@@ -131,28 +129,15 @@ impl At<'_> {
     }
 }
 
-/// The hash of an encoding. An error has one too: the round trip of the value reports it.
-fn digest(encoding: Encoding) -> u64 {
-    fingerprint(&encoding.ok())
-}
-
-/// Numbers that tell the disk and the memory of a node from any other. They cover both the encoding
-/// and `Hash`, since either may leave a field out.
-fn identities(node: &AnyNode, digests: [u64; 2]) -> [u64; 2] {
-    let hashes = node.part_fingerprints();
-    [0, 1].map(|part| fingerprint(&(hashes[part], digests[part])))
-}
-
 impl Values {
-    fn inspect(&mut self, at: At<'_>, what: &str, value: &AnyValue) {
-        let (hash, digest) = (fingerprint(value), digest(value.encoding()));
-        if let Some((known_digest, known)) = self.by_hash.get(&hash) {
-            if *known_digest != digest {
+    /// Inspects a value that a step produced. Encodings are compared only if it `is_thorough`.
+    fn inspect(&mut self, at: At<'_>, what: &str, value: &AnyValue, is_thorough: bool) {
+        let hash = fingerprint(value);
+        if let Some(known) = self.by_hash.get(&hash) {
+            if known != value || is_thorough && known.encoding() != value.encoding() {
                 at.fail_to_distinguish("`Hash`", known, value);
             }
-            if known == value {
-                return;
-            }
+            return;
         }
         if let Err(evidence) = value.round_trip() {
             at.fail_to_encode(what, &evidence);
@@ -161,7 +146,7 @@ impl Values {
         if let Some(known) = self.by_order.replace(value.clone()) {
             at.fail_to_distinguish("`Ord`", &known, value);
         }
-        self.by_hash.insert(hash, (digest, value.clone()));
+        self.by_hash.insert(hash, value.clone());
     }
 }
 
@@ -185,9 +170,9 @@ impl<'w> Inspector<'w> {
             steps: sampler,
             forgeries: sampler,
             folds: sampler,
+            memories: sampler,
             swaps,
             nodes: HashMap::default(),
-            memories: HashSet::default(),
             disks: HashSet::default(),
             writes: HashSet::default(),
             messages: Values::default(),
@@ -232,19 +217,23 @@ impl<'w> Inspector<'w> {
             Detail::Quick
         };
         let mut effect = self.compute(at, detail)?;
+        let is_thorough = is_sampled || self.steps.rechecks_latest();
         let _running = Running::new(Code::Encoding);
         if !effect.after.is_same_allocation(before) {
+            if is_thorough {
+                self.compare_encodings(at, &effect.after);
+            }
             // The first copy of the node is used from here on, which compares by its address.
             effect.after = self.inspect_node(at, &effect.after);
         }
         for sent in &effect.sent {
-            self.messages.inspect(at, "a message", &sent.message);
+            (self.messages).inspect(at, "a message", &sent.message, is_thorough);
         }
         for timer in &effect.timers {
-            self.timers.inspect(at, "a timer", timer);
+            self.timers.inspect(at, "a timer", timer, is_thorough);
         }
         for event in &effect.events {
-            self.events.inspect(at, "a reply or an event", event);
+            (self.events).inspect(at, "a reply or an event", event, is_thorough);
         }
         if is_sampled {
             self.repeat(at, &effect, REPEATS, detail);
@@ -252,7 +241,7 @@ impl<'w> Inspector<'w> {
             for swap in &self.swaps {
                 self.inspect_symmetry(at, &effect, *swap);
             }
-        } else if self.steps.rechecks_latest() {
+        } else if is_thorough {
             self.repeat(at, &effect, 1, detail);
         }
         Some(effect)
@@ -263,20 +252,30 @@ impl<'w> Inspector<'w> {
         machine.step(self.world.faults.disk, at.id, at.before, at.input, detail)
     }
 
+    /// Looks for a field of the node after a step that `Hash` or `Eq` ignores, and serde does not.
+    fn compare_encodings(&self, at: At<'_>, after: &AnyNode) {
+        let encodings = after.encodings();
+        let compare = |by: &str, other: &AnyNode, is_equal: [bool; 2]| {
+            let others = other.encodings();
+            for part in 0..2 {
+                if is_equal[part] && others[part] != encodings[part] {
+                    at.fail_to_distinguish(by, other.parts()[part], after.parts()[part]);
+                }
+            }
+        };
+        match self.nodes.get(&after.fingerprint()) {
+            Some(known) => compare("`Hash`", &known.node, [true; 2]),
+            // `Eq` decides whether a step has changed its node, and whether the disk is written.
+            None => compare("`Eq`", at.before, after.equal_parts(at.before)),
+        }
+    }
+
     /// Inspects the node after a step, and the journal of the step. Returns the first equal node.
     fn inspect_node(&mut self, at: At<'_>, after: &AnyNode) -> AnyNode {
-        let digests = after.encodings().map(digest);
-        let known = self.nodes.get(&after.fingerprint());
-        if let Some(known) = known
-            && let Some(part) = (0..2).find(|part| known.digests[*part] != digests[*part])
-        {
-            at.fail_to_distinguish("`Hash`", known.node.parts()[part], after.parts()[part]);
-        }
-        let (node, disk) = match known {
+        let (node, disk) = match self.nodes.get(&after.fingerprint()) {
             Some(known) if known.node == *after => (known.node.clone(), known.disk),
-            // Only `Eq` tells the two apart, so both `Hash` and serde skip a field of theirs.
             Some(known) => at.fail_to_distinguish("`Hash`", &known.node.parts(), &after.parts()),
-            None => (after.clone(), self.add_node(at, after, digests)),
+            None => (after.clone(), self.add_node(at, after)),
         };
         let lost = match at.input {
             NodeInput::Boot { lost } => *lost,
@@ -290,18 +289,9 @@ impl<'w> Inspector<'w> {
         node
     }
 
-    /// Inspects the disk and the memory of a new node. Returns the identity of its disk.
-    fn add_node(&mut self, at: At<'_>, node: &AnyNode, digests: [u64; 2]) -> u64 {
-        // `Eq` decides whether a step has changed its node, and whether the disk is written.
-        if let Some(before) = self.nodes.get(&at.before.fingerprint()) {
-            let is_equal = node.equal_parts(at.before);
-            let is_wrong =
-                |part: &usize| is_equal[*part] && before.digests[*part] != digests[*part];
-            if let Some(part) = (0..2).find(is_wrong) {
-                at.fail_to_distinguish("`Eq`", at.before.parts()[part], node.parts()[part]);
-            }
-        }
-        let [disk, memory] = identities(node, digests);
+    /// Inspects the disk and the memory of a new node. Returns the hash of its disk.
+    fn add_node(&mut self, at: At<'_>, node: &AnyNode) -> u64 {
+        let disk = node.disk_fingerprint();
         if self.disks.insert(disk) {
             if let Err(evidence) = node.round_trip_disk() {
                 at.fail_to_encode("the disk", &evidence);
@@ -309,14 +299,14 @@ impl<'w> Inspector<'w> {
             // The runtime compacts a journal into the changes since the empty disk.
             inspect_journal(at, &mut || node.replay_journal(None));
         }
-        if self.memories.insert(memory)
+        // A deployed node never decodes its memory. Only symmetry and the replay of traces do.
+        if self.memories.takes_next()
             && let Err(evidence) = node.round_trip_memory()
         {
             at.fail_to_encode("the memory", &evidence);
         }
         let known = Known {
             node: node.clone(),
-            digests,
             disk,
         };
         self.nodes.insert(node.fingerprint(), known);
@@ -416,7 +406,8 @@ impl<'w> Inspector<'w> {
                 before: &forger,
                 input: &NodeInput::Message(sent),
             };
-            self.messages.inspect(at, "a forged message", &sent.message);
+            self.messages
+                .inspect(at, "a forged message", &sent.message, true);
         }
         forged
     }

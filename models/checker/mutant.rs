@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State};
+use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State, handle};
 
 /// A change of a machine: hooks around its handlers. All default to no change.
 pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
@@ -48,6 +48,12 @@ pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
     ) -> Vec<Output<M>> {
         let _ = (correct, before, state);
         outputs
+    }
+
+    /// False if [`Mutation::mutate_output`] changes nothing, which saves a copy of the state in
+    /// every step.
+    fn mutates_outputs(&self) -> bool {
+        true
     }
 
     /// The delay of a timer: [`Machine::delay`].
@@ -172,15 +178,14 @@ fn run<M: Machine>(
     out: &mut Outbox<M>,
 ) {
     let Some((outermost, rest)) = layers.split_last() else {
-        return match input {
-            Input::Call(call) => correct.on_call(state, call, out),
-            Input::Message { from, message } => correct.on_message(state, from, message, out),
-            Input::Timer(timer) => correct.on_timer(state, timer, out),
-        };
+        return handle(correct, state, input, out);
     };
     let Some(input) = outermost.mutate_input(correct, state, input, out) else {
         return;
     };
+    if !outermost.mutates_outputs() {
+        return run(correct, rest, state, input, out);
+    }
     let before = state.clone();
     let mut inner = Outbox::default();
     run(correct, rest, state, input, &mut inner);

@@ -5,14 +5,13 @@
 
 use std::any::Any;
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::fmt::{self, Debug};
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_machine::{Input, Machine, NodeId, Output, State, Step, boot, step};
+use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State, handle};
 
 use crate::encoding::{Encoding, JournalFault, encoding, replay_journal, round_trip};
 use crate::guard::quietly;
@@ -104,7 +103,7 @@ trait ErasedNode: Any + Send + Sync {
     fn print(&self) -> Printed;
     fn encode(&self) -> Option<[Vec<u8>; 2]>;
     fn parts(&self) -> [&dyn Debug; 2];
-    fn part_fingerprints(&self) -> [u64; 2];
+    fn disk_fingerprint(&self) -> u64;
     fn equal_parts(&self, other: &AnyNode) -> [bool; 2];
     fn encodings(&self) -> [Encoding; 2];
     fn round_trip_disk(&self) -> Result<(), String>;
@@ -177,9 +176,8 @@ impl<M: Machine> ErasedNode for Hashed<Node<M>> {
         }
     }
 
-    fn part_fingerprints(&self) -> [u64; 2] {
-        let memory = self.value.up().map(|state| &state.volatile);
-        [fingerprint(&self.value.durable()), fingerprint(&memory)]
+    fn disk_fingerprint(&self) -> u64 {
+        fingerprint(&self.value.durable())
     }
 
     fn equal_parts(&self, other: &AnyNode) -> [bool; 2] {
@@ -326,9 +324,9 @@ impl AnyNode {
         self.0.parts()
     }
 
-    /// The content hashes of the disk and of the memory.
-    pub(crate) fn part_fingerprints(&self) -> [u64; 2] {
-        self.0.part_fingerprints()
+    /// The content hash of the disk.
+    pub(crate) fn disk_fingerprint(&self) -> u64 {
+        self.0.disk_fingerprint()
     }
 
     /// Whether `Eq` calls the disks of two nodes equal, and their memories.
@@ -630,7 +628,11 @@ impl Effect {
     }
 }
 
-/// Runs the machine itself. The disk of the model never fails, so the sealed outputs come out at once.
+/// Runs a handler of the machine.
+///
+/// This is [`quorate_machine::step`] without the changes for the journal. The disk of a world never
+/// fails, so nothing here waits for them, and the inspector tests them once for each pair of disks
+/// instead of once for each step.
 fn attempt<M: Machine>(
     machine: &M,
     durable: &M::Durable,
@@ -638,11 +640,19 @@ fn attempt<M: Machine>(
 ) -> Result<(State<M>, Vec<Output<M>>), String> {
     let mut begin = Some(begin);
     quietly(&mut || {
-        let Step { state, sealed } = match begin.take() {
-            Some(Begin::Step(state, input)) => step(machine, state.clone(), input),
-            Some(Begin::Boot) | None => boot(machine, durable.clone()),
+        let mut out = Outbox::default();
+        let state = match begin.take() {
+            Some(Begin::Step(state, input)) => {
+                let mut state = state.clone();
+                handle(machine, &mut state, input, &mut out);
+                state
+            }
+            Some(Begin::Boot) | None => {
+                let mut durable = durable.clone();
+                let volatile = machine.boot(&mut durable, &mut out);
+                State { durable, volatile }
+            }
         };
-        let Ok(outputs) = sealed.persist(|_| Ok::<(), Infallible>(()));
-        (state, outputs)
+        (state, out.drain().collect())
     })
 }

@@ -345,15 +345,19 @@ pub fn boot<M: Machine>(machine: &M, durable: M::Durable) -> Step<M> {
 pub fn step<M: Machine>(machine: &M, mut state: State<M>, input: Input<M>) -> Step<M> {
     let mut out = Outbox::default();
     let before = state.durable.clone();
-    match input {
-        Input::Call(call) => machine.on_call(&mut state, call, &mut out),
-        Input::Message { from, message } => {
-            machine.on_message(&mut state, from, message, &mut out);
-        }
-        Input::Timer(timer) => machine.on_timer(&mut state, timer, &mut out),
-    }
+    handle(machine, &mut state, input, &mut out);
     let changes = state.durable.changes_since(&before);
     seal(state, changes, out)
+}
+
+/// Passes an input to its handler. This is for machines that wrap another one, and for the checker.
+/// A deployed node calls [`step`], which withholds the outputs until the changes are durable.
+pub fn handle<M: Machine>(machine: &M, state: &mut State<M>, input: Input<M>, out: &mut Outbox<M>) {
+    match input {
+        Input::Call(call) => machine.on_call(state, call, out),
+        Input::Message { from, message } => machine.on_message(state, from, message, out),
+        Input::Timer(timer) => machine.on_timer(state, timer, out),
+    }
 }
 
 fn seal<M: Machine>(

@@ -87,6 +87,8 @@ impl<'a> Display<'a> {
             return;
         }
         self.due = now + REFRESH;
+        self.bar.set_prefix(self.world.clone());
+        self.bar.set_message(figures);
         self.bar.set_style(style(match total {
             Some(_) => "    {prefix} [{bar:20}] {eta} left, {wide_msg}",
             None => "    {prefix} {spinner} {wide_msg}",
@@ -95,8 +97,6 @@ impl<'a> Display<'a> {
         let searched = |states: usize| states.saturating_sub(progress.resumed) as u64;
         self.bar.set_length(searched(total.unwrap_or(usize::MAX)));
         self.bar.set_position(searched(progress.unique));
-        self.bar.set_prefix(self.world.clone());
-        self.bar.set_message(figures);
     }
 }
 
