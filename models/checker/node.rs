@@ -601,12 +601,19 @@ fn collect<M: Machine>(
 }
 
 impl Effect {
-    /// True if a world cannot tell the two effects apart. Its network keeps no order of sending,
-    /// and the message of a panic may name a node.
+    /// True if the two effects differ only in what may follow the order of node ids in a symmetric
+    /// protocol: the order of the messages, the order of the events, and the message of a panic.
+    ///
+    /// A ghost that depends on the order of such events is left to the audit on random walks.
     pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        let sorted_events = |effect: &Self| {
+            let mut events = effect.events.clone();
+            events.sort_unstable();
+            events
+        };
         self.after == other.after
             && BTreeSet::from_iter(&self.sent) == BTreeSet::from_iter(&other.sent)
-            && self.events == other.events
+            && sorted_events(self) == sorted_events(other)
             && self.failure.is_some() == other.failure.is_some()
     }
 

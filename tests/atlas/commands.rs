@@ -101,3 +101,10 @@ fn a_verdict_names_its_engine_and_what_it_rests_on() {
     let theirs = printed("--workers 2 --engine stateright");
     assert!(theirs.contains("stateright searched 1 of these 1") && !theirs.contains("symmetry"));
 }
+
+/// Members of SWIM report changes in the order of node ids, and are symmetric all the same.
+#[test]
+fn the_order_of_the_events_of_one_step_breaks_no_symmetry() {
+    let output = model("check swim --world two");
+    assert!(output.status.success(), "{output:?}");
+}
