@@ -26,14 +26,17 @@ fn assert_current(file: &str, text: &str) {
     }
 }
 
+/// The seeded bugs of Raft. One with a Byzantine member is no fault of an implementation.
+fn mutants() -> Vec<quorate_checker::check::Check> {
+    let mut mutants = quorate_models::raft::protocol().mutants;
+    mutants.retain(|check| check.world().fault_budget().byzantine == 0);
+    mutants
+}
+
 #[test]
 fn scripts_are_those_of_the_traces() {
     let (mut lines, mut unplayable) = (Vec::new(), Vec::new());
-    for script in quorate_models::raft::protocol()
-        .mutants
-        .iter()
-        .map(generate::script)
-    {
+    for script in mutants().iter().map(generate::script) {
         lines.push(serde_json::to_string(&script));
         lines.extend(script.steps.iter().map(serde_json::to_string));
         unplayable.extend(script.expect.is_none().then_some(script.bug));
@@ -52,10 +55,9 @@ fn scripts_are_those_of_the_traces() {
 
 /// Plays each script to our Raft with the settings of its trace, as `adjust` changes them.
 fn ours(has_bug: bool, adjust: fn(&mut Raft)) -> Report {
-    let mutants = quorate_models::raft::protocol().mutants;
     let playable = scripts()
         .into_iter()
-        .zip(mutants)
+        .zip(mutants())
         .filter(|(it, _)| it.expect.is_some());
     let outcomes = playable.map(|(script, check)| {
         let mutant = quorate_models::raft::member(&check.world());
