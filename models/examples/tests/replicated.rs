@@ -77,7 +77,6 @@ fn each_property_is_violated_by_some_mistake() {
             Some(RETURNS),
         ),
         (world(1, &[a(), Clear, Get]), Some(LINEARIZABLE)),
-        (world(1, &[Mark]), Some(RESTORES)),
         (world(1, &[Get]), Some(TRANSFERS)),
     ] {
         let world = quorate::checker::world::AnyWorld::from(world);
@@ -85,6 +84,13 @@ fn each_property_is_violated_by_some_mistake() {
         let report = check.run("text", &Settings::default(), &mut ignore_progress);
         assert_eq!(report.unwrap().refuted, property);
     }
+    // A field that a snapshot loses breaks a rule, which ends the check before the property is asked.
+    // The world of a seeded bug is not tested for the rules, so there the property finds it.
+    let run = |check: Check| check.run("text", &Settings::default(), &mut ignore_progress);
+    let error = run(Check::unpinned(move || world(1, &[Mark]))).unwrap_err();
+    assert!(error.to_string().contains("is_marked` differs"), "{error}");
+    let seeded = run(Check::violates(RESTORES, None, move || world(1, &[Mark])));
+    assert_eq!(seeded.unwrap().refuted, Some(RESTORES));
     obsolete::obligations(|| world(1, &[a()]).crashes(0..3, 1)).unwrap();
 }
 
