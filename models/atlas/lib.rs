@@ -141,15 +141,9 @@ fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)>
             traces.push(trace);
         }
     }
-    // The pinned count of a deep world is not checked by any test run, so it is not published.
-    let counts = items(&listed["worlds"]).iter();
-    let states: u64 = counts
-        .filter(|world| world["deep"] == false)
-        .filter_map(|world| world["expected"]["holds"]["unique"].as_u64())
-        .sum();
     let mut protocol = listed.clone();
-    (protocol["id"], protocol["traces"], protocol["states"]) =
-        (folder.into(), entries.into(), states.into());
+    protocol["id"] = folder.into();
+    protocol["traces"] = entries.into();
     Ok((protocol, traces))
 }
 

@@ -4,6 +4,7 @@ mod audit;
 mod second_opinion;
 mod witness;
 
+use std::fmt;
 use std::ops::ControlFlow;
 
 use serde::Serialize;
@@ -11,17 +12,17 @@ use serde::Serialize;
 use crate::action::Action;
 use crate::counterexample::Counterexample;
 use crate::engine::{
-    Finding, Options, Outcome, Stop, TransitionCount, Verdict, Watch, Workers, check_dropped,
-    collision, ignore_progress, search, search_with,
+    Finding, Obstacle, Options, Outcome, SMALL, Stop, Subsumed, Subsumption, TransitionCount,
+    Verdict, Watch, Workers, check_dropped, collision, ignore_progress, search, search_with,
 };
 use crate::error::CheckError;
 use crate::guard::guarded;
 use crate::inspector::SAMPLES;
 use crate::property::Kind;
-use crate::random_walk::{Walked, Walks, walk};
+use crate::random_walk::{Walked, Walks, shrink, walk};
 use crate::trace::{self, Source};
 use crate::world::{AnyWorld, NO_PANIC};
-use crate::{brute_force, fusion, obsolete, persistent_sets, symmetry};
+use crate::{brute_force, fusion, obsolete, symmetry};
 pub use second_opinion::Confirmation;
 pub use witness::Trace;
 
@@ -35,13 +36,8 @@ const SAMPLES_MIN: usize = 50;
 pub enum Expected {
     /// Every property holds; the counts are not pinned yet.
     Unpinned,
-    /// Every property holds in every state.
-    Holds {
-        /// Distinct states.
-        unique: usize,
-        /// Transitions, and the initial state.
-        generated: usize,
-    },
+    /// Every property holds, in a world of this size.
+    Holds(Size),
     /// A property is violated.
     Violates {
         /// The property.
@@ -51,7 +47,54 @@ pub enum Expected {
     },
 }
 
-/// The size of a check.
+/// The counts of a complete search. They are pinned so that a world cannot shrink unnoticed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
+pub enum Size {
+    /// The counts of a search of every state.
+    States {
+        /// Distinct states.
+        unique: usize,
+        /// Transitions, and the initial state.
+        generated: usize,
+    },
+    /// The counts of a search by subsumption.
+    Subsumed(Subsumed),
+}
+
+impl Size {
+    /// The number of states whose properties are evaluated: all, or the maximal ones.
+    pub fn states(self) -> usize {
+        match self {
+            Self::States { unique, .. } => unique,
+            Self::Subsumed(subsumed) => subsumed.maximal,
+        }
+    }
+
+    fn of(outcome: &Outcome) -> Self {
+        let all = Self::States {
+            unique: outcome.unique,
+            generated: outcome.generated,
+        };
+        outcome.subsumed.map_or(all, Self::Subsumed)
+    }
+}
+
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::States { unique, generated } => {
+                write!(f, "{unique} states and {generated} transitions")
+            }
+            Self::Subsumed(Subsumed { cores, maximal }) => {
+                write!(f, "{cores} cores and {maximal} maximal states")
+            }
+        }
+    }
+}
+
+/// The runs that a check is part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Depth {
@@ -68,7 +111,7 @@ pub enum Depth {
 pub enum Engine {
     /// quorate's own search.
     Quorate,
-    /// stateright's breadth-first search, without symmetry and fused steps. quorate's search runs
+    /// stateright's breadth-first search, without symmetry, fused steps and subsumption. quorate's search runs
     /// too, and the two must agree.
     Stateright,
 }
@@ -96,11 +139,15 @@ pub struct Report {
     pub expected: Expected,
     /// The search that gave the verdict.
     pub engine: Engine,
-    /// Distinct states.
+    /// The number of distinct cores, if the world was searched by subsumption.
+    pub cores: Option<usize>,
+    /// Distinct states. With subsumption, only the maximal states are counted.
     pub unique: usize,
-    /// Transitions, and the initial state.
+    /// Transitions, and the initial state. With subsumption, the number varies from run to run.
     pub generated: usize,
-    /// The number of levels of the breadth-first search.
+    /// The reason why a world of over 100,000 states was not searched by subsumption.
+    pub no_subsumption: Option<String>,
+    /// The number of levels of the breadth-first search. With subsumption, the number of rounds.
     pub depth: usize,
     /// Transitions across the boundary, not followed.
     pub cut_off: usize,
@@ -124,7 +171,7 @@ pub struct Report {
     pub unreached: Vec<&'static str>,
     /// The reductions and assumptions that the verdict rests on, each with how far it was audited.
     pub premises: Vec<String>,
-    /// The shortest trace to the violation.
+    /// The trace to the violation: a shortest one, unless it says otherwise.
     pub trace: Option<String>,
     /// The same trace as data.
     pub counterexample: Option<Counterexample>,
@@ -151,6 +198,7 @@ impl Settings {
         Self {
             options: Options {
                 samples: (SAMPLES / checks.max(1)).max(SAMPLES_MIN),
+                subsumption: Subsumption::IfLarge,
                 ..Options::default()
             },
             workers: Workers::default(),
@@ -166,17 +214,33 @@ impl Default for Settings {
 }
 
 impl Check {
-    /// Expects every property to hold, in so many states and transitions.
+    /// Expects every property to hold, in so many states and transitions. Every state is visited,
+    /// however many there are.
     pub fn holds<W: Into<AnyWorld> + 'static>(
         unique: usize,
         generated: usize,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
-        Self::new(Expected::Holds { unique, generated }, Box::new(make))
+        Self::new(
+            Expected::Holds(Size::States { unique, generated }),
+            Box::new(make),
+        )
+    }
+
+    /// Expects every property to hold in a [search by subsumption](crate::subsumption), which finds
+    /// so many cores and maximal states. `check` prints both for a large world that is not pinned yet.
+    pub fn holds_by_subsumption<W: Into<AnyWorld> + 'static>(
+        cores: usize,
+        maximal: usize,
+        make: impl Fn() -> W + Send + Sync + 'static,
+    ) -> Self {
+        let size = Size::Subsumed(Subsumed { cores, maximal });
+        Self::new(Expected::Holds(size), Box::new(make))
     }
 
     /// Expects `property` to be violated, by a shortest trace of so many steps. Pass `None` for
-    /// `steps` as long as their number is not known: `check` prints it.
+    /// `steps` as long as their number is not known: `check` prints it. With `None`, a large world
+    /// is searched by subsumption, which may find a bug that is too deep for a shortest trace.
     pub fn violates<W: Into<AnyWorld> + 'static>(
         property: &'static str,
         steps: impl Into<Option<usize>>,
@@ -249,7 +313,17 @@ impl Check {
     }
 
     fn options(&self, options: Options) -> Options {
+        let subsumption = match (options.subsumption, self.expected) {
+            // A pinned count can only be compared with the search that it comes from.
+            (
+                Subsumption::IfLarge,
+                Expected::Holds(Size::States { .. }) | Expected::Violates { steps: Some(_), .. },
+            ) => Subsumption::Never,
+            (Subsumption::IfLarge, Expected::Holds(Size::Subsumed(_))) => Subsumption::Always,
+            (chosen, _) => chosen,
+        };
         Options {
+            subsumption,
             stop: match self.expected {
                 Expected::Holds { .. } => Stop::AtUnexpectedViolation,
                 Expected::Unpinned | Expected::Violates { .. } => Stop::AtViolation,
@@ -316,11 +390,27 @@ impl Check {
         let premises = if outcome.trace.is_some() || world.expects_violation {
             Vec::new()
         } else {
-            audit::premises(world, budget)?
+            audit::premises(world, budget, outcome.subsumed.is_some())?
         };
         let verdict = outcome.verdict.clone();
+        let no_subsumption = no_subsumption(&outcome, settings.options.subsumption);
+        // The settings may ask for another search than the one whose counts are pinned.
+        let is_pinned_search = match self.expected {
+            Expected::Holds(Size::Subsumed(_)) => {
+                options.subsumption != Subsumption::Never
+                    && !matches!(
+                        outcome.obstacle,
+                        Some(Obstacle::Exact | Obstacle::Processes)
+                    )
+            }
+            Expected::Holds(Size::States { .. })
+            | Expected::Unpinned
+            | Expected::Violates { .. } => outcome.subsumed.is_none(),
+        };
+        let has_pinned_counts = has_pinned_counts && is_pinned_search;
         let mut report = guarded(|| self.report(protocol, world, outcome, has_pinned_counts))?;
         report.premises = premises;
+        report.no_subsumption = no_subsumption.filter(|_| !world.expects_violation);
         if options.exact {
             report.collision = 0.0;
         }
@@ -336,7 +426,12 @@ impl Check {
     ) -> Report {
         let violation = counterexample(world, &outcome);
         let violation = violation.as_ref();
-        let counts = has_pinned_counts.then_some((outcome.unique, outcome.generated));
+        let counts = has_pinned_counts.then_some(Size::of(&outcome));
+        let source = if outcome.is_trace_shortest {
+            Source::Search
+        } else {
+            Source::Walk
+        };
         let steps = violation.map(|(_, path)| path.len());
         let refuted = match outcome.verdict {
             Verdict::Refuted { property } => Some(property),
@@ -350,11 +445,16 @@ impl Check {
         let unreached = sometimes
             .iter()
             .filter(|it| is_complete && it.steps.is_none());
-        let sizes = outcome.sizes;
-        let counterexample = violation.and_then(|(property, path)| {
-            Counterexample::new(protocol, world, property, path, Source::Search)
-        });
+        let trace = violation
+            .and_then(|(property, path)| Trace::new(protocol, world, property, path, source));
+        let (trace, counterexample) = trace.map(|it| (it.text, it.data)).unzip();
         let mut mismatch = self.mismatch(&outcome.verdict, counts, steps);
+        if let (Some(finding), None) = (others.first(), violation) {
+            mismatch = Some(format!(
+                "{:?} is violated, but the search for a trace was stopped",
+                finding.property
+            ));
+        }
         // A panic in a recovery ends it, and would otherwise look like a lack of progress.
         let failure = counterexample
             .as_ref()
@@ -367,24 +467,21 @@ impl Check {
             world: world.name().into(),
             expected: self.expected,
             engine: Engine::Quorate,
-            unique: outcome.unique,
+            cores: outcome.subsumed.map(|subsumed| subsumed.cores),
+            unique: Size::of(&outcome).states(),
             generated: outcome.generated,
+            no_subsumption: None,
             depth: outcome.depth,
             cut_off: outcome.cut_off,
             seconds: outcome.elapsed.as_secs_f64(),
-            collision: collision(
-                outcome.unique,
-                sizes.nodes + sizes.messages + sizes.environments,
-            ),
+            collision: collision(outcome.unique, outcome.sizes.hashed()),
             properties: world.properties().len(),
             verdict: outcome.verdict.to_string(),
             refuted,
             violated: others.iter().map(|finding| finding.property).collect(),
             unreached: unreached.map(|finding| finding.property).collect(),
             premises: Vec::new(),
-            trace: violation.map(|(property, path)| {
-                trace::page(protocol, world, property, path, Source::Search)
-            }),
+            trace,
             counterexample,
             mismatch: mismatch.or_else(|| self.vacuity(world, &outcome)),
             coverage: outcome.coverage,
@@ -395,17 +492,14 @@ impl Check {
     fn mismatch(
         &self,
         verdict: &Verdict,
-        counts: Option<(usize, usize)>,
+        counts: Option<Size>,
         found_steps: Option<usize>,
     ) -> Option<String> {
         match (self.expected, verdict) {
             (Expected::Unpinned, Verdict::Exhausted) => None,
-            (Expected::Holds { unique, generated }, Verdict::Exhausted) => {
-                let found = counts.filter(|found| *found != (unique, generated))?;
-                Some(format!(
-                    "expected {unique} states and {generated} transitions, found {} and {}",
-                    found.0, found.1
-                ))
+            (Expected::Holds(size), Verdict::Exhausted) => {
+                let found = counts.filter(|found| *found != size)?;
+                Some(format!("expected {size}, found {found}"))
             }
             (
                 Expected::Unpinned | Expected::Holds { .. },
@@ -483,15 +577,21 @@ impl Check {
         // Properties cost time and change no count.
         let world = || (self.make)().only(&[]);
         let (is_symmetric, drops) = (world().is_symmetric(), world().drops_obsolete());
-        let count = |world: AnyWorld| Count::of(&world, states_max);
+        let all = |world: AnyWorld| Count::of(&world, Subsumption::Never, states_max);
+        let maximal = |world: AnyWorld| Count::of(&world, Subsumption::Always, states_max);
+        // A declaration is measured in the search that the world is checked by.
+        let subsumes = matches!(self.expected, Expected::Holds(Size::Subsumed(_)));
+        let count = |world| if subsumes { maximal(world) } else { all(world) };
         Reductions {
             world: world().name,
-            reduced: count(world()),
+            subsumes,
+            reduced: all(world()),
+            maximal: (!world().is_fused() && !world().is_bounded()).then(|| maximal(world())),
             without_symmetry: is_symmetric.then(|| count(world().without_symmetry())),
             with_obsolete: drops.then(|| count(world().with_obsolete())),
             with_neither: (is_symmetric && drops)
                 .then(|| count(world().without_symmetry().with_obsolete())),
-            fused: (!world().is_bounded()).then(|| count(world().fused())),
+            fused: (!world().is_bounded()).then(|| all(world().fused())),
         }
     }
 
@@ -501,8 +601,8 @@ impl Check {
     ///
     /// The counts that differ.
     pub fn cross_check(&self) -> Result<(), String> {
-        let Expected::Holds { unique, generated } = self.expected else {
-            return Err("only a world that holds has counts".to_owned());
+        let Expected::Holds(Size::States { unique, generated }) = self.expected else {
+            return Err("only a world whose states are pinned can be counted again".to_owned());
         };
         // Properties change no count, and some take longer than the search.
         let counts = brute_force::count(self.world().only(&[NO_PANIC]));
@@ -534,7 +634,25 @@ fn counterexample(world: &AnyWorld, outcome: &Outcome) -> Option<(&'static str, 
         return None;
     };
     let path = symmetry::violating_path(world, property, outcome.trace.as_ref()?);
-    Some((property, path))
+    if outcome.is_trace_shortest {
+        Some((property, path))
+    } else {
+        Some((property, shrink(world, property, path)))
+    }
+}
+
+/// The reason why every state of a large world was visited, although the settings allow subsumption.
+fn no_subsumption(outcome: &Outcome, allowed: Subsumption) -> Option<String> {
+    if allowed == Subsumption::Never || outcome.subsumed.is_some() || outcome.unique <= SMALL {
+        return None;
+    }
+    match outcome.obstacle {
+        Some(obstacle) => Some(obstacle.to_string()),
+        None if outcome.verdict == Verdict::Exhausted => {
+            Some("the pinned counts are those of all states".to_owned())
+        }
+        None => None,
+    }
 }
 
 /// The kinds of actions that never changed anything in an exhausted world, or did though it was declared that they never do.
@@ -559,8 +677,13 @@ fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
 pub struct Reductions {
     /// The world.
     pub world: String,
-    /// With the declared reductions.
+    /// True if the world is checked by subsumption. Then `without_symmetry`, `with_obsolete` and
+    /// `with_neither` count maximal states, and otherwise all states.
+    pub subsumes: bool,
+    /// All states, with the declared reductions.
     pub reduced: Count,
+    /// The maximal states, with the declared reductions; none with fused steps or a boundary.
+    pub maximal: Option<Count>,
     /// With every permutation; none if no nodes are declared symmetric.
     pub without_symmetry: Option<Count>,
     /// With every message kept; none if none is dropped.
@@ -583,16 +706,18 @@ pub enum Count {
 }
 
 impl Count {
-    fn of(world: &AnyWorld, states_max: usize) -> Self {
+    fn of(world: &AnyWorld, subsumption: Subsumption, states_max: usize) -> Self {
         let options = Options {
+            subsumption,
             states_max: Some(states_max),
             ..Options::default()
         };
         let outcome = search(world, options, &mut ignore_progress);
         if outcome.waiting == 0 {
-            Self::Exactly(outcome.unique)
+            Self::Exactly(Size::of(&outcome).states())
         } else {
-            Self::MoreThan(outcome.unique)
+            // States that are maximal so far may yet be subsumed, but each core keeps one.
+            Self::MoreThan(outcome.subsumed.map_or(outcome.unique, |it| it.cores))
         }
     }
 }
@@ -676,18 +801,6 @@ impl Obligation {
         })
     }
 
-    /// [`persistent_sets::obligations`].
-    pub fn persistent_sets<W: Into<AnyWorld>>(
-        name: &'static str,
-        make: impl Fn() -> W + Send + Sync + 'static,
-    ) -> Self {
-        Self::of(name, move || {
-            let done = persistent_sets::obligations(&make)?;
-            let is_proven = 0 < done.isolated && 0 < done.commuted && done.reduced < done.states;
-            proven(is_proven, &done)
-        })
-    }
-
     /// The same for a reduction that is wrong on purpose: it must be refuted, or the obligations prove nothing.
     #[must_use]
     pub fn refuted(self) -> Self {
@@ -711,7 +824,7 @@ impl Obligation {
     }
 }
 
-fn proven(is_proven: bool, done: &dyn std::fmt::Debug) -> Result<(), Failure> {
+fn proven(is_proven: bool, done: &dyn fmt::Debug) -> Result<(), Failure> {
     let vacuous = || Failure::Vacuous(format!("nothing was proven: {done:?}"));
     is_proven.then_some(()).ok_or_else(vacuous)
 }

@@ -18,8 +18,8 @@ use indicatif::ProgressBar;
 use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
 
-use crate::check::{Check, Count, Depth, Engine, Expected, Protocol, Report, Settings};
-use crate::engine::{Options, Processes, Progress, Workers};
+use crate::check::{Check, Count, Depth, Engine, Expected, Protocol, Reductions, Report, Settings};
+use crate::engine::{Options, Processes, Progress, Subsumption, Workers};
 use crate::error::CheckError;
 use crate::explorer::{Explorer, Violation};
 use crate::export::{Listed, WalkReport, export, json, render, schema};
@@ -48,9 +48,9 @@ enum Command {
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
-    /// Search every state, and compare the result with the expected one.
+    /// Search each world exhaustively, and compare the result with the expected one.
     Check(CheckArguments),
-    /// Print a shortest counterexample; for a world that holds, a run in which all calls return.
+    /// Print a counterexample, a shortest one unless it says otherwise; for a world that holds, a run in which all calls return.
     Trace {
         /// The protocol.
         protocol: String,
@@ -108,7 +108,8 @@ enum Command {
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
-    /// Count the states of each world with and without its reductions.
+    /// Count the states of each world with and without its reductions. For a world that is checked
+    /// by subsumption (marked *), symmetry and obsolete messages are measured in maximal states.
     Reductions {
         /// The protocols [default: all]
         protocols: Vec<String>,
@@ -146,13 +147,17 @@ struct CheckArguments {
     /// Search on after a violation, and name every property that is violated.
     #[arg(long)]
     keep_going: bool,
+    /// Visit every state of a large world. By default a state is skipped if its messages are a
+    /// subset of those of an otherwise equal state.
+    #[arg(long)]
+    no_subsumption: bool,
     /// Keep whole states instead of their fingerprints, so that no two are ever taken for one. One thread searches each world.
     #[arg(long)]
     exact: bool,
     /// The threads: they take a small world each, and a large one together [default: one for each core]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
     workers: Option<u16>,
-    /// Keep each complete level in this folder. After Ctrl-C or a crash, the same command resumes from there.
+    /// Save the progress in this folder. After Ctrl-C or a crash, the same command resumes from there.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["hosts", "exact"])]
     checkpoint: Option<PathBuf>,
     /// A file that lists the processes that search together, one host:port a line. Start all with the same arguments but
@@ -162,7 +167,7 @@ struct CheckArguments {
     /// The place of this process in the list; the first is 0.
     #[arg(long, requires = "hosts")]
     process: Option<usize>,
-    /// Stop at about this many states. The verdict is then BOUNDED.
+    /// Stop after coming upon about this many states, including those that subsumption skips. The verdict is then BOUNDED.
     #[arg(long)]
     states: Option<usize>,
     /// Megabytes for states that wait to be expanded; the others wait in TMPDIR. Visited states stay in memory [default: 256]
@@ -446,6 +451,9 @@ fn processes(list: Option<&Path>, process: Option<usize>) -> Result<Option<Proce
 struct Totals {
     worlds: usize,
     states: usize,
+    /// The worlds that were searched by subsumption, and their maximal states.
+    subsumed_worlds: usize,
+    maximal_states: usize,
     mutants: usize,
     mismatches: usize,
     by_stateright: usize,
@@ -455,6 +463,10 @@ struct Totals {
 impl Totals {
     fn add(&mut self, report: &Report) {
         match report.expected {
+            Expected::Unpinned | Expected::Holds { .. } if report.cores.is_some() => {
+                self.subsumed_worlds += 1;
+                self.maximal_states += report.unique;
+            }
             Expected::Unpinned | Expected::Holds { .. } => {
                 self.worlds += 1;
                 self.states += report.unique;
@@ -473,7 +485,7 @@ impl Totals {
                 "Interrupted: the totals are of the checks that ran. A run with --checkpoint DIR can be resumed."
             );
         }
-        let all = self.worlds + self.mutants;
+        let all = self.worlds + self.subsumed_worlds + self.mutants;
         if self.mismatches > 0 {
             println!(
                 "Checks that FAILED: {} of {all}. See MISMATCH above.",
@@ -486,6 +498,13 @@ impl Totals {
                 "Worlds: {}. Every property holds in every one of {} states.",
                 self.worlds,
                 thousands(self.states)
+            );
+        }
+        if self.subsumed_worlds > 0 {
+            println!(
+                "Worlds searched by subsumption: {}. Every property holds in their {} maximal states.",
+                self.subsumed_worlds,
+                thousands(self.maximal_states)
             );
         }
         if self.mutants > 0 {
@@ -519,12 +538,9 @@ fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, 
     let is_text = arguments.format == Format::Text;
     let (mut totals, mut reports) = (Totals::default(), Vec::new());
     // Threads that share a world each compute its steps, so that pays only where they would be idle, or memory is short.
-    let states = |(_, check): &Job<'_>| {
-        if let Expected::Holds { unique, .. } = check.expected {
-            unique
-        } else {
-            0
-        }
+    let states = |(_, check): &Job<'_>| match check.expected {
+        Expected::Holds(size) => size.states(),
+        Expected::Unpinned | Expected::Violates { .. } => 0,
     };
     let all: usize = jobs.iter().map(states).sum();
     let is_shared = |job: &Job<'_>| {
@@ -656,6 +672,11 @@ fn settings(arguments: &CheckArguments, pinned_worlds: usize) -> Result<Settings
     let settings = Settings {
         keeps_going: arguments.keep_going,
         options: Options {
+            subsumption: if arguments.no_subsumption {
+                Subsumption::Never
+            } else {
+                Subsumption::IfLarge
+            },
             exact: arguments.exact,
             states_max: arguments.states,
             memory: arguments
@@ -781,6 +802,22 @@ fn print_row(report: &Report, coverage: bool) {
         ),
     };
     print_wrapped(&format!("    {:32} ", report.world), &row);
+    if let Some(cores) = report.cores.filter(|_| report.counterexample.is_none()) {
+        let so_far = if report.verdict == "EXHAUSTED" {
+            ""
+        } else {
+            " so far"
+        };
+        let text = format!(
+            "only maximal states are counted, those with the largest sets of messages{so_far} for \
+             each of {} cores (nodes and environment)",
+            thousands(cores)
+        );
+        print_wrapped("      by subsumption: ", &text);
+    }
+    if let Some(reason) = &report.no_subsumption {
+        print_wrapped("      no subsumption: ", reason);
+    }
     if !report.premises.is_empty() {
         print_wrapped("      rests on: ", &report.premises.join("; "));
     }
@@ -823,16 +860,17 @@ fn reductions(
     let mut all = Vec::new();
     for protocol in protocols {
         if format == Format::Text {
-            println!(
-                "\n{}\n{:28} {:>10} {:>15} {:>15} {:>15} {:>12}",
-                protocol.name,
+            println!("\n{}", protocol.name);
+            let titles = [
                 "",
                 "states",
+                "maximal",
                 "no symmetry",
                 "keep obsolete",
                 "neither",
-                "fused steps"
-            );
+                "fused steps",
+            ];
+            print_reductions(titles.map(String::from));
         }
         for check in &protocol.worlds {
             if check.depth == Depth::Deep {
@@ -841,17 +879,7 @@ fn reductions(
             check.world().validate()?;
             let counts = check.reductions(states_max);
             if format == Format::Text {
-                let (Count::Exactly(reduced) | Count::MoreThan(reduced)) = counts.reduced;
-                let cell = |count| factor(count, reduced);
-                println!(
-                    "{:28} {:>10} {:>15} {:>15} {:>15} {:>12}",
-                    counts.world,
-                    reduced,
-                    cell(counts.without_symmetry),
-                    cell(counts.with_obsolete),
-                    cell(counts.with_neither),
-                    cell(counts.fused),
-                );
+                print_reductions(cells(&counts));
             }
             all.push(counts);
         }
@@ -860,6 +888,33 @@ fn reductions(
         println!("{}", json(&all));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn print_reductions([world, states, maximal, symmetry, obsolete, neither, fused]: [String; 7]) {
+    println!(
+        "{world:34} {states:>9} {maximal:>9} {symmetry:>11} {obsolete:>13} {neither:>8} {fused:>11}"
+    );
+}
+
+/// The row of a world in the table of reductions.
+fn cells(counts: &Reductions) -> [String; 7] {
+    let number = |count| match count {
+        Count::Exactly(count) => count.to_string(),
+        Count::MoreThan(count) => format!(">{count}"),
+    };
+    let (mark, own) = match counts.maximal {
+        Some(maximal) if counts.subsumes => (" *", maximal),
+        Some(_) | None => ("", counts.reduced),
+    };
+    [
+        format!("{}{mark}", counts.world),
+        number(counts.reduced),
+        counts.maximal.map(number).unwrap_or_default(),
+        factor(counts.without_symmetry, own),
+        factor(counts.with_obsolete, own),
+        factor(counts.with_neither, own),
+        factor(counts.fused, counts.reduced),
+    ]
 }
 
 fn audit(
@@ -892,12 +947,13 @@ fn audit(
     Ok(code)
 }
 
-/// A count as a multiple of another.
-fn factor(count: Option<Count>, reduced: usize) -> String {
-    let (sign, count) = match count {
-        None => return String::new(),
-        Some(Count::Exactly(count)) => ("", count),
-        Some(Count::MoreThan(count)) => (">", count),
+/// A count as a multiple of another, or a question mark if that one was given up.
+fn factor(count: Option<Count>, base: Count) -> String {
+    let (sign, count, reduced) = match (count, base) {
+        (None, _) => return String::new(),
+        (Some(_), Count::MoreThan(_)) => return "?".to_owned(),
+        (Some(Count::Exactly(count)), Count::Exactly(base)) => ("", count, base),
+        (Some(Count::MoreThan(count)), Count::Exactly(base)) => (">", count, base),
     };
     #[expect(clippy::cast_precision_loss, reason = "a ratio for people")]
     let times = count as f64 / reduced.max(1) as f64;

@@ -1,4 +1,5 @@
-//! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World).
+//! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World), or
+//! [by subsumption](crate::subsumption) over its maximal states. `stages.rs` chooses between the two.
 //!
 //! The engine finds the states that a search over [`AnyWorld::apply`](crate::world::AnyWorld::apply) finds; a
 //! test compares the two on random worlds. A state is a short vector of numbers (see `space.rs`), which
@@ -28,6 +29,8 @@
 //! graph without reductions and looks for a fair cycle that misses the goal. It stores every transition, so
 //! it is for worlds of up to some millions of them.
 
+mod antichains;
+mod backlog;
 mod checkpoint;
 mod coverage;
 mod cycles;
@@ -51,7 +54,9 @@ mod recovery;
 mod retrace;
 mod search;
 mod space;
+mod stages;
 mod state_vectors;
+mod subsumer;
 mod successors;
 mod symmetry;
 pub mod table;
@@ -59,7 +64,6 @@ mod workers;
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
-use std::time::Instant;
 
 use crate::action::Action;
 use crate::error::CheckError;
@@ -69,12 +73,15 @@ pub use crate::value::variant;
 use crate::world::AnyWorld;
 pub use coverage::TransitionCount;
 pub use dropped::check_dropped;
-use interner::not_replayable;
-pub use outcome::{Finding, Options, Outcome, Progress, Stop, Verdict, Watch, collision};
+pub use outcome::{
+    Finding, Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumed, Subsumption,
+    SubsumptionBug, Verdict, Watch, collision,
+};
 pub use processes::Processes;
 use search::Search;
 pub use space::Sizes;
 use space::Space;
+use stages::actions;
 pub use workers::Workers;
 
 const READABLE: &str = "states on disk can be read back";
@@ -104,41 +111,7 @@ pub fn search_with(
     workers: &Workers,
     watch: &mut Watch<'_>,
 ) -> Result<Outcome, CheckError> {
-    guarded(|| search_unguarded(world, options, workers, watch))?.map_err(CheckError::Search)
-}
-
-fn search_unguarded(
-    world: &AnyWorld,
-    options: Options,
-    workers: &Workers,
-    watch: &mut Watch<'_>,
-) -> Result<Outcome, String> {
-    let (started, properties) = (Instant::now(), world.properties());
-    let (mut tally, mut search) = workers::run(world, options, workers, watch)?;
-    let mut lassos = vec![None; properties.len()];
-    for (at, property) in properties.iter().enumerate() {
-        let is_over = options.stop != Stop::Never && tally.violation(properties).is_some();
-        if property.kind == Kind::Eventually && tally.waiting == 0 && !is_over {
-            lassos[at] = cycles::lasso(&mut Space::new(world), at);
-            tally.decided[at] = lassos[at].as_ref().map(Vec::len);
-        }
-    }
-    let violation = tally
-        .violation(properties)
-        .filter(|_| !options.without_trace);
-    let mut outcome = tally.outcome(properties, started.elapsed(), search.bytes());
-    if let Some((steps, at)) = violation {
-        let path = match lassos.swap_remove(at) {
-            Some(lasso) => lasso,
-            // A reduced step may stand for several.
-            None => search
-                .trace(at, search.space.takes_single_steps().then_some(steps))?
-                .unwrap_or_else(|| not_replayable(world)),
-        };
-        outcome.findings[at].steps = Some(path.len());
-        outcome.trace = Some(actions(world, &path));
-    }
-    Ok(outcome)
+    guarded(|| stages::run(world, options, workers, watch))?.map_err(CheckError::Search)
 }
 
 /// A `watch` that never stops the search.
@@ -175,17 +148,4 @@ pub(crate) fn environments(world: &AnyWorld) -> (usize, HashSet<u128>) {
             .fingerprint(vectors.get(at).0[space.node_count])
     };
     (vectors.len(), (0..vectors.len()).map(environment).collect())
-}
-
-/// The actions at these indices among those that the world offers after the previous ones.
-fn actions(world: &AnyWorld, path: &[usize]) -> Vec<Action> {
-    let mut state = world.initial();
-    let mut actions = Vec::with_capacity(path.len());
-    for at in path {
-        let action = world.actions(&state).swap_remove(*at);
-        let next = world.apply(&state, &action);
-        state = next.unwrap_or_else(|| not_replayable(world));
-        actions.push(action);
-    }
-    actions
 }

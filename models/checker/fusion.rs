@@ -6,9 +6,9 @@
 //! it. In a network that forgets nothing it can, which is checked here in every state of a world; and so is that both worlds
 //! have the same environments.
 
+use crate::action::Action;
 use crate::brute_force::visit;
 use crate::engine::environments;
-use crate::persistent_sets::after;
 use crate::state::WorldState;
 use crate::world::{AnyWorld, Steps};
 
@@ -81,4 +81,11 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
 fn is_invisible(last: &WorldState, next: &WorldState) -> bool {
     let is_known = |envelope| last.network.binary_search(envelope).is_ok();
     next.network.iter().all(is_known) && last.environment == next.environment
+}
+
+/// The state after an action, or the same state if the action is not possible or changes nothing.
+fn after(world: &AnyWorld, state: &WorldState, action: &Action) -> WorldState {
+    let is_offered = world.actions(state).contains(action);
+    let next = is_offered.then(|| world.apply(state, action)).flatten();
+    next.unwrap_or_else(|| state.clone())
 }

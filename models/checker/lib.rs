@@ -1,7 +1,7 @@
 //! Checks distributed protocols: every interleaving, crash, partition and Byzantine behaviour of a finite world.
 //!
 //! A [`world::World`] is nodes of any [`quorate_machine::Machine`], scripted clients, a budget of faults, and the
-//! properties asked of them. [`engine::search()`] visits every reachable state. Three verdicts: EXHAUSTED, BOUNDED, REFUTED, the
+//! properties asked of them. [`engine::search()`] visits every reachable state, or only the maximal ones ([`subsumption`]). Three verdicts: EXHAUSTED, BOUNDED, REFUTED, the
 //! last with a shortest [`trace`].
 //!
 //! For a protocol of your own, begin at [`World::of`](world::World::of). To read the checker: [`world`] first, then [`property`], then [`engine`].
@@ -38,7 +38,6 @@ mod narration;
 mod node;
 pub mod obsolete;
 mod permutation;
-pub mod persistent_sets;
 pub mod prelude;
 pub mod property;
 pub mod random_walk;
@@ -50,6 +49,7 @@ pub mod replay;
 mod signature;
 pub mod state;
 mod step;
+pub mod subsumption;
 pub mod symmetry;
 pub mod timed;
 pub mod trace;

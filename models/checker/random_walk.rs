@@ -191,7 +191,7 @@ fn evaluate(world: &AnyWorld, state: &WorldState, recovers: bool, found: &mut Wa
 }
 
 /// Removes from a path the steps that are not needed to violate the property: first long pieces, then short ones.
-fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec<Action> {
+pub(crate) fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec<Action> {
     let mut path = violating(world, property, path.iter()).unwrap_or(path);
     let mut piece = path.len().div_ceil(2);
     while 0 < piece {

@@ -26,7 +26,10 @@ pub struct Run {
     pub commit: Option<String>,
     /// The day in UTC on which the search ended, such as `2026-12-26`.
     pub date: String,
-    /// The number of distinct states.
+    /// The number of cores, if the world was searched by subsumption.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cores: Option<usize>,
+    /// The number of distinct states; with subsumption, of the maximal ones.
     pub states: usize,
     /// The number of transitions, plus one for the initial state.
     pub transitions: usize,
@@ -98,6 +101,7 @@ impl Recorder {
             verdict: report.verdict.clone(),
             commit: self.commit.clone(),
             date: now.chars().take_while(|letter| *letter != 'T').collect(),
+            cores: report.cores,
             states: report.unique,
             transitions: report.generated,
             properties: report.properties,

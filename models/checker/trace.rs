@@ -108,7 +108,7 @@ pub enum Source {
     Search,
     /// The same, for one property that was asked for by its name.
     Property,
-    /// A random walk.
+    /// A random walk, or a search by subsumption: no step is needless, but another path may be shorter.
     Walk,
 }
 

@@ -116,8 +116,6 @@ pub(crate) struct Assumption {
 pub(crate) struct Obsolete {
     pub(crate) sender: IsObsolete,
     pub(crate) receiver: IsObsolete,
-    /// False if their delivery may have an effect: see [`World::drop_redundant`].
-    pub(crate) are_inert: bool,
 }
 
 /// The granularity of steps: see [`World::fuse_invisible_steps`].
@@ -146,7 +144,6 @@ pub struct AnyWorld {
     pub(crate) boundary: Option<Condition>,
     pub(crate) obsolete: Option<Obsolete>,
     pub(crate) steps: Steps,
-    pub(crate) may_send: Option<Arc<dyn Fn(&AnyNode, NodeId) -> bool + Send + Sync>>,
     late: Option<Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>>,
     /// Nodes that are symmetric, kind by kind: see [`World::symmetric`].
     pub(crate) symmetric: Vec<NodeSet>,
@@ -191,7 +188,6 @@ impl Clone for AnyWorld {
             boundary: self.boundary.clone(),
             obsolete: self.obsolete.clone(),
             steps: self.steps,
-            may_send: self.may_send.clone(),
             late: self.late.clone(),
             symmetric: self.symmetric.clone(),
             permute: self.permute.clone(),
@@ -430,6 +426,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Declares that something which could happen here never does, by its name in the
     /// [coverage](crate::engine::TransitionCount). Anything else that never happens is a mismatch.
+    ///
+    /// A [search by subsumption](crate::subsumption) may overlook that a step of this kind sends a
+    /// message which another step sends, too.
     #[must_use]
     pub fn never(self, kind: &'static str) -> Self {
         self.with(|world| world.never.push(kind))
@@ -486,24 +485,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             world.obsolete = Some(Obsolete {
                 sender: Arc::new(move |sent, node| sender(&sent.typed(), node.typed())),
                 receiver: Arc::new(move |sent, node| receiver(&sent.typed(), node.typed())),
-                are_inert: true,
             });
-        })
-    }
-
-    /// As [`World::drop_obsolete`], for messages that do have an effect, which another message has as well. No audit
-    /// can check that: the protocol needs an obligation of its own.
-    #[must_use]
-    pub fn drop_redundant(
-        self,
-        sender: impl Fn(&Envelope<'_, M::Message>, &Node<M>) -> bool + Send + Sync + 'static,
-        receiver: impl Fn(&Envelope<'_, M::Message>, &Node<M>) -> bool + Send + Sync + 'static,
-    ) -> Self {
-        let world = self.drop_obsolete(sender, receiver);
-        world.with(|world| {
-            if let Some(obsolete) = &mut world.obsolete {
-                obsolete.are_inert = false;
-            }
         })
     }
 
@@ -524,23 +506,6 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.steps = Steps::FusedDespiteCuts)
     }
 
-    /// Expands first a node to which nothing new will ever come: independent steps commute, so one order is enough.
-    /// `may_send` says whether a node may ever again send something new to another, whatever happens to it; it may
-    /// overestimate, never underestimate.
-    ///
-    /// The runs to each final state remain, but not every state on the way, so properties must be [of the
-    /// environment](World::only_observed), and must stay violated once they are. A reduction (persistent sets: Godefroid, LNCS 1032, 1996), whose
-    /// obligations [`crate::persistent_sets::obligations`] checks. It excludes [`World::symmetric`]; stateright's checkers ignore it.
-    #[must_use]
-    pub fn persistent_sets(
-        self,
-        may_send: impl Fn(&Node<M>, NodeId) -> bool + Send + Sync + 'static,
-    ) -> Self {
-        self.with(|world| {
-            world.may_send = Some(Arc::new(move |node, to| may_send(node.typed(), to)));
-        })
-    }
-
     /// Declares these nodes symmetric: the engine then visits one of all states that differ only in which of these
     /// nodes is which. May be called for several sets of nodes.
     ///
@@ -554,6 +519,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     // Properties.
 
     /// Safety: true of every reachable state.
+    ///
+    /// A condition that reads the messages rules out a [search by subsumption](crate::subsumption).
     #[must_use]
     pub fn always(
         self,
@@ -748,7 +715,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Keeps only the `always` and `sometimes` properties of the environment, such as those of
-    /// [`World::always_observed`]. Fused steps and persistent sets allow no others.
+    /// [`World::always_observed`]. Fused steps allow no others.
     #[must_use]
     pub fn only_observed(mut self) -> Self {
         *self.any = self.any.only_observed();
@@ -827,7 +794,6 @@ impl AnyWorld {
             boundary: None,
             obsolete: None,
             steps: Steps::Single,
-            may_send: None,
             late: None,
             symmetric: Vec::new(),
             permute: None,
@@ -954,13 +920,6 @@ impl AnyWorld {
         self.late.as_ref().is_none_or(|late| !late(timer))
     }
 
-    /// The same world without persistent sets.
-    #[must_use]
-    pub fn without_persistent_sets(mut self) -> Self {
-        self.may_send = None;
-        self
-    }
-
     /// The same world, every step for itself.
     #[must_use]
     pub fn without_fusion(mut self) -> Self {
@@ -1039,14 +998,15 @@ impl AnyWorld {
         self.steps != Steps::Single
     }
 
-    /// True if one order of independent steps is enough.
-    pub fn has_persistent_sets(&self) -> bool {
-        self.may_send.is_some()
-    }
-
     /// True if some nodes are declared symmetric.
     pub fn is_symmetric(&self) -> bool {
         !self.symmetric.is_empty()
+    }
+
+    /// The number of permutations of the symmetric nodes; one if there are none.
+    pub(crate) fn permutations(&self) -> usize {
+        let factors = self.symmetric.iter().flat_map(|kind| 1..=kind.len());
+        factors.fold(1, usize::saturating_mul)
     }
 
     /// True if obsolete messages are dropped.

@@ -111,6 +111,9 @@ proptest! {
 /// Everything in an outcome that does not depend on the number of workers.
 fn facts(outcome: &Outcome) -> String {
     let Outcome {
+        subsumed: _,
+        obstacle: _,
+        is_trace_shortest: _,
         unique,
         generated,
         depth,

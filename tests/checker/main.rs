@@ -12,5 +12,6 @@ mod random_walk;
 mod random_worlds;
 mod reductions;
 mod storage;
+mod subsumption;
 mod symmetry;
 mod world;

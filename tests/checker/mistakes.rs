@@ -504,7 +504,6 @@ fn a_reduction_never_removes_a_property() {
     for world in [
         nobody(world()).fuse_invisible_steps(),
         nobody(world().fuse_invisible_steps()),
-        nobody(world()).persistent_sets(|_, _| true),
     ] {
         let error = run(&check_of(world), 1).unwrap_err().to_string();
         assert!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use quorate_checker::action::Cut;
 use quorate_checker::ghost::Ghost;
-use quorate_checker::state::{Envelope, nobody_waits};
+use quorate_checker::state::{Envelope, Snapshot, nobody_waits};
 use quorate_checker::value::fingerprint;
 use quorate_checker::world::{Byzantine, Disk, World};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
@@ -152,6 +152,8 @@ impl Ghost<RandomMachine> for Digest {
 struct Forger {
     seed: u64,
     nodes: u64,
+    /// If false, it forges only the last two of those: it may lose a forgery by receiving more.
+    is_monotone: bool,
 }
 
 impl Byzantine<RandomMachine> for Forger {
@@ -168,7 +170,11 @@ impl Byzantine<RandomMachine> for Forger {
                 (NodeId(hash / 3 % self.nodes), hash / 11 % 3),
             ]
         });
-        forged.collect()
+        let mut forged: Vec<_> = forged.collect();
+        if !self.is_monotone {
+            forged.drain(..forged.len() - 2);
+        }
+        forged
     }
 }
 
@@ -221,7 +227,7 @@ pub(crate) fn plan() -> impl Strategy<Value = Plan> {
 
 impl Plan {
     /// The world without properties of its own, and without a boundary.
-    fn bare(&self) -> World<RandomMachine, Digest> {
+    fn bare(&self, is_forger_monotone: bool) -> World<RandomMachine, Digest> {
         let Self { seed, nodes, .. } = *self;
         let machines = (0..nodes).map(|me| RandomMachine { seed, me, nodes });
         let disk = if self.has_lying_disks {
@@ -243,7 +249,14 @@ impl Plan {
         }
         if self.has_byzantine_node {
             let last = NodeSet::from_iter([NodeId(nodes - 1)]);
-            world = world.byzantine(last, Forger { seed, nodes });
+            world = world.byzantine(
+                last,
+                Forger {
+                    seed,
+                    nodes,
+                    is_monotone: is_forger_monotone,
+                },
+            );
         }
         if self.drops_obsolete {
             // Unsound as a reduction, but the engine must do as the world does.
@@ -267,7 +280,7 @@ impl Plan {
             drops_obsolete: false,
             ..self.clone()
         };
-        (plan.bare())
+        (plan.bare(true))
             .always_observed("digest is not 2", |seen| seen.ghost.0 != 2)
             .sometimes_observed("digest is 1", |seen| seen.ghost.0 == 1)
     }
@@ -275,8 +288,33 @@ impl Plan {
     /// The world with a boundary and properties of every kind but `eventually`.
     pub(crate) fn world(&self) -> World<RandomMachine, Digest> {
         let most = self.messages_max;
-        let world = (self.bare())
-            .within(move |state| state.messages().count() <= most)
+        let world = self
+            .bare(true)
+            .within(move |state| state.messages().count() <= most);
+        let world = Self::with_invariants(world)
+            .always("few messages", move |state| state.messages().count() < most);
+        Self::with_recoveries(world, |state| state.messages().count() != 0)
+    }
+
+    /// The world with all that subsumption allows: no condition reads the messages but that of
+    /// `always_one_value`, and the forger may be as fickle as it likes.
+    pub(crate) fn monotone(&self) -> World<RandomMachine, Digest> {
+        let world = self.bare(self.messages_max.is_multiple_of(2));
+        let world = if self.messages_max == 5 {
+            world.within(|state| state.running().all(|(_, it)| it.volatile.value != 2))
+        } else {
+            world
+        };
+        let world = Self::with_invariants(world).always_one_value(
+            "all messages say the same",
+            |_| Vec::new(),
+            |message| vec![((), *message)],
+        );
+        Self::with_recoveries(world, |state| state.ghost.0 != 0)
+    }
+
+    fn with_invariants(world: World<RandomMachine, Digest>) -> World<RandomMachine, Digest> {
+        world
             .always_observed("digest is not 2", |seen| seen.ghost.0 != 2)
             .sometimes_observed("digest is 1", |seen| seen.ghost.0 == 1)
             .always_of_nodes("some value is not 2", |nodes| {
@@ -284,7 +322,12 @@ impl Plan {
                 let are_2 = running.filter(|state| state.volatile.value == 2);
                 are_2.count() < nodes.len()
             })
-            .always("few messages", move |state| state.messages().count() < most);
+    }
+
+    fn with_recoveries(
+        world: World<RandomMachine, Digest>,
+        when: fn(&Snapshot<'_, RandomMachine, Digest>) -> bool,
+    ) -> World<RandomMachine, Digest> {
         let all = NodeSet::first(world.len());
         world
             .recovers_for_clients(RETURNS, 2, nobody_waits)
@@ -293,11 +336,7 @@ impl Plan {
                 "despite a failure",
                 2,
                 |state| state.ghost.0 != 2,
-                |recovery| {
-                    recovery
-                        .despite(1, all)
-                        .when(|state| state.messages().count() != 0)
-                },
+                |recovery| recovery.despite(1, all).when(when),
             )
             .recovers_with(
                 "the disk of a failed node counts",

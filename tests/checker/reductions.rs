@@ -17,10 +17,10 @@ use quorate_checker::state::{AnyEnvelope, Envelope, WorldState};
 use quorate_checker::trace::replay;
 use quorate_checker::value::{Shared, fingerprint};
 use quorate_checker::world::{AnyWorld, World};
-use quorate_checker::{fusion, obsolete, persistent_sets, symmetry};
+use quorate_checker::{fusion, obsolete, symmetry};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_models::reference_models::paxos::{
-    AGREEMENT, CHOSEN, Chosen, Message, Paxos, Proposers, is_obsolete, may_send, paxos,
+    AGREEMENT, CHOSEN, Chosen, Message, Paxos, Proposers, is_obsolete, paxos,
 };
 
 use crate::random_worlds::{Plan, plan};
@@ -209,10 +209,6 @@ fn relevant(proposers: Proposers) -> PaxosWorld {
     paxos(2, 3, proposers).drop_obsolete(|_, _| true, is_obsolete)
 }
 
-fn with_persistent_sets(world: PaxosWorld) -> PaxosWorld {
-    world.persistent_sets(|node, to| may_send(PROPOSERS, node, to))
-}
-
 fn with_symmetry(world: PaxosWorld) -> PaxosWorld {
     world.symmetric(NodeSet::first(5).difference(PROPOSERS))
 }
@@ -228,11 +224,8 @@ fn every_reduction_of_paxos_is_sound() {
     let fused = fusion::obligations(|| symmetric().fuse_invisible_steps());
     let fused = fused.expect("votes can wait");
     assert_eq!((fused.states, fused.reduced), (3_646, 832));
-    let ordered = persistent_sets::obligations(|| with_persistent_sets(relevant()));
-    let ordered = ordered.expect("steps of isolated nodes commute");
-    assert_eq!((ordered.states, ordered.reduced), (3_646, 2_460));
     assert!(0 < dropped.inert && 0 < permuted.permuted);
-    assert!(0 < fused.deferred && 0 < ordered.commuted);
+    assert!(0 < fused.deferred);
 }
 
 #[test]
@@ -266,13 +259,6 @@ fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
         paxos(2, 3, Proposers::Correct).drop_obsolete(|_, _| true, is_late)
     };
     assert!(audit(100, late).unwrap_err().contains("has an effect"));
-}
-
-#[test]
-fn a_node_that_is_not_isolated_is_refuted() {
-    let nobody_sends = || relevant(Proposers::Correct).persistent_sets(|_, _| false);
-    let refusal = persistent_sets::obligations(nobody_sends).expect_err("proposers do send");
-    assert!(refusal.contains("was isolated in"), "{refusal}");
 }
 
 /// The number of states in a network that is a multiset and may lose any message: that of stateright's
@@ -316,26 +302,20 @@ fn reductions_leave_a_thousandth_of_the_states_of_paxos() {
         relevant().fuse_invisible_steps(),
         with_symmetry(relevant()),
         with_symmetry(relevant()).fuse_invisible_steps(),
-        with_persistent_sets(relevant()),
-        with_persistent_sets(relevant()).fuse_invisible_steps(),
     ];
     let plain = states_with_a_lossy_multiset(&ladder[0]);
     let unique = ladder.map(|world| search_all(&world).unique);
-    assert_eq!(
-        (plain, unique),
-        (893_738, [14_032, 3_646, 832, 748, 221, 2_460, 616])
-    );
+    assert_eq!((plain, unique), (893_738, [14_032, 3_646, 832, 748, 221]));
     assert!(unique[4] * 1_000 < plain);
 }
 
 #[test]
 fn every_reduction_keeps_the_shortest_counterexample() {
-    let worlds: [fn(Proposers) -> PaxosWorld; 5] = [
+    let worlds: [fn(Proposers) -> PaxosWorld; 4] = [
         |proposers| paxos(2, 3, proposers),
         relevant,
         |proposers| with_symmetry(relevant(proposers)),
         |proposers| with_symmetry(relevant(proposers)).fuse_invisible_steps(),
-        |proposers| with_persistent_sets(relevant(proposers)),
     ];
     for world in worlds {
         let correct = search_all(&world(Proposers::Correct));

@@ -2,8 +2,9 @@
 
 use std::fmt::Write as _;
 
-use quorate_checker::check::{Check, Depth, Expected, Protocol};
+use quorate_checker::check::{Check, Depth, Expected, Protocol, Size};
 use quorate_checker::cli::thousands;
+use quorate_checker::engine::Subsumed;
 use quorate_checker::record::Run;
 
 use super::root;
@@ -13,7 +14,7 @@ use super::second_opinion::{is_verified, violates_safety};
 #[derive(Default)]
 struct Figures {
     worlds: usize,
-    states: usize,
+    subsumed_worlds: usize,
     verified_worlds: usize,
     bugs: usize,
     confirmed_bugs: usize,
@@ -24,9 +25,9 @@ impl Figures {
         let mut figures = Self::default();
         for check in checks.filter(|check| check.depth == Depth::Default) {
             match check.expected {
-                Expected::Holds { unique, .. } => {
+                Expected::Holds(size) => {
                     figures.worlds += 1;
-                    figures.states += unique;
+                    figures.subsumed_worlds += usize::from(matches!(size, Size::Subsumed(_)));
                     figures.verified_worlds += usize::from(is_verified(check));
                 }
                 Expected::Violates { .. } => {
@@ -42,11 +43,7 @@ impl Figures {
     fn cells(&self) -> String {
         format!(
             "{} | {} | {} | {} | {}",
-            self.worlds,
-            thousands(self.states),
-            self.verified_worlds,
-            self.bugs,
-            self.confirmed_bugs
+            self.worlds, self.subsumed_worlds, self.verified_worlds, self.bugs, self.confirmed_bugs
         )
     }
 }
@@ -54,7 +51,7 @@ impl Figures {
 /// The README's list of protocols.
 pub(super) fn summary(registry: &[Protocol]) -> String {
     let mut text = String::from(
-        "| protocol | | worlds | their states | worlds that stateright verifies | seeded bugs \
+        "| protocol | | worlds | worlds searched by subsumption | worlds that stateright verifies | seeded bugs \
          | bugs that stateright confirms |\n|---|---|---:|---:|---:|---:|---:|\n",
     );
     let protocols = || registry.iter().filter(|it| !it.worlds.is_empty());
@@ -68,12 +65,35 @@ pub(super) fn summary(registry: &[Protocol]) -> String {
     text + &format!("| all | | {} |\n", all.cells())
 }
 
+fn size_of_run(run: &Run) -> Size {
+    match run.cores {
+        Some(cores) => Size::Subsumed(Subsumed {
+            cores,
+            maximal: run.states,
+        }),
+        None => Size::States {
+            unique: run.states,
+            generated: run.transitions,
+        },
+    }
+}
+
+/// The size of a search, in words that say what is counted.
+fn searched(size: Size) -> String {
+    match size {
+        Size::States { unique, .. } => format!("{} states", thousands(unique)),
+        Size::Subsumed(Subsumed { cores, maximal }) => format!(
+            "{} maximal states of {} cores",
+            thousands(maximal),
+            thousands(cores)
+        ),
+    }
+}
+
 /// True if a run is one of this check as it is pinned today.
 fn is_run_of(run: &Run, protocol: &Protocol, check: &Check) -> bool {
     let has_result = match check.expected {
-        Expected::Holds { unique, generated } => {
-            run.verdict == "EXHAUSTED" && (run.states, run.transitions) == (unique, generated)
-        }
+        Expected::Holds(size) => run.verdict == "EXHAUSTED" && size_of_run(run) == size,
         Expected::Violates { .. } => run.verdict == "REFUTED",
         Expected::Unpinned => false,
     };
@@ -85,8 +105,8 @@ fn is_run_of(run: &Run, protocol: &Protocol, check: &Check) -> bool {
 /// The deep checks: those with a recorded run, with its figures, and the others, without any.
 pub(super) fn deep(registry: &[Protocol], runs: &[Run]) -> String {
     let mut recorded = String::from(
-        "| check | | verdict | states | transitions | seconds | workers | commit | date |\n\
-         |---|---|---|---:|---:|---:|---:|---|---|\n",
+        "| check | | verdict | searched | seconds | workers | commit | date |\n\
+         |---|---|---|---:|---:|---:|---|---|\n",
     );
     let mut unrecorded = String::new();
     for protocol in registry {
@@ -95,10 +115,9 @@ pub(super) fn deep(registry: &[Protocol], runs: &[Run]) -> String {
             let _ = match runs.iter().find(|run| is_run_of(run, protocol, check)) {
                 Some(run) => writeln!(
                     recorded,
-                    "| {head} | {} | {} | {} | {:.0} | {} | {} | {} |",
+                    "| {head} | {} | {} | {:.0} | {} | {} | {} |",
                     run.verdict,
-                    thousands(run.states),
-                    thousands(run.transitions),
+                    searched(size_of_run(run)),
                     run.seconds,
                     run.workers,
                     run.commit.as_deref().unwrap_or("unknown"),
@@ -158,19 +177,25 @@ fn worlds(protocol: &Protocol) -> String {
     if let Some(file) = files.iter().find(|file| root().join(file).exists()) {
         text += &format!("\nThe properties are defined in [{file}](../../../{file}).\n");
     }
-    text += "\n## Worlds\n\n`cargo test` checks every property in every state of these, with \
-        quorate's own engine, unless a world is deep. `cargo test stateright` verifies the safety \
-        properties of the marked ones again.\n\n\
-        | world | | states | stateright |\n|---|---|---:|---|\n";
-    for world in &protocol.worlds {
-        if let Expected::Holds { unique, .. } = world.expected {
-            let states = match world.depth {
-                Depth::Default => thousands(unique),
+    text += "\n## Worlds\n\n`cargo test` exhausts these with quorate's own engine, unless a world is \
+        deep: it visits every state, or the maximal states of a \
+        [search by subsumption](../../../models/README.md#subsumption). `cargo test stateright` \
+        verifies the safety properties of the marked ones again.\n\n\
+        | world | bounds | properties | searched | stateright |\n|---|---|---:|---:|---|\n";
+    for check in &protocol.worlds {
+        if let Expected::Holds(size) = check.expected {
+            let size = match check.depth {
+                Depth::Default => searched(size),
                 Depth::Deep => DEEP.to_owned(),
             };
-            let mark = if is_verified(world) { "verifies" } else { "" };
+            let mark = if is_verified(check) { "verifies" } else { "" };
+            let world = check.world();
             let (name, summary) = (world.name(), world.summary());
-            let _ = writeln!(text, "| `{name}` | {summary} | {states} | {mark} |");
+            let properties = world.properties().len();
+            let _ = writeln!(
+                text,
+                "| `{name}` | {summary} | {properties} | {size} | {mark} |"
+            );
         }
     }
     text

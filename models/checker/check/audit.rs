@@ -1,9 +1,10 @@
 //! Audits the reductions that a world declares, and lists what its verdict rests on.
 
-use super::Check;
+use super::{Check, Expected, Size};
 use crate::engine::{Options, Stop, Workers, check_dropped, ignore_progress, search_with};
 use crate::error::{CheckError, Rule};
 use crate::guard::guarded;
+use crate::property::{Kind, Property};
 use crate::symmetry;
 use crate::world::AnyWorld;
 
@@ -48,19 +49,28 @@ impl Check {
             &Workers::default(),
             &mut ignore_progress,
         )?;
-        premises(&world, budget)
+        let subsumes = matches!(self.expected, Expected::Holds(Size::Subsumed(_)));
+        premises(&world, budget, subsumes)
     }
 }
 
 /// Audits the reductions of a world. Returns each thing that its verdict rests on, in words.
-pub(super) fn premises(world: &AnyWorld, budget: Budget) -> Result<Vec<String>, CheckError> {
+pub(super) fn premises(
+    world: &AnyWorld,
+    budget: Budget,
+    subsumes: bool,
+) -> Result<Vec<String>, CheckError> {
     let mut premises = guarded(|| audit_reductions(world, budget))??;
     let mut unchecked = |is_used: bool, what: &str| {
         premises.extend(is_used.then(|| format!("{what} (not audited)")));
     };
     unchecked(world.is_fused(), "fused steps");
-    unchecked(world.has_persistent_sets(), "persistent sets");
     unchecked(world.defers_timers(), "timers that fire only in recoveries");
+    let delivers = |it: &Property| matches!(it.kind, Kind::Recovers { .. }) && it.plan.delivers;
+    if subsumes && world.properties().iter().any(delivers) {
+        premises
+            .push("recoveries in which messages arrive are tried from all maximal states, not from all states".to_owned());
+    }
     if world.bounds_timers {
         premises.push("the bound of `timers_fire_if`".to_owned());
     }
@@ -83,11 +93,9 @@ fn audit_reductions(world: &AnyWorld, budget: Budget) -> Result<Vec<String>, Che
         let kinds = kinds.join(" and of ");
         audited.push(format!("symmetry of {kinds} (audited on samples)"));
     }
-    if let Some(obsolete) = &world.obsolete {
+    if world.drops_obsolete() {
         let broken = |evidence| Rule::Obsolete.broken(evidence);
-        let premise = if !obsolete.are_inert {
-            "redundant messages dropped (not audited)"
-        } else if check_dropped(world, budget.dropped).map_err(broken)? {
+        let premise = if check_dropped(world, budget.dropped).map_err(broken)? {
             "obsolete messages dropped (audited in every state)"
         } else {
             "obsolete messages dropped (audited on samples)"

@@ -1,8 +1,8 @@
 //! Has stateright's own search verify a check, and compares its result with the engine's.
 
-use super::{Check, Engine, Expected, Report, Settings};
+use super::{Check, Engine, Expected, Report, Settings, Size};
 use crate::action::Action;
-use crate::engine::{Verdict, Watch, ignore_progress};
+use crate::engine::{Subsumption, Verdict, Watch, ignore_progress};
 use crate::error::CheckError;
 use crate::guard::guarded;
 use crate::property::Kind;
@@ -21,21 +21,18 @@ pub enum Confirmation {
 /// The same world without the reductions that only the engine has. Obsolete messages are still
 /// dropped: that is part of the world's transitions, and so of its `stateright::Model`.
 fn unreduced(world: AnyWorld) -> AnyWorld {
-    let world = world.without_symmetry();
-    world.without_fusion().without_persistent_sets()
+    world.without_symmetry().without_fusion()
 }
 
 impl Check {
     /// An upper bound on the transitions that stateright takes in this world, which it searches
-    /// without symmetry. Nothing if no counts are pinned, or if they are those of fused steps.
+    /// without symmetry. Nothing unless the pinned counts are those of all states in single steps.
     pub fn transitions_for_stateright(&self) -> Option<usize> {
-        let Expected::Holds { generated, .. } = self.expected else {
+        let Expected::Holds(Size::States { generated, .. }) = self.expected else {
             return None;
         };
         let world = self.world();
-        let factors = world.symmetric.iter().flat_map(|kind| 1..=kind.len());
-        let is_bounded = !world.is_fused() && !world.has_persistent_sets();
-        is_bounded.then(|| factors.fold(generated, usize::saturating_mul))
+        (!world.is_fused()).then(|| generated.saturating_mul(world.permutations()))
     }
 
     /// Has stateright verify every `always` and `sometimes` property, on one thread. The report has
@@ -52,7 +49,7 @@ impl Check {
 
     /// Runs the check with stateright's breadth-first search, on the threads of `settings`.
     ///
-    /// The engine searches the same world first, without symmetry and fusion. That costs about a
+    /// The engine searches the same world first, without symmetry, fusion and subsumption. That costs about a
     /// tenth more, and gives what stateright lacks: the tests of the [rules](crate::error::Rule),
     /// `eventually` properties, and a trace that is a shortest one. The report has a mismatch unless
     /// both searches agree on the verdict and, for a world that holds, on the counts.
@@ -77,11 +74,12 @@ impl Check {
         watch: &mut Watch<'_>,
     ) -> Result<Report, CheckError> {
         world.validate()?;
-        let has_pinned_counts =
-            !world.is_symmetric() && !world.is_fused() && !world.has_persistent_sets();
+        let has_pinned_counts = !world.is_symmetric() && !world.is_fused();
         let world = unreduced(world);
+        let mut settings = settings.clone();
+        settings.options.subsumption = Subsumption::Never;
         let (mut report, ours) =
-            self.search(protocol, &world, has_pinned_counts, settings, watch)?;
+            self.search(protocol, &world, has_pinned_counts, &settings, watch)?;
         let is_eventually = |name| kind_of(&world, name) == Some(Kind::Eventually);
         let was_interrupted = matches!(ours, Verdict::Bounded { waiting: 1.., .. });
         if was_interrupted || report.refuted.is_some_and(is_eventually) {

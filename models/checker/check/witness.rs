@@ -33,7 +33,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    fn new(
+    pub(super) fn new(
         protocol: &str,
         world: &AnyWorld,
         property: &str,
@@ -52,7 +52,8 @@ impl Check {
     /// return without a crash. Of those runs, it is one that ends with the most `sometimes`
     /// properties true. Nothing if the first million states have no such run.
     ///
-    /// A [deep](Check::deep) world is not searched for a counterexample.
+    /// A counterexample that is too deep for a breadth-first search is not a shortest one, and says
+    /// so. A [deep](Check::deep) world is not searched for a counterexample.
     ///
     /// # Errors
     ///
@@ -102,7 +103,7 @@ fn good_run(protocol: &str, world: &AnyWorld) -> Option<Trace> {
     };
     let mut world = with_goals(world, name, vec![goal]);
     if name == AT_REST {
-        world = world.without_fusion().without_persistent_sets();
+        world = world.without_fusion();
     }
     let path = example(&world, name)?;
     Trace::new(protocol, &world, name, &path, Source::Search)

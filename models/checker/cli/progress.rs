@@ -5,7 +5,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 use super::thousands;
-use crate::check::Expected;
+use crate::check::{Expected, Size};
 use crate::engine::Progress;
 use crate::watchdog::resident_megabytes;
 
@@ -47,8 +47,11 @@ pub(super) struct Display<'a> {
 impl<'a> Display<'a> {
     pub(super) fn new(bar: &'a ProgressBar, world: String, expected: Expected) -> Self {
         let total = match expected {
-            Expected::Holds { unique, .. } => Some(unique),
-            Expected::Unpinned | Expected::Violates { .. } => None,
+            Expected::Holds(Size::States { unique, .. }) => Some(unique),
+            // A search by subsumption comes upon more states than it keeps.
+            Expected::Holds(Size::Subsumed(_)) | Expected::Unpinned | Expected::Violates { .. } => {
+                None
+            }
         };
         Self {
             bar,
@@ -61,7 +64,7 @@ impl<'a> Display<'a> {
 
     pub(super) fn update(&mut self, progress: &Progress) {
         let now = progress.elapsed;
-        // The time begins anew when stateright's search follows that of the engine.
+        // The time begins anew when one search of a world follows another.
         if self.last.replace(now).is_none_or(|last| now < last) {
             self.due = if self.bar.is_hidden() {
                 FIRST_LINE

@@ -3,6 +3,9 @@
 //! After each level, each worker writes `LEVEL-WORKER.keys`, the keys of its new states, and `LEVEL-WORKER.states`,
 //! the states themselves. When all are durable, `manifest` is replaced by a rename, and the states of the level
 //! before are removed. A search that is killed at any moment loses one level at most.
+//!
+//! A search by subsumption removes states from its antichains, so it cannot append to what it wrote before. It writes
+//! all waiting states, and the first worker writes all antichains instead of keys. Only the last such level is kept.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
@@ -15,10 +18,14 @@ use serde::{Deserialize, Serialize};
 use super::exchange::{Decoder, Encoder, Parcel};
 use super::frame;
 use super::interner::Interner;
+use super::level::{Chunk, Level};
 use super::numbers::Fingerprint;
 use super::outcome::Tally;
 use super::search::Search;
+use super::space::Space;
 use super::state_vectors::StateVectors;
+use super::subsumer::Subsumer;
+use super::symmetry::Symmetry;
 use super::table::BITS;
 use crate::value::fingerprint;
 use crate::world::AnyWorld;
@@ -28,7 +35,7 @@ type Key = [u8; BITS as usize / 8];
 #[derive(Serialize, Deserialize)]
 struct Manifest {
     identity: u64,
-    /// The number of workers of each level.
+    /// The number of workers of each level; zero for a level that is not kept.
     workers: Vec<usize>,
     tally: Tally,
 }
@@ -37,11 +44,18 @@ pub(super) struct Checkpoint {
     folder: PathBuf,
     /// A hash of the program and the world: properties are code, and may have changed in another build.
     identity: u64,
+    subsumes: bool,
     _lock: File,
 }
 
 impl Checkpoint {
-    pub(super) fn open(folder: &Path, world: &AnyWorld) -> Result<Self, String> {
+    pub(super) fn open(folder: &Path, world: &AnyWorld, subsumes: bool) -> Result<Self, String> {
+        // A world may be searched in both ways, one after the other.
+        let folder = &if subsumes {
+            folder.join("subsumption")
+        } else {
+            folder.to_owned()
+        };
         let open = || -> io::Result<Self> {
             fs::create_dir_all(folder)?;
             let lock = File::create(folder.join("lock"))?;
@@ -62,6 +76,7 @@ impl Checkpoint {
             Ok(Self {
                 folder: folder.into(),
                 identity,
+                subsumes,
                 _lock: lock,
             })
         };
@@ -107,22 +122,13 @@ impl Checkpoint {
             return Err(io::Error::other("it is of another world or another build"));
         }
         search.tally = manifest.tally;
+        search.tally.is_halted = false;
         if search.tally.waiting == 0 {
             return Ok(());
         }
         let mut visited = 0;
         for (level, worker) in files(&manifest.workers) {
-            read_all(&self.path(level, worker, "keys"), |keys: Vec<Key>| {
-                let number = |key: &Key| {
-                    key.iter()
-                        .rfold(0, |upper, byte| upper << 8 | Fingerprint::from(*byte))
-                };
-                visited += search
-                    .table
-                    .insert(&keys.iter().map(number).collect::<Vec<_>>())
-                    .len();
-                Ok(())
-            })?;
+            visited += load_visited(&self.path(level, worker, "keys"), search)?;
             if level == search.tally.depth {
                 let mut decoder = Decoder::default();
                 read_all(&self.path(level, worker, "states"), |parcel: Parcel| {
@@ -130,7 +136,8 @@ impl Checkpoint {
                 })?;
             }
         }
-        if (visited, search.next.states()) != (search.tally.unique, search.tally.waiting) {
+        let expected = (search.tally.subsumed).map_or(search.tally.unique, |it| it.maximal);
+        if (visited, search.next.states()) != (expected, search.tally.waiting) {
             return Err(io::Error::other("states are missing"));
         }
         Ok(())
@@ -146,17 +153,21 @@ impl Checkpoint {
             };
             let (mut keys, mut states) = (create("keys")?, create("states")?);
             let mut encoder = Encoder::new(&mut search.space);
-            for chunk in level.chunks() {
+            let backlog = search.backlog.levels().flat_map(Level::chunks);
+            for chunk in level.chunks().chain(backlog) {
                 let chunk = chunk.map_err(io::Error::other)?;
-                let mut vectors = StateVectors::default();
-                for vector in chunk.vectors() {
-                    vectors.push(vector, search.space.fingerprint(vector));
+                if !self.subsumes {
+                    frame::write(
+                        &mut keys,
+                        &keys_of(&chunk, &search.space, &mut search.symmetry),
+                    )?;
                 }
-                search.symmetry.identify(&search.space, &mut vectors);
-                let of_chunk = (vectors.fingerprints.iter())
-                    .filter_map(|key| key.to_le_bytes().first_chunk().copied());
-                frame::write(&mut keys, &of_chunk.collect::<Vec<Key>>())?;
                 frame::write(&mut states, &encoder.pack(&search.space, chunk))?;
+            }
+            if let Some(subsumer) = &search.subsumer
+                && worker == 0
+            {
+                (subsumer.antichains).save(|record| frame::write(&mut keys, record))?;
             }
             [keys, states]
                 .iter_mut()
@@ -173,7 +184,10 @@ impl Checkpoint {
                 .manifest()?
                 .map(|last| last.workers)
                 .unwrap_or_default();
-            workers.truncate(tally.depth);
+            if self.subsumes {
+                workers.clear();
+            }
+            workers.resize(tally.depth, 0);
             workers.push(count);
             let manifest = Manifest {
                 identity: self.identity,
@@ -201,7 +215,7 @@ impl Checkpoint {
                 let is =
                     |kind| level.is_some() && path.extension().is_some_and(|other| other == kind);
                 if tally.waiting == 0 && (is("keys") || is("states"))
-                    || is("states") && level < Some(tally.depth)
+                    || (is("states") || is("keys") && self.subsumes) && level < Some(tally.depth)
                 {
                     fs::remove_file(path)?;
                 }
@@ -213,6 +227,44 @@ impl Checkpoint {
     fn writing(&self, write: impl FnOnce() -> io::Result<()>) -> Result<(), String> {
         write().map_err(|error| format!("cannot write to {}: {error}; make room, and the same command resumes from the last level", self.folder.display()))
     }
+}
+
+/// The keys by which the set of visited states knows these states.
+fn keys_of(chunk: &Chunk, space: &Space<'_>, symmetry: &mut Symmetry) -> Vec<Key> {
+    let mut vectors = StateVectors::default();
+    for vector in chunk.vectors() {
+        vectors.push(vector, space.fingerprint(vector));
+    }
+    symmetry.identify(space, &mut vectors);
+    let keys = vectors.fingerprints.iter();
+    keys.filter_map(|key| key.to_le_bytes().first_chunk().copied())
+        .collect()
+}
+
+/// Reads a file of keys or of antichains into a search. Returns the number of states that it adds.
+fn load_visited(path: &Path, search: &Search<'_>) -> io::Result<usize> {
+    if let Some(Subsumer { antichains, .. }) = &search.subsumer {
+        let before = antichains.maximal();
+        let cores = search.tally.subsumed.unwrap_or_default().cores;
+        read_all(path, |record| {
+            antichains.load(record, cores);
+            Ok(())
+        })?;
+        return Ok(antichains.maximal() - before);
+    }
+    let number = |key: &Key| {
+        key.iter()
+            .rfold(0, |upper, byte| upper << 8 | Fingerprint::from(*byte))
+    };
+    let mut visited = 0;
+    read_all(path, |keys: Vec<Key>| {
+        visited += (search
+            .table
+            .insert(&keys.iter().map(number).collect::<Vec<_>>()))
+        .len();
+        Ok(())
+    })?;
+    Ok(visited)
 }
 
 /// The level and the worker of each file.

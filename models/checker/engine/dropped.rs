@@ -83,7 +83,6 @@ impl Reached {
 /// The message that fails, and a state in which it does.
 pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, String> {
     let (mut space, mut reached) = (Space::new(world), Reached::default());
-    space.rules.in_persistent_sets = false; // The audit needs the moves of all nodes.
     let (initial, fingerprint) = space.initial();
     let at_first = space.dropped_before(&initial);
     reached.add((&initial, fingerprint), &at_first);

@@ -26,6 +26,9 @@ pub(super) struct Evaluator<'w> {
     of_core: u64,
     of_state: u64,
     of_pairs: Vec<(usize, PairSets<'w>)>,
+    /// The properties whose conditions have read the messages of a state. `always_one_value`
+    /// is not among them: more messages have more pairs, so a maximal state shows every violation.
+    pub(super) read_messages: u64,
     /// Evaluated cores, each with the permutation that sorts it, or [`NONE`] if its nodes tie.
     cores: Cache<u32, 5>,
     /// Evaluated cores and lists of nodes, up to symmetry.
@@ -169,7 +172,9 @@ impl<'w> Evaluator<'w> {
                 found |= u64::from(
                     property.condition.holds(&parts) == (property.kind == Kind::Sometimes),
                 ) << place;
-                self.of_state |= u64::from(parts.were_messages_read()) << place & self.of_core;
+                let has_read = u64::from(parts.were_messages_read()) << place & self.of_core;
+                self.of_state |= has_read;
+                self.read_messages |= has_read;
             }
         }
         found
@@ -191,13 +196,16 @@ impl<'w> Evaluator<'w> {
         let mut failed = 0;
         for (recovery, (place, recoveries)) in self.recoveries.iter_mut().enumerate() {
             let plan = &self.properties[*place].plan;
-            if self.open >> *place & 1 == 0
-                || plan
-                    .when
-                    .as_ref()
-                    .is_some_and(|when| !when.holds(&space.view(vector)))
-            {
+            if self.open >> *place & 1 == 0 {
                 continue;
+            }
+            if let Some(when) = &plan.when {
+                let parts = space.view(vector);
+                let is_asked = when.holds(&parts);
+                self.read_messages |= u64::from(parts.were_messages_read()) << *place;
+                if !is_asked {
+                    continue;
+                }
             }
             let core = &vector[..=space.node_count];
             if is_new_core || plan.when.is_some() {

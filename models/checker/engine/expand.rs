@@ -6,7 +6,6 @@
 #![expect(clippy::needless_bitwise_bool, reason = "`&&` and `||` branch")]
 
 use std::hint::select_unpredictable;
-use std::ops::Range;
 
 use super::moves::{NOBODY, Source};
 use super::numbers::{NONE, StateVector, low, only_if, places};
@@ -59,17 +58,11 @@ impl Space<'_> {
         if !self.rules.byzantine.is_empty() {
             self.forge(vector, &mut sink.source);
         }
-        if self.rules.in_persistent_sets {
-            // The first isolated node that has a transition stands for all.
-            let before = sink.len;
-            for place in self.isolated(vector) {
-                self.make_moves::<DROPS>(vector, place..place + 1, sink);
-                if before < sink.len {
-                    return;
-                }
-            }
+        let before = sink.len;
+        self.make_moves::<DROPS>(vector, sink);
+        if sink.saturates && sink.saturate(self, before, vector) {
+            return;
         }
-        self.make_moves::<DROPS>(vector, 0..self.node_count, sink);
         let Adversary { cuts, cut, .. } = self.environments.get(vector[self.node_count]).adversary;
         if cuts > 0 || cut.is_some() {
             self.expand_cuts(vector, cut.is_some(), sink);
@@ -139,14 +132,10 @@ impl Space<'_> {
         }
     }
 
-    /// Makes the moves of the nodes at some places.
+    /// Makes the moves of all nodes.
     #[inline]
-    fn make_moves<const DROPS: bool>(
-        &mut self,
-        vector: &StateVector,
-        places: Range<usize>,
-        sink: &mut Successors,
-    ) {
+    fn make_moves<const DROPS: bool>(&mut self, vector: &StateVector, sink: &mut Successors) {
+        let places = 0..self.node_count;
         let (source, moves) = (&sink.source, &mut sink.moves);
         let offers = self.environments.get(vector[self.node_count]).offers;
         let mut next = moves.choose(&source.views, offers, places.clone(), 0);

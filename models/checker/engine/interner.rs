@@ -286,7 +286,6 @@ impl<'w> Interner<'w> {
             properties: self.world.properties.clone(),
             drops_obsolete: self.world.obsolete.is_some() && !self.world.is_recovering,
             steps: self.world.steps,
-            in_persistent_sets: self.world.may_send.is_some(),
             has_boundary: self.world.boundary.is_some(),
         }
     }
@@ -530,16 +529,6 @@ impl<'w> Interner<'w> {
         })
     }
 
-    /// The nodes to which a node may yet send something new.
-    pub(super) fn may_send(&self, node: u32) -> NodeSet {
-        let all = NodeSet::first(self.world.len());
-        let Some(may_send) = &self.world.may_send else {
-            return all;
-        };
-        let content = self.node_content(node);
-        all.iter().filter(|to| may_send(content, *to)).collect()
-    }
-
     // Clients and timers, for recoveries.
 
     pub(super) fn wait(&self, clients: &mut [Client], client: usize, place: usize) {
@@ -774,7 +763,6 @@ pub(super) struct Effects {
 }
 
 /// The fixed facts of a world.
-#[expect(clippy::struct_excessive_bools, reason = "each is a rule of its own")]
 #[derive(Debug)]
 pub(super) struct Rules {
     /// The number of nodes. In a state vector the environment follows them, then the messages.
@@ -794,8 +782,6 @@ pub(super) struct Rules {
     /// True if obsolete messages are dropped.
     pub(super) drops_obsolete: bool,
     pub(super) steps: Steps,
-    /// True if isolated nodes are expanded alone.
-    pub(super) in_persistent_sets: bool,
     pub(super) has_boundary: bool,
 }
 

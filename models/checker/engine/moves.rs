@@ -6,8 +6,7 @@
 
 use std::ops::Range;
 
-use quorate_machine::{NodeId, NodeSet};
-use smallvec::SmallVec;
+use quorate_machine::NodeId;
 
 use super::interner::NodeStatus;
 use super::memo::scale;
@@ -316,36 +315,6 @@ impl Space<'_> {
             environment = self.after_action(environment, made.action);
         }
         self.after_observation(environment, made.observation)
-    }
-
-    /// The isolated nodes: those to which nothing new can come (see [`crate::persistent_sets`]).
-    pub(super) fn isolated(&mut self, vector: &StateVector) -> SmallVec<[usize; 8]> {
-        let (nodes, environment, _) = self.parts(vector);
-        let Adversary { crashes, cuts, cut } = self.environments.get(environment).adversary;
-        let may_crash = crashes > 0 && !self.rules.can_crash.is_empty();
-        if may_crash || cuts > 0 || cut.is_some() || !self.rules.byzantine.is_empty() {
-            return SmallVec::new();
-        }
-        let mut reachable = NodeSet::EMPTY;
-        for (place, node) in nodes.iter().enumerate() {
-            let mut reached = self.may_send(*node);
-            reached.remove(NodeId(place as u64));
-            reachable = reachable.union(reached);
-        }
-        for (client, at) in self
-            .clients(self.clients_of(environment))
-            .iter()
-            .enumerate()
-        {
-            let made = at.next + u32::from(at.waiting.is_some());
-            if made < self.rules.scripts[client] {
-                reachable = reachable.union(self.rules.contacts[client]);
-            }
-        }
-        let places = 0..self.node_count;
-        places
-            .filter(|place| !reachable.contains(NodeId(*place as u64)))
-            .collect()
     }
 
     /// The list of the steps that need no message and no call: timers that fire, and restarts.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::coverage::{self, TransitionCount};
+use super::numbers::bits;
 use super::space::Sizes;
 use super::table::BITS;
 use crate::action::Action;
@@ -24,14 +25,98 @@ pub enum Stop {
     AtUnexpectedViolation,
 }
 
+/// The choice of a [search by subsumption](crate::subsumption). No world with an [`Obstacle`] gets one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Subsumption {
+    /// Visit every state.
+    #[default]
+    Never,
+    /// Visit every state if there are at most [`SMALL`], and otherwise subsume.
+    IfLarge,
+    /// Subsume, however small the world is.
+    Always,
+    /// Subsume wrongly, for tests of the [oracle](crate::subsumption::compare).
+    WithBug(SubsumptionBug),
+}
+
+/// [`Subsumption::IfLarge`] visits every state of a world that has at most this many.
+pub const SMALL: usize = 100_000;
+
+/// The most permutations of symmetric nodes with which states are subsumed: those of six nodes.
+pub(super) const PERMUTATIONS_MAX: usize = 720;
+
+/// A seeded bug in the search by subsumption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SubsumptionBug {
+    /// The first state of a core subsumes all later ones, whatever their messages.
+    IgnoresMessages,
+    /// The environment is no part of the core.
+    IgnoresEnvironment,
+    /// The messages to Byzantine nodes are no part of the core.
+    TrustsForgers,
+    /// A property that reads the messages is no obstacle.
+    TrustsProperties,
+    /// Of the permutations that lead to a canonical core, only one is applied to the messages.
+    TriesOnePermutation,
+}
+
+/// The reason why a world cannot be searched by subsumption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The search is [exact](Options::exact).
+    Exact,
+    /// Several processes search together.
+    Processes,
+    /// The world has fused steps.
+    Fused,
+    /// The world has more than 720 permutations of its symmetric nodes.
+    Permutations,
+    /// The world has this `eventually` property.
+    Eventually(&'static str),
+    /// This property, or the condition of this recovery, has read the messages of a state.
+    Property(&'static str),
+    /// The boundary has read the messages of a state.
+    Boundary,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Exact => f.write_str("an exact search keeps every state"),
+            Self::Processes => f.write_str("several processes share no sets of messages"),
+            Self::Fused => f.write_str("more messages may mean fewer fused steps"),
+            Self::Permutations => write!(
+                f,
+                "the symmetric nodes have more than {PERMUTATIONS_MAX} permutations"
+            ),
+            Self::Eventually(property) => write!(f, "{property:?} needs the graph of all states"),
+            Self::Property(property) => write!(f, "{property:?} reads the messages"),
+            Self::Boundary => f.write_str("the boundary reads the messages"),
+        }
+    }
+}
+
+/// The size of a world that was searched by subsumption. Both numbers are up to symmetry. If the
+/// search was complete, they depend neither on its order nor on the number of workers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
+pub struct Subsumed {
+    /// The distinct cores: the nodes and the environment of a state, and the messages to Byzantine nodes.
+    pub cores: usize,
+    /// The maximal states: those whose messages are no subset of another state's with the same core.
+    pub maximal: usize,
+}
+
 /// Options of a search.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
     /// The condition under which it stops early.
     pub stop: Stop,
+    /// The choice of a search by subsumption. By default every state is visited.
+    pub subsumption: Subsumption,
     /// Keep whole state vectors instead of fingerprints, so that no two states are confused.
     pub exact: bool,
-    /// Stop at about this number of states. If some were not expanded, the world is BOUNDED.
+    /// Stop after coming upon about this number of states, maximal or not. If some were not expanded, the world is BOUNDED.
     pub states_max: Option<usize>,
     /// Bytes of memory for states that wait to be expanded; 256 MB by default. The others wait in temporary files.
     /// The set of visited states stays in memory.
@@ -63,13 +148,21 @@ pub struct Progress {
 pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + Send + 'a;
 
 /// The result of a search.
+///
+/// After a search by subsumption, the counts in `subsumed` and which properties were decided are
+/// facts about the world. The other numbers measure the work, and vary with its order. So does
+/// whether a recovery is seen to fail that fails only from states that are not maximal.
 #[derive(Debug)]
 pub struct Outcome {
-    /// Distinct states.
+    /// The size of the world, if it was searched by subsumption.
+    pub subsumed: Option<Subsumed>,
+    /// The reason why the world cannot be searched by subsumption, if one is known.
+    pub obstacle: Option<Obstacle>,
+    /// The distinct states that the search came upon.
     pub unique: usize,
     /// Transitions within the boundary, plus one for the initial state.
     pub generated: usize,
-    /// Levels: states on the longest of the shortest paths.
+    /// Levels: states on the longest of the shortest paths. With subsumption, the number of rounds.
     pub depth: usize,
     /// Transitions that lead outside the boundary and were not followed.
     pub cut_off: usize,
@@ -88,8 +181,10 @@ pub struct Outcome {
     pub findings: Vec<Finding>,
     /// The verdict.
     pub verdict: Verdict,
-    /// A shortest path to a violation, if there is one.
+    /// A path to a violation, if there is one and the search for the path was not stopped.
     pub trace: Option<Vec<Action>>,
+    /// False if the world is too large to find a shortest trace, so that `trace` is a longer one.
+    pub is_trace_shortest: bool,
 }
 
 /// The finding about one property.
@@ -100,7 +195,7 @@ pub struct Finding {
     /// Kind of the property.
     pub kind: Kind,
     /// Length of a shortest path to a counterexample, or to an example of a `sometimes`, if there is one. A
-    /// step of a reduced world may stand for several.
+    /// fused step may stand for several. With subsumption this is the round that decided the property.
     pub steps: Option<usize>,
 }
 
@@ -173,6 +268,15 @@ pub(super) struct Tally {
     pub(super) coverage: Vec<TransitionCount>,
     /// The level at which each property was decided.
     pub(super) decided: Vec<Option<usize>>,
+    /// The properties that have read the messages of a state, a bit for the index of each.
+    pub(super) read_messages: u64,
+    pub(super) boundary_read_messages: bool,
+    /// The counts of the shared antichains, in a search by subsumption.
+    pub(super) subsumed: Option<Subsumed>,
+    /// The least rank of a waiting state, in a search by subsumption.
+    pub(super) least_rank: Option<u32>,
+    /// True if it is time to write a checkpoint, in a search by subsumption.
+    pub(super) wants_checkpoint: bool,
 }
 
 impl Tally {
@@ -190,6 +294,11 @@ impl Tally {
         self.cut_off += other.cut_off;
         self.waiting += other.waiting;
         self.is_halted |= other.is_halted;
+        self.read_messages |= other.read_messages;
+        self.boundary_read_messages |= other.boundary_read_messages;
+        self.subsumed = self.subsumed.or(other.subsumed);
+        self.least_rank = self.least_rank.into_iter().chain(other.least_rank).min();
+        self.wants_checkpoint |= other.wants_checkpoint;
         self.sizes = self.sizes.max(other.sizes);
         self.coverage = coverage::join(self.coverage, other.coverage);
         for (one, other) in self.decided.iter_mut().zip(other.decided) {
@@ -204,6 +313,21 @@ impl Tally {
         violable
             .filter_map(|at| Some((self.decided[at]?, at)))
             .min()
+    }
+
+    /// The reason against subsumption that has shown in the states so far, if there is one.
+    pub(super) fn obstacle(&self, properties: &[Property]) -> Option<Obstacle> {
+        if self.boundary_read_messages {
+            return Some(Obstacle::Boundary);
+        }
+        // An example of a `sometimes` is a real state, whichever states were skipped. Only the
+        // lack of an example, after a whole search, proves nothing.
+        let is_obstacle = |at: &usize| {
+            properties[*at].kind != Kind::Sometimes
+                || self.waiting == 0 && self.decided[*at].is_none()
+        };
+        let first = bits(self.read_messages).find(is_obstacle)?;
+        Some(Obstacle::Property(properties[first].name))
     }
 
     /// The outcome, without a trace.
@@ -227,6 +351,8 @@ impl Tally {
         let [violated, vacuous] = [violated, vacuous].map(|it| it.map(|finding| finding.property));
         let verdict = Verdict::new(violated, vacuous, self.cut_off, self.waiting);
         Outcome {
+            subsumed: self.subsumed,
+            obstacle: self.obstacle(properties),
             unique: self.unique,
             generated: self.generated - self.cut_off,
             depth: self.depth,
@@ -239,6 +365,7 @@ impl Tally {
             findings,
             verdict,
             trace: None,
+            is_trace_shortest: true,
         }
     }
 }

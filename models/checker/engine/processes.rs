@@ -22,7 +22,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for a connected process to identify itself.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Version of the protocol between processes.
-const FORMAT: u64 = 2;
+const FORMAT: u64 = 3;
 
 impl Processes {
     /// Process number `process` of those that listen at the addresses in `list`: one `host:port` a line.

@@ -2,12 +2,17 @@
 //!
 //! Of the states that decide a property, and of the predecessors of each state, the one with the least canonical
 //! fingerprint is taken. So a trace depends on the world alone, not on the order in which states were visited.
+//!
+//! A world may be too large for a breadth-first search to reach its violation. [`Search::long_trace`] then goes back
+//! through the states that a search by subsumption has expanded.
+
+use std::time::Instant;
 
 use super::interner::not_replayable;
 use super::level::Level;
 use super::numbers::{Fingerprint, StateVector, low};
+use super::outcome::{Progress, Watch};
 use super::search::Search;
-
 use super::successors::Successors;
 
 impl Search<'_> {
@@ -20,7 +25,7 @@ impl Search<'_> {
     ) -> Result<Option<Vec<usize>>, String> {
         let is_whole = self.tally.waiting == self.level.states();
         if !(self.expanded.is_some() && is_whole && steps == Some(self.tally.depth)) {
-            self.restart();
+            self.restart()?;
         }
         let mut state = loop {
             if steps.is_none_or(|steps| steps == self.tally.depth) {
@@ -70,6 +75,113 @@ impl Search<'_> {
             path.push(leads_on.unwrap_or_else(|| not_replayable(self.space.interner.world)));
         }
         Ok(Some(path))
+    }
+
+    /// Searches by subsumption from the start, and returns a path to the first state that violates
+    /// the property at an index. The path is not a shortest one. This search must be new.
+    /// Nothing if no expanded state violates the property, or if `watch` halts the search.
+    pub(super) fn long_trace(
+        &mut self,
+        property: usize,
+        watch: &mut Watch<'_>,
+    ) -> Result<Option<Vec<usize>>, String> {
+        let started = Instant::now();
+        self.expanded = Some(Vec::new());
+        self.evaluator.ask(1 << property);
+        self.begin();
+        self.visit();
+        self.end_level_alone()?;
+        while self.tally.decided[property].is_none() {
+            let progress = Progress {
+                unique: self.tally.unique,
+                resumed: 0,
+                depth: self.tally.depth + 1,
+                elapsed: started.elapsed(),
+            };
+            self.tally.is_halted = watch(&progress).is_break();
+            if self.tally.is_halted || self.tally.waiting == 0 {
+                return Ok(None);
+            }
+            self.advance()?;
+        }
+        // Each state was expanded after the one that it came from, so one pass backwards finds all.
+        let mut states: Vec<Vec<u32>> = Vec::new();
+        let mut successors = Successors::default();
+        successors.saturates = true;
+        for mut level in self.expanded.take().unwrap_or_default().into_iter().rev() {
+            level.seal();
+            let chunks = level.chunks().len();
+            for at in (0..chunks).rev() {
+                let chunk = level.take(at)?.unwrap_or_default();
+                for vector in chunk.vectors().collect::<Vec<_>>().into_iter().rev() {
+                    let is_on_path = match states.last() {
+                        None => self.decides(property, vector),
+                        Some(later) => self.leads_to(vector, later, &mut successors),
+                    };
+                    states.extend(is_on_path.then(|| vector.to_vec()));
+                }
+            }
+        }
+        let mut path = Vec::new();
+        let mut current = self.space.initial().0;
+        for wanted in states.iter().rev() {
+            while self.space.fingerprint(&current) != self.space.fingerprint(wanted) {
+                let (action, next) = self.step_towards(&path, &current, wanted);
+                path.push(action);
+                current = next;
+            }
+        }
+        Ok(Some(path))
+    }
+
+    /// True if a state decides the property at an index.
+    fn decides(&mut self, property: usize, vector: &StateVector) -> bool {
+        self.evaluator.ask(1 << property);
+        (self.evaluator).decide(&self.space, &mut self.symmetry, &[vector]) != 0
+    }
+
+    /// True if one step leads from a state to a `later` one, or all steps that only send do.
+    fn leads_to(
+        &mut self,
+        vector: &StateVector,
+        later: &StateVector,
+        sink: &mut Successors,
+    ) -> bool {
+        let nodes = vector.iter().zip(later).take(self.space.node_count);
+        if nodes.filter(|(before, after)| before != after).count() > 1 {
+            return false;
+        }
+        let wanted = self.space.fingerprint(later);
+        let stepped = self.space.successors(vector, sink);
+        [&stepped, &sink.grown]
+            .into_iter()
+            .any(|next| (0..next.len()).any(|at| self.space.fingerprint(next.get(at).0) == wanted))
+    }
+
+    /// The index of an action after `path` that leads to the `wanted` state, or that sends only
+    /// some of its messages, and the state after that action. `path` ends in the `current` state.
+    fn step_towards(
+        &mut self,
+        path: &[usize],
+        current: &StateVector,
+        wanted: &StateVector,
+    ) -> (usize, Vec<u32>) {
+        let offers = self.space.offers(path).into_iter().enumerate();
+        let (core, messages) = wanted.split_at(self.space.node_count + 1);
+        let missing = |next: &StateVector| {
+            let (own_core, own) = next.split_at(core.len());
+            let is_subsumed = own_core == core && own.iter().all(|it| messages.contains(it));
+            is_subsumed.then(|| messages.len() - own.len())
+        };
+        let before = missing(current).unwrap_or(usize::MAX);
+        let nearest = offers
+            .filter_map(|(at, (_, next))| Some((at, next?.0)))
+            .filter_map(|(at, next)| Some((missing(&next)?, at, next)))
+            .min();
+        match nearest {
+            Some((missing, at, next)) if missing < before => (at, next),
+            Some(_) | None => not_replayable(self.space.interner.world),
+        }
     }
 
     /// The canonical fingerprint of a state.

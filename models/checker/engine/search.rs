@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use hashbrown::HashTable;
 
+use super::antichains::Standing;
+use super::backlog::Backlog;
 use super::evaluator::Evaluator;
 use super::level::{Chunk, Level};
 use super::memo::Cache;
-use super::numbers::{bits, low, short};
-use super::outcome::{Options, Tally};
+use super::numbers::{StateVector, bits, low, short};
+use super::outcome::{Options, Subsumption, SubsumptionBug, Tally};
 use super::space::Space;
 use super::state_vectors::StateVectors;
+use super::subsumer::Subsumer;
 use super::successors::Successors;
 use super::symmetry::Symmetry;
 use super::table::Table;
@@ -37,6 +40,13 @@ pub(super) struct Search<'w> {
     /// Bytes of a level in memory.
     room: usize,
     pub(super) tally: Tally,
+    /// Compares states with the maximal ones, if this is a search by subsumption. Its levels are
+    /// then rounds: new states wait in `backlog` instead of `next`, and `table` only saves the work
+    /// of comparing a state twice.
+    pub(super) subsumer: Option<Subsumer>,
+    pub(super) backlog: Backlog,
+    /// The rank of the states of this round.
+    rank: u32,
 }
 
 /// No successors yet. States that are cut off are counted each time.
@@ -49,7 +59,8 @@ fn successors(is_exact: bool, space: &Space<'_>) -> Successors {
 }
 
 impl<'w> Search<'w> {
-    /// A search without states, by one of so many threads.
+    /// A search without states, by one of so many threads. The caller has ruled out the obstacles
+    /// to subsumption that are known beforehand, if `options` asks for subsumption.
     pub(super) fn new(world: &'w AnyWorld, options: Options, threads: usize) -> Self {
         let mut space = Space::new(world);
         if !world.expects_violation {
@@ -59,13 +70,23 @@ impl<'w> Search<'w> {
         let mut symmetry = Symmetry::new(world.len(), &world.symmetric);
         space.orbits = symmetry.orbits();
         let room = options.memory.unwrap_or(256_000_000) / threads / 2;
+        let subsumer = match options.subsumption {
+            Subsumption::Never => None,
+            Subsumption::IfLarge | Subsumption::Always => Some(Subsumer::new(None)),
+            Subsumption::WithBug(bug) => Some(Subsumer::new(Some(bug))),
+        };
+        let mut successors = successors(options.exact, &space);
+        successors.saturates = subsumer.is_some();
         Self {
+            subsumer,
+            backlog: Backlog::new(room),
+            rank: 0,
             symmetry,
             evaluator: Evaluator::new(world, options.exact),
             table: Arc::default(),
             exact: options.exact.then(Default::default),
             within: Cache::default(),
-            successors: successors(options.exact, &space),
+            successors,
             batch: StateVectors::default(),
             level: Level::new(room),
             next: Level::new(room),
@@ -89,10 +110,11 @@ impl<'w> Search<'w> {
     /// building the states, it builds only the new ones and keeps them at once, so the batch stays empty.
     pub(super) fn expand(&mut self, chunk: &Chunk, owns: bool) {
         let sources: Vec<_> = chunk.vectors().collect();
-        self.tally.generated += self.space.expand(&sources, &mut self.successors);
-        if let Some([.., last]) = self.expanded.as_deref_mut() {
-            sources.iter().for_each(|vector| last.push(vector));
+        if self.subsumer.is_some() {
+            return self.expand_maximal(sources);
         }
+        self.tally.generated += self.space.expand(&sources, &mut self.successors);
+        self.record(&sources);
         let has_keys = self.space.orbits.is_some() || self.symmetry.is_trivial();
         let keeps = owns && has_keys && self.exact.is_none() && !self.space.rules.has_boundary;
         let (successors, batch) = (&self.successors, &mut self.batch);
@@ -113,19 +135,73 @@ impl<'w> Search<'w> {
         self.cut_off();
     }
 
+    /// Notes states that are being expanded, if they are kept for a trace.
+    fn record(&mut self, sources: &[&StateVector]) {
+        if let Some([.., last]) = self.expanded.as_deref_mut() {
+            sources.iter().for_each(|vector| last.push(vector));
+        }
+    }
+
+    /// Expands those of the states that are still maximal and still of this round's rank.
+    fn expand_maximal(&mut self, mut sources: Vec<&StateVector>) {
+        for later in sources.extract_if(.., |vector| self.rank < self.space.rank(vector)) {
+            self.backlog.push(self.space.rank(later), later);
+        }
+        if let Some(subsumer) = &mut self.subsumer {
+            subsumer.retain_maximal(&self.space, &mut self.symmetry, &mut sources);
+        }
+        let mut grown = self.saturate_or_expand(&sources);
+        while grown.len() > 0 {
+            let sources = self.add_maximal((0..grown.len()).map(|at| grown.get(at).0).collect());
+            grown = self.saturate_or_expand(&sources);
+        }
+    }
+
+    /// Returns the results of the steps that only send, for the states that have such steps. The
+    /// other states are saturated: their properties are evaluated, and their successors are kept.
+    fn saturate_or_expand(&mut self, sources: &[&StateVector]) -> StateVectors {
+        self.tally.generated += self.space.expand(sources, &mut self.successors);
+        self.record(sources);
+        let grew = &self.successors.grew;
+        let saturated = (0..)
+            .zip(sources)
+            .filter(|(at, _)| grew.binary_search(at).is_err());
+        self.evaluate(&saturated.map(|(_, vector)| *vector).collect::<Vec<_>>());
+        let (successors, batch) = (&self.successors, &mut self.batch);
+        for at in self.table.insert(&successors.keys) {
+            batch.push(&[], successors.keys[at]);
+            successors.build(at, self.space.node_count, sources, &mut batch.numbers);
+        }
+        self.cut_off();
+        self.keep_batch(&(0..self.batch.len()).collect::<Vec<_>>());
+        std::mem::take(&mut self.successors.grown)
+    }
+
+    /// Adds to the antichains the states that no known one subsumes, and returns those.
+    fn add_maximal<'v>(&mut self, mut vectors: Vec<&'v StateVector>) -> Vec<&'v StateVector> {
+        if let Some(subsumer) = &mut self.subsumer {
+            let standings = subsumer.offer(&self.space, &mut self.symmetry, &vectors);
+            let mut standings = standings.into_iter();
+            vectors.retain(|_| matches!(standings.next(), Some(Standing::Added { .. })));
+        }
+        vectors
+    }
+
     /// Takes the states outside the boundary out of the batch.
     fn cut_off(&mut self) {
-        let vectors = &mut self.batch;
-        if self.space.rules.has_boundary {
-            let outside = vectors.extract(|vector, key| {
-                let known = self.within.get(low(key)).filter(|_| self.exact.is_none());
-                !known.unwrap_or_else(|| {
-                    self.within
-                        .insert(low(key), self.space.is_within_boundary(vector))
-                })
-            });
-            self.tally.cut_off += outside.len();
-        }
+        let Some(boundary) = &self.space.interner.world.boundary else {
+            return;
+        };
+        let outside = self.batch.extract(|vector, key| {
+            let known = self.within.get(low(key)).filter(|_| self.exact.is_none());
+            !known.unwrap_or_else(|| {
+                let parts = self.space.view(vector);
+                let is_within = boundary.holds(&parts);
+                self.tally.boundary_read_messages |= parts.were_messages_read();
+                self.within.insert(low(key), is_within)
+            })
+        });
+        self.tally.cut_off += outside.len();
     }
 
     /// Looks the batch up, keeps its new states, and empties it.
@@ -160,20 +236,59 @@ impl<'w> Search<'w> {
         self.batch = vectors;
     }
 
-    /// Evaluates the properties in the states at these indices, and adds them to the next level.
+    /// Lets the new states at these indices wait for their expansion.
     pub(super) fn keep(&mut self, vectors: &StateVectors, new: &[usize]) {
         self.tally.unique += new.len();
         let new: Vec<_> = new.iter().map(|at| vectors.get(*at).0).collect();
-        for property in bits(self.evaluator.decide(&self.space, &mut self.symmetry, &new)) {
-            self.tally.decided[property].get_or_insert(self.tally.depth);
+        if self.subsumer.is_some() {
+            // Many of these will be subsumed while they wait, so they are evaluated later.
+            for vector in self.add_maximal(new) {
+                self.backlog.push(self.space.rank(vector), vector);
+            }
+        } else {
+            self.evaluate(&new);
+            new.iter().for_each(|vector| self.next.push(vector));
         }
-        new.iter().for_each(|vector| self.next.push(vector));
     }
 
-    /// Makes the next level the current one.
-    pub(super) fn next_level(&mut self) {
-        self.tally.waiting = self.level.states() + self.next.states();
+    fn evaluate(&mut self, vectors: &[&StateVector]) {
+        for property in bits(
+            self.evaluator
+                .decide(&self.space, &mut self.symmetry, vectors),
+        ) {
+            self.tally.decided[property].get_or_insert(self.tally.depth);
+        }
+        let bug = self.subsumer.as_ref().and_then(|subsumer| subsumer.bug);
+        if bug != Some(SubsumptionBug::TrustsProperties) {
+            self.tally.read_messages |= self.evaluator.read_messages;
+        }
+    }
+
+    /// Counts the waiting states. With subsumption, all of them are in the backlog afterwards:
+    /// also those of a round that was halted, and those that came from a checkpoint.
+    pub(super) fn count_waiting(&mut self) -> Result<(), String> {
+        if self.subsumer.is_some() {
+            for level in [&mut self.level, &mut self.next] {
+                level.seal();
+                while let Some(chunk) = level.take(0)? {
+                    for vector in chunk.vectors() {
+                        self.backlog.push(self.space.rank(vector), vector);
+                    }
+                }
+            }
+        }
+        self.tally.waiting = self.level.states() + self.next.states() + self.backlog.states();
+        self.tally.least_rank = self.backlog.least_rank();
+        Ok(())
+    }
+
+    /// Makes the next level the current one. With subsumption, that is the states of this `rank`.
+    pub(super) fn next_level(&mut self, rank: Option<u32>) {
         self.level = std::mem::replace(&mut self.next, Level::new(self.room));
+        if let Some(rank) = rank {
+            self.rank = rank;
+            self.level = (self.backlog.take(rank)).unwrap_or_else(|| Level::new(self.room));
+        }
         self.level.seal();
         if let Some(expanded) = &mut self.expanded {
             expanded.push(Level::new(self.room / 16));
@@ -187,12 +302,18 @@ impl<'w> Search<'w> {
             self.expand(&chunk, true);
             self.visit();
         }
-        self.next_level();
+        self.end_level_alone()
+    }
+
+    /// Ends a level, without other workers.
+    pub(super) fn end_level_alone(&mut self) -> Result<(), String> {
+        self.count_waiting()?;
+        self.next_level(self.tally.least_rank);
         Ok(())
     }
 
     /// Starts again from the initial state in single steps, for a trace: no property is evaluated.
-    pub(super) fn restart(&mut self) {
+    pub(super) fn restart(&mut self) -> Result<(), String> {
         self.space.take_single_steps();
         self.evaluator.ask(0);
         (self.table, self.exact, self.expanded) = (Arc::default(), None, Some(Vec::new()));
@@ -200,13 +321,14 @@ impl<'w> Search<'w> {
         self.tally.depth = 0;
         self.begin();
         self.visit();
-        self.next_level();
+        self.end_level_alone()
     }
 
     /// Bytes of the set of visited states.
     pub(super) fn bytes(&self) -> usize {
-        (self.exact.as_ref()).map_or(self.table.bytes(), |(vectors, numbers)| {
+        let visited = (self.exact.as_ref()).map_or(self.table.bytes(), |(vectors, numbers)| {
             vectors.bytes() + numbers.capacity() * 5
-        })
+        });
+        visited + (self.subsumer.as_ref()).map_or(0, |subsumer| subsumer.antichains.bytes())
     }
 }

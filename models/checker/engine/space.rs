@@ -13,7 +13,7 @@
 
 use std::cmp::Ordering;
 
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::NodeId;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
@@ -67,8 +67,6 @@ pub(super) struct NodeEntry {
     pub(super) status: NodeStatus,
     /// The list of its steps that need no message and no call, or [`NONE`].
     pub(super) own_steps: u32,
-    /// The nodes to which it may yet send something new.
-    may_send: Option<NodeSet>,
 }
 
 /// The facts about a message that expansions read.
@@ -219,6 +217,8 @@ pub(super) struct Space<'w> {
     pub(super) orbits: Option<Orbits>,
     /// Advances with each state that is expanded.
     pub(super) clock: u64,
+    /// The [rank](super::backlog) of each node.
+    ranks: Vec<u32>,
 }
 
 /// The messages that a Byzantine node can forge after it received some.
@@ -243,15 +243,23 @@ pub struct Sizes {
     pub environments: usize,
     /// Steps of nodes.
     pub steps: usize,
+    /// The sets of messages that all workers of a search by subsumption have stored.
+    pub message_sets: usize,
 }
 
 impl Sizes {
+    /// The number of things that are told apart by 64-bit hashes.
+    pub fn hashed(self) -> usize {
+        self.nodes + self.messages + self.environments + self.message_sets
+    }
+
     pub(super) fn max(self, other: Self) -> Self {
         Self {
             nodes: self.nodes.max(other.nodes),
             messages: self.messages.max(other.messages),
             environments: self.environments.max(other.environments),
             steps: self.steps.max(other.steps),
+            message_sets: self.message_sets.max(other.message_sets),
         }
     }
 }
@@ -294,6 +302,7 @@ impl<'w> Space<'w> {
             fusion: Fusion::default(),
             orbits: None,
             clock: 0,
+            ranks: Vec::new(),
         }
     }
 
@@ -303,6 +312,7 @@ impl<'w> Space<'w> {
             messages: self.envelopes.len(),
             environments: self.environments.len(),
             steps: self.stepped.len(),
+            message_sets: 0,
         }
     }
 
@@ -317,9 +327,9 @@ impl<'w> Space<'w> {
             let entry = NodeEntry {
                 status: self.interner.status(node),
                 own_steps: NONE,
-                may_send: None,
             };
             (self.nodes).push(self.interner.fingerprint(NODE, node), entry, origin);
+            self.ranks.push(0);
         }
         for envelope in short(self.envelopes.len())..short(self.interner.count(ENVELOPE)) {
             let [from, to] = self.interner.ends(envelope).map(|end| end.to_le_bytes()[0]);
@@ -361,15 +371,14 @@ impl<'w> Space<'w> {
         }
     }
 
-    /// True if no steps are fused and no orders are left out.
+    /// True if no steps are fused.
     pub(super) fn takes_single_steps(&self) -> bool {
-        self.rules.steps == Steps::Single && !self.rules.in_persistent_sets
+        self.rules.steps == Steps::Single
     }
 
-    /// Turns off fused steps and persistent sets.
+    /// Turns off fused steps.
     pub(super) fn take_single_steps(&mut self) {
         self.rules.steps = Steps::Single;
-        self.rules.in_persistent_sets = false;
     }
 
     /// The initial state and its fingerprint.
@@ -419,6 +428,15 @@ impl<'w> Space<'w> {
     pub(super) fn parts<'r>(&self, vector: &'r StateVector) -> (&'r [u32], u32, &'r [u32]) {
         let (nodes, rest) = vector.split_at(self.node_count);
         (nodes, rest[0], &rest[1..])
+    }
+
+    /// The [rank](super::backlog) of a state, as far as it is known: it may still rise.
+    #[inline]
+    pub(super) fn rank(&self, vector: &StateVector) -> u32 {
+        let nodes = vector[..self.node_count].iter();
+        nodes.fold(0, |sum, node| {
+            sum.saturating_add(self.ranks[*node as usize])
+        })
     }
 
     /// The timers that a node has set, in the order of their content.
@@ -485,6 +503,12 @@ impl<'w> Space<'w> {
 
     pub(super) fn receiver(&self, envelope: u32) -> usize {
         self.ends(envelope).1
+    }
+
+    /// True if the receiver of a message is a Byzantine node.
+    #[inline]
+    pub(super) fn is_to_byzantine(&self, envelope: u32) -> bool {
+        (self.rules.byzantine).contains(NodeId(self.receiver(envelope) as u64))
     }
 
     /// True if the world assumes that this environment is unreachable.
@@ -568,6 +592,11 @@ impl<'w> Space<'w> {
             mut timers,
             observation,
         } = effects;
+        if after != before {
+            // Each step is added once, so ranks stay finite even where a node goes in circles.
+            let rank = self.ranks[before as usize] + 1;
+            self.ranks[after as usize] = rank.max(self.ranks[after as usize]);
+        }
         timers.sort_unstable();
         timers.dedup();
         let mut unique = sent.clone();
@@ -775,17 +804,7 @@ impl<'w> Space<'w> {
         next
     }
 
-    // Persistent sets, obsolete messages and forged ones.
-
-    /// The nodes to which a node may yet send something new.
-    pub(super) fn may_send(&mut self, node: u32) -> NodeSet {
-        if let Some(known) = self.nodes.get(node).may_send {
-            return known;
-        }
-        let to = self.interner.may_send(node);
-        self.nodes.get_mut(node).may_send = Some(to);
-        to
-    }
+    // Obsolete messages and forged ones.
 
     /// True if a node calls a message obsolete, as its sender, its receiver, or both.
     #[inline]

@@ -1,10 +1,13 @@
 //! The successors of some states: first as differences from them, with their keys. Only those that are wanted are built.
 
+use smallvec::SmallVec;
+
 use super::memo::scale;
 use super::moves::{Moves, Source};
 use super::numbers::{ENVELOPE, ENVIRONMENT, Fingerprint, NODE, NONE, StateVector, low, short};
 use super::orbits::{Images, Orbits};
 use super::space::Space;
+use super::state_vectors::StateVectors;
 
 const RECENT: usize = 1 << 14;
 
@@ -39,6 +42,11 @@ pub(super) struct Successors {
     fresh: Vec<u32>,
     /// The key of each of those: its fingerprint, or that of its [orbit](Orbits).
     pub(super) keys: Vec<Fingerprint>,
+    /// True if the steps that only send are taken at once: see [`Self::saturate`].
+    pub(super) saturates: bool,
+    /// The states that such steps led to, and the index of the state from which each came.
+    pub(super) grown: StateVectors,
+    pub(super) grew: Vec<u16>,
 }
 
 impl Successors {
@@ -54,6 +62,43 @@ impl Successors {
     pub(super) fn begin(&mut self, distinct_nodes: usize) {
         self.moves.make_room(distinct_nodes);
         (self.len, self.added_len) = (0, 0);
+        self.grown.clear();
+        self.grew.clear();
+    }
+
+    /// Takes all steps of a state that only send, if it has any, and returns whether it has. The
+    /// result subsumes the state, so the differences of the state, from `start` on, are dropped.
+    pub(super) fn saturate(
+        &mut self,
+        space: &Space<'_>,
+        start: usize,
+        vector: &StateVector,
+    ) -> bool {
+        let mut more = SmallVec::<[u32; 16]>::new();
+        for difference in &self.differences[start..self.len] {
+            if self.moves.list[difference.made as usize].changes {
+                continue;
+            }
+            let added = self.added(difference);
+            // The messages to a Byzantine node are a part of the core.
+            if added.iter().any(|it| space.is_to_byzantine(*it)) {
+                continue;
+            }
+            for envelope in added {
+                if !more.contains(envelope) {
+                    more.push(*envelope);
+                }
+            }
+        }
+        if more.is_empty() {
+            return false;
+        }
+        // A grown state is looked up by its core alone, so it needs no fingerprint.
+        self.grown.push(vector, 0);
+        self.grown.numbers.extend(more);
+        self.grew.push(self.source.index);
+        self.len = start;
+        true
     }
 
     /// Makes room for so many more differences.

@@ -15,6 +15,7 @@
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use quorate_machine::{NodeId, NodeSet};
+use smallvec::SmallVec;
 
 use super::memo::WordMap;
 use super::numbers::{
@@ -30,6 +31,9 @@ use crate::signature::Signature;
 const LANES: usize = 4;
 /// The index of the permutation that changes nothing.
 const IDENTITY: u32 = 0;
+
+/// Ranges of [`Symmetry::order`].
+type Ties = SmallVec<[(usize, usize); 4]>;
 
 /// Memo of permutations and of the images of parts.
 #[derive(Default)]
@@ -129,6 +133,17 @@ impl Symmetry {
             .fold(0, u64::wrapping_add)
     }
 
+    /// A hash of the nodes and the environment of a state that all its images share.
+    #[inline]
+    pub(super) fn class_of_core(&mut self, space: &Space<'_>, vector: &StateVector) -> u64 {
+        let core = &vector[..=space.node_count];
+        if self.is_trivial() {
+            return low(space.fingerprint(core));
+        }
+        self.add_signatures(space, core);
+        self.sums.iter().copied().fold(0, u64::wrapping_add)
+    }
+
     /// Replaces the fingerprints of states by keys that all their images share.
     pub(super) fn identify(&mut self, space: &Space<'_>, vectors: &mut StateVectors) {
         if let Some(orbits) = &space.orbits {
@@ -173,6 +188,36 @@ impl Symmetry {
             }
         });
         least.expect("there is an order")
+    }
+
+    /// The canonical fingerprint of a state. Appends every permutation that leads to it to `all`.
+    #[inline]
+    pub(super) fn all_canonical(
+        &mut self,
+        space: &Space<'_>,
+        vector: &StateVector,
+        all: &mut Vec<u32>,
+    ) -> Fingerprint {
+        let fingerprint = space.fingerprint(vector);
+        let start = all.len();
+        if let Some(only) = self.sorting(space, vector) {
+            all.push(only);
+            return self.image(space, only, vector, fingerprint);
+        }
+        self.sort_members();
+        let ties = self.ties();
+        let mut least = Fingerprint::MAX;
+        self.permute(&ties, 0, &mut |symmetry, permutation| {
+            let image = symmetry.image(space, permutation, vector, fingerprint);
+            if image < least {
+                least = image;
+                all.truncate(start);
+            }
+            if image == least {
+                all.push(permutation);
+            }
+        });
+        least
     }
 
     /// The permutation that sorts the members by their signatures, unless some tie or there are too many.
@@ -220,7 +265,14 @@ impl Symmetry {
         fingerprint: Fingerprint,
         visit: &mut dyn FnMut(&mut Self, u32),
     ) {
-        // Sorts each class by signature.
+        self.sort_members();
+        let mut open = self.ties();
+        open.retain(|tie| !self.is_invariant(space, vector, fingerprint, *tie));
+        self.permute(&open, 0, visit);
+    }
+
+    /// Sorts each class by the signatures that were added last.
+    fn sort_members(&mut self) {
         self.order.clear();
         self.order.extend(0..self.members.len());
         let mut start = 0;
@@ -228,8 +280,6 @@ impl Symmetry {
             self.order[start..*end].sort_by_key(|member| self.sums[*member]);
             start = *end;
         }
-        let open = self.ties(space, vector, fingerprint);
-        self.permute(&open, 0, visit);
     }
 
     /// Sums the signatures of all parts for each member.
@@ -280,14 +330,9 @@ impl Symmetry {
         }
     }
 
-    /// Ranges of `order` whose members tie, without those whose swaps do not change the state.
-    fn ties(
-        &mut self,
-        space: &Space<'_>,
-        vector: &StateVector,
-        fingerprint: Fingerprint,
-    ) -> Vec<(usize, usize)> {
-        let mut open = Vec::new();
+    /// The ranges of `order` in which several members have the same signature.
+    fn ties(&self) -> Ties {
+        let mut ties = Ties::new();
         let mut start = 0;
         while start < self.order.len() {
             let signature = self.sums[self.order[start]];
@@ -296,21 +341,31 @@ impl Symmetry {
             while end < kind_end && self.sums[self.order[end]] == signature {
                 end += 1;
             }
-            let is_invariant = (start + 1..end).all(|at| {
-                let (one, other) = (self.order[at - 1], self.order[at]);
-                self.places.clear();
-                let places = self.members.iter().map(|place| short(*place));
-                self.places.extend(places);
-                self.places.swap(one, other);
-                let swap = self.number();
-                self.image(space, swap, vector, fingerprint) == fingerprint
-            });
-            if start + 1 < end && !is_invariant {
-                open.push((start, end));
+            if start + 1 < end {
+                ties.push((start, end));
             }
             start = end;
         }
-        open
+        ties
+    }
+
+    /// True if no swap of neighbours in a tie changes the state.
+    fn is_invariant(
+        &mut self,
+        space: &Space<'_>,
+        vector: &StateVector,
+        fingerprint: Fingerprint,
+        (start, end): (usize, usize),
+    ) -> bool {
+        (start + 1..end).all(|at| {
+            let (one, other) = (self.order[at - 1], self.order[at]);
+            self.places.clear();
+            let places = self.members.iter().map(|place| short(*place));
+            self.places.extend(places);
+            self.places.swap(one, other);
+            let swap = self.number();
+            self.image(space, swap, vector, fingerprint) == fingerprint
+        })
     }
 
     /// Visits all orders of the ties in `open`, from the index `at` of the first one on.
@@ -393,6 +448,26 @@ impl Symmetry {
                 known.unwrap_or_else(|| self.learn(space, permutation, kind, *part)),
             ))
         })
+    }
+
+    /// The lower half of [`Self::image_of`], which is cheaper to compute.
+    #[inline]
+    pub(super) fn hash_of_image(
+        &mut self,
+        space: &Space<'_>,
+        permutation: u32,
+        kind: usize,
+        parts: &[u32],
+    ) -> u64 {
+        let known = &self.permutations[permutation as usize].fingerprints[kind][..];
+        let mut sum = 0_u64;
+        for part in parts {
+            match known.get(*part as usize) {
+                None | Some(0) => return low(self.image_of(space, permutation, kind, parts)),
+                Some(hash) => sum = sum.wrapping_add(*hash),
+            }
+        }
+        sum
     }
 
     #[cold]

@@ -6,6 +6,9 @@
 //!
 //! After each level the workers exchange their tallies, and all decide alike whether there is a next one. So counts,
 //! verdict and trace are the same for any number of them.
+//!
+//! In a search by subsumption a level is a round, which takes the waiting states of the least rank (see `backlog.rs`),
+//! and the workers share the antichains as well.
 
 use std::collections::VecDeque;
 use std::io::BufReader;
@@ -17,15 +20,16 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
+use super::antichains::Antichains;
 use super::checkpoint::Checkpoint;
 use super::exchange::{Decoder, Encoder, Parcel};
 use super::memo::scale;
 use super::numbers::{Fingerprint, low};
-use super::outcome::{Options, Progress, Stop, Tally, Watch};
+use super::outcome::{Options, Progress, Stop, Subsumed, Tally, Watch};
 use super::processes::Processes;
 use super::search::Search;
 use super::state_vectors::StateVectors;
@@ -38,6 +42,9 @@ use crate::world::AnyWorld;
 /// Chunks that change hands at a time, and queries to one process that are open, at most.
 const CHUNKS_MAX: usize = 128;
 
+/// The least time between two checkpoints of a search by subsumption.
+const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
+
 const STOPPED: &str = "another process has stopped with an error: see its message";
 
 /// The workers of a search.
@@ -48,13 +55,15 @@ pub struct Workers {
     /// The processes, if there are several.
     pub processes: Option<Processes>,
     /// A folder in which each complete level is kept, and from which the search resumes, with any number of threads.
+    /// A search by subsumption writes all that it knows there when it is stopped, and otherwise at
+    /// most once a second, spending at most a tenth of its time on that.
     /// One of another build or world is refused; settings inside machines cannot be seen, so put them in the name of the world.
     pub checkpoint: Option<PathBuf>,
 }
 
 impl Workers {
     /// The number of threads, if the options go together.
-    fn threads_for(&self, options: Options) -> Result<usize, String> {
+    pub(super) fn threads_for(&self, options: Options) -> Result<usize, String> {
         let special = [
             options.exact,
             self.processes.is_some(),
@@ -90,7 +99,6 @@ enum Message {
 }
 
 /// The workers of this process, which are numbered from `first`, and the ways to all workers.
-#[derive(Default)]
 struct Team {
     options: Options,
     first: usize,
@@ -98,6 +106,10 @@ struct Team {
     /// The connection to each process but this one.
     sockets: Vec<Option<Mutex<TcpStream>>>,
     checkpoint: Option<Checkpoint>,
+    /// The keys of the visited states.
+    table: Arc<Table>,
+    /// The maximal states, in a search by subsumption.
+    antichains: Option<Arc<Antichains>>,
     /// States that this process has found.
     found: AtomicUsize,
     halts: AtomicBool,
@@ -152,6 +164,7 @@ impl Team {
             inbox,
             peers,
             is_asking: false,
+            checkpoint_due: Instant::now() + CHECKPOINT_PAUSE,
         };
         let result = catch_unwind(AssertUnwindSafe(|| worker.run(watch))).unwrap_or_else(|panic| {
             self.broadcast(me, &Message::Failed(STOPPED.into()));
@@ -161,17 +174,15 @@ impl Team {
         result.inspect_err(|reason| self.broadcast(me, &Message::Failed(reason.clone())))
     }
 
-    /// Runs a worker other than the first, whose set of visited keys is `table`.
-    fn help(
-        &self,
-        me: usize,
-        world: &AnyWorld,
-        table: Arc<Table>,
-        inbox: Receiver<(usize, Message)>,
-    ) {
+    /// Runs a worker other than the first.
+    fn help(&self, me: usize, world: &AnyWorld, inbox: Receiver<(usize, Message)>) {
         let done = guarded(|| {
             let mut search = Search::new(world, self.options, self.inboxes.len());
-            search.table = table;
+            search.table = Arc::clone(&self.table);
+            if let Some((subsumer, shared)) = search.subsumer.as_mut().zip(self.antichains.as_ref())
+            {
+                subsumer.antichains = Arc::clone(shared);
+            }
             self.work(me, &mut search, inbox, &mut |_| ControlFlow::Continue(()))
         });
         if let Err(error) = done {
@@ -208,6 +219,8 @@ pub(super) fn run<'w>(
             .map_err(|error| format!("cannot talk to the others: {error}"))
     };
     let (inboxes, mut receivers): (Vec<_>, Vec<_>) = (0..threads).map(|_| channel()).unzip();
+    let mut search = Search::new(world, options, threads);
+    let subsumer = search.subsumer.as_ref();
     let team = &Team {
         options,
         first: threads * sockets.iter().take_while(|socket| socket.is_some()).count(),
@@ -219,15 +232,19 @@ pub(super) fn run<'w>(
         checkpoint: workers
             .checkpoint
             .as_ref()
-            .map(|folder| Checkpoint::open(folder, world))
+            .map(|folder| Checkpoint::open(folder, world, subsumer.is_some()))
             .transpose()?,
-        ..Team::default()
+        table: Arc::clone(&search.table),
+        antichains: subsumer.map(|subsumer| Arc::clone(&subsumer.antichains)),
+        found: AtomicUsize::new(0),
+        halts: AtomicBool::new(false),
+        raised: OnceLock::new(),
     };
-    let mut search = Search::new(world, options, threads);
     let wants_trace = options.stop == Stop::AtViolation && !options.without_trace;
     if wants_trace
         && team.len() == 1
         && team.checkpoint.is_none()
+        && team.antichains.is_none()
         && search.space.takes_single_steps()
     {
         search.expanded = Some(Vec::new());
@@ -240,8 +257,7 @@ pub(super) fn run<'w>(
         }
         let inbox = receivers.remove(0);
         for (me, inbox) in (team.first + 1..).zip(receivers) {
-            let table = Arc::clone(&search.table);
-            let help = move || team.help(me, world, table, inbox);
+            let help = move || team.help(me, world, inbox);
             let started = std::thread::Builder::new().spawn_scoped(scope, help);
             if let Err(error) = started {
                 team.broadcast(
@@ -279,6 +295,8 @@ struct Worker<'a, 'w> {
     inbox: Receiver<(usize, Message)>,
     peers: Vec<Peer>,
     is_asking: bool,
+    /// The time of the next checkpoint of a search by subsumption.
+    checkpoint_due: Instant,
 }
 
 impl Worker<'_, '_> {
@@ -299,6 +317,7 @@ impl Worker<'_, '_> {
         let mut all = self.end_level()?;
         let (started, resumed) = (Instant::now(), all.unique.saturating_sub(1));
         self.search.tally.depth = all.depth;
+        let subsumes = self.team.antichains.is_some();
         if all.depth == 0 {
             self.save()?;
         }
@@ -306,6 +325,7 @@ impl Worker<'_, '_> {
         while all.waiting > 0
             && !all.is_halted
             && (options.stop == Stop::Never || all.violation(properties).is_none())
+            && !(subsumes && all.obstacle(properties).is_some())
         {
             self.search.tally.depth += 1;
             let (team, before) = (self.team, self.team.found.load(Relaxed));
@@ -319,8 +339,16 @@ impl Worker<'_, '_> {
                 };
                 watch(&progress).is_break() || options.states_max.is_some_and(|most| most <= unique)
             })?;
+            self.search.tally.wants_checkpoint = self.checkpoint_due <= Instant::now();
             all = self.end_level()?;
-            if !all.is_halted {
+            // A breadth-first search can resume only from a whole level. A search by subsumption
+            // can resume anywhere, but it has to write everything each time.
+            let saves = if subsumes {
+                all.wants_checkpoint || all.is_halted || all.waiting == 0
+            } else {
+                !all.is_halted
+            };
+            if saves {
                 self.save()?;
             }
         }
@@ -331,11 +359,13 @@ impl Worker<'_, '_> {
         let Some(checkpoint) = &self.team.checkpoint else {
             return Ok(());
         };
+        let started = Instant::now();
         checkpoint.save(self.me, self.search)?;
         let saved = self.gather(true)?;
         if self.me == 0 {
             checkpoint.commit(self.peers.len(), &saved)?;
         }
+        self.checkpoint_due = Instant::now() + CHECKPOINT_PAUSE.max(started.elapsed() * 9);
         Ok(())
     }
 
@@ -392,18 +422,27 @@ impl Worker<'_, '_> {
             self.wait_for(other, |this| this.peers[other].queried.is_empty())?;
         }
         // The next level must not be given to a worker that is still in this one.
-        self.search.tally.waiting = self.search.level.states() + self.search.next.states();
+        self.search.count_waiting()?;
         let all = self.gather(false)?;
-        self.search.next_level();
+        self.search.next_level(all.least_rank);
         // Nor must a worker ask for it too early.
         self.gather(false).map(|_| all)
     }
 
-    fn gather(&mut self, with_coverage: bool) -> Result<Tally, String> {
+    /// Joins the tallies of all workers. A full tally has the coverage and the counts of the antichains.
+    fn gather(&mut self, is_full: bool) -> Result<Tally, String> {
         let mut own = self.search.tally.clone();
-        own.sizes = self.search.space.sizes();
-        if with_coverage {
+        own.sizes = own.sizes.max(self.search.space.sizes());
+        if is_full {
             own.coverage = coverage::join(own.coverage, self.search.space.coverage());
+            // A finished search that is resumed has its counts, and no antichains.
+            if let Some(shared) = self.team.antichains.as_ref().filter(|it| it.cores() > 0) {
+                own.sizes.message_sets = shared.sets();
+                own.subsumed = Some(Subsumed {
+                    cores: shared.cores(),
+                    maximal: shared.maximal(),
+                });
+            }
         }
         let mut all = Tally::new(own.decided.len());
         // To the other processes first: this one closes its connections when it has the last tallies.

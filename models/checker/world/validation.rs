@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use quorate_machine::NodeSet;
 
-use super::{AnyWorld, Disk, Steps};
+use super::{AnyWorld, Disk};
 use crate::action::Cut;
 use crate::error::{CheckError, Rule};
 use crate::permutation::Permutation;
@@ -132,14 +132,10 @@ impl AnyWorld {
 
     /// Checks that no reduction skips states which a property or the boundary looks at.
     pub(crate) fn validate_reductions(&self) -> Result<(), CheckError> {
-        let reduction = match (self.steps, &self.may_send) {
-            (Steps::Single, None) => return Ok(()),
-            (_, Some(_)) if self.is_symmetric() => {
-                return Err(self.invalid("persistent sets exclude symmetry: remove one of them"));
-            }
-            (Steps::Single, Some(_)) => "`.persistent_sets(..)`",
-            (Steps::Fused | Steps::FusedDespiteCuts, _) => "`.fuse_invisible_steps()`",
-        };
+        if !self.is_fused() {
+            return Ok(());
+        }
+        let reduction = "`.fuse_invisible_steps()`";
         let needy = self.properties.iter().filter(|it| !it.is_of_environment());
         let needy: Vec<String> = needy.map(|it| format!("{:?}", it.name)).collect();
         if !needy.is_empty() {

@@ -149,7 +149,7 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
 
 #[test]
 fn the_bank_is_exhausted() {
-    Shell::new(BANK).expect("", 0, "250,897 states");
+    Shell::new(BANK).expect("", 0, "138,408 maximal states");
 }
 
 #[test]

@@ -221,7 +221,7 @@ fn worlds() -> Vec<Check> {
             let behind = "a get is behind, and within its bound";
             reaches(world, behind, Reached::Behind)
         }),
-        Check::holds(401_305, 2_269_333, || {
+        Check::holds_by_subsumption(153_155, 153_853, || {
             let world = correct("two-caches", 2, PUT_THEN_GET)
                 .describe("two caches; one client puts and then gets, another gets");
             reaches(world, "a put is everywhere", Reached::Everywhere)

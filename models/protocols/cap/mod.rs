@@ -283,17 +283,17 @@ fn worlds() -> Vec<Check> {
                 .describe("CP: three nodes; one client puts, another gets")
         })
         .cross_checked(),
-        Check::holds(234_707, 1_284_989, || {
+        Check::holds_by_subsumption(95_973, 98_323, || {
             cp(CP_ONCE, &["A", "??"], NONE)
                 .named("cp-two-gets")
                 .describe("CP: three nodes; one client puts, another gets twice")
         }),
-        Check::holds(963_956, 5_061_367, || {
+        Check::holds_by_subsumption(582_050, 586_334, || {
             cp(CP_ONCE, &["A", "?"], CRASH_AND_CUT)
                 .named("cp-crash-and-cut")
                 .describe("CP: three nodes, one crash, one cut; one client puts, another gets")
         }),
-        Check::holds(559_431, 3_185_895, || {
+        Check::holds_by_subsumption(213_793, 222_694, || {
             cp(CP_ONCE, &["A", "B?"], NONE)
                 .named("cp-two-writers")
                 .describe("CP: three nodes; two clients put, one of them gets")
@@ -326,12 +326,12 @@ fn worlds() -> Vec<Check> {
                 .describe("AP: three nodes; two clients put")
         })
         .cross_checked(),
-        Check::holds(1_051_148, 5_006_623, || {
+        Check::holds_by_subsumption(151_466, 151_466, || {
             ap(3, &["A", "B?"], CRASH_AND_CUT)
                 .named("ap-crash-and-cut")
                 .describe("AP: three nodes, one crash, one cut; two clients put, one of them gets")
         }),
-        Check::holds(237_546, 790_759, || {
+        Check::holds_by_subsumption(121_764, 121_764, || {
             ap(2, &["A-?", "B?"], CRASH_AND_CUT)
                 .named("ap-two-nodes")
                 .describe("AP: two nodes, one crash, one cut; two clients put and get, one deletes")

@@ -132,7 +132,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .named("cp-retry")
                 .describe("CP: three nodes; a client increments, and retries that")
         }),
-        Check::holds(516_511, 3_035_734, || {
+        Check::holds_by_subsumption(184_189, 194_696, || {
             world(3, 2, &["+*", "A"], &Variant::correct)
                 .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
                 .named("cp-retry-between-puts")

@@ -204,13 +204,13 @@ fn broadcast_worlds() -> Vec<Check> {
             with_series(correct("series", THREE, &["xA xB"]))
                 .describe("three nodes; one client puts twice")
         }),
-        Check::holds(2_049_329, 18_025_348, || {
+        Check::holds_by_subsumption(108_901, 141_559, || {
             with_answers(correct("answers", THREE, &["xA", "yB", "zC"]))
                 .describe("three nodes; three clients put, each to a key of its own")
                 .symmetric(THREE.all())
         })
         .deep(),
-        Check::holds(1_598_593, 14_235_018, || {
+        Check::holds_by_subsumption(82_144, 110_266, || {
             let world = correct("series-and-answers", THREE, &["xA yB", "zC"]);
             with_series(with_answers(world))
                 .describe("three nodes; one client puts twice, another once")
@@ -226,7 +226,7 @@ fn broadcast_worlds() -> Vec<Check> {
                 .crashes(THREE.all(), 1)
                 .symmetric(THREE.all())
         }),
-        Check::holds(113_556, 686_877, || {
+        Check::holds_by_subsumption(15_540, 17_374, || {
             correct("cut", THREE, &["xA", "yB"])
                 .describe("three nodes, one cut of any shape; two clients put")
                 .cuts(Cut::all(3), 1)
@@ -241,7 +241,7 @@ fn broadcast_worlds() -> Vec<Check> {
                 .never(RESENT)
         })
         .cross_checked(),
-        Check::holds(100_672, 480_515, || {
+        Check::holds_by_subsumption(8_820, 10_388, || {
             survivors("survivors", &["xA", "yB"], &Variant::correct)
                 .describe("three nodes, of which one may stop for good; two clients put")
                 .symmetric(THREE.all())
@@ -251,7 +251,7 @@ fn broadcast_worlds() -> Vec<Check> {
 
 fn session_worlds() -> Vec<Check> {
     vec![
-        Check::holds(327_928, 2_333_269, || {
+        Check::holds_by_subsumption(45_505, 50_728, || {
             let world = correct_sessions("put-and-get", THREE_TOKENS, &["xA x?", "xB"]);
             with_premise(world, READ_YOUR_WRITES)
                 .describe("three nodes; a client puts and gets, another puts to the same key")

@@ -378,7 +378,7 @@ fn worlds() -> Vec<Check> {
                 .describe("one client writes, another reads twice, all at QUORUM")
                 .symmetric(QUORUM.replicas())
         }),
-        Check::holds(907_113, 7_175_901, || {
+        Check::holds_by_subsumption(27_459, 28_371, || {
             correct("two-writers", QUORUM, &["A", "B", "r"])
                 .describe("two clients write, a third reads, all at QUORUM")
                 .symmetric(QUORUM.replicas())
@@ -393,7 +393,7 @@ fn worlds() -> Vec<Check> {
                 .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
         })
         .cross_checked(),
-        Check::holds(186_836, 1_031_745, || {
+        Check::holds_by_subsumption(19_086, 20_328, || {
             correct("crash", QUORUM, &["A", "rr"])
                 .describe("one client writes, another reads twice; any one node crashes")
                 .symmetric(QUORUM.replicas())

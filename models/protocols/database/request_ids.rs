@@ -364,13 +364,13 @@ pub(super) fn worlds() -> Vec<Check> {
                 .crashes(THREE.nodes(), 1)
                 .describe("a client increments and retries that; any one node crashes")
         }),
-        Check::holds(103_365, 572_809, || {
+        Check::holds_by_subsumption(65_240, 71_674, || {
             sees_retry(correct("retry-two-clients", THREE, &["+*", "+"]))
                 .contacts(NodeSet::first(1))
                 .symmetric(THREE.nodes().difference(NodeSet::first(1)))
                 .describe("two clients increment at one replica, and one retries")
         }),
-        Check::holds(4_900_958, 37_863_620, || {
+        Check::holds_by_subsumption(1_041_764, 1_112_348, || {
             correct("retry-two-coordinators", THREE, &["+*", "+"])
                 .describe("two clients increment at any of two replicas, and one retries")
         })
@@ -398,7 +398,7 @@ pub(super) fn worlds() -> Vec<Check> {
             sees_forgotten(correct("session-expiry", FORGETTING, &["+*", "+"]))
                 .describe("one client is remembered; two increment, and one retries")
         }),
-        Check::holds(533_057, 2_995_801, || {
+        Check::holds_by_subsumption(135_339, 142_202, || {
             correct("session-expiry-tombstone", SWEEPING, &["+-*?"])
                 .sometimes(GONE, |snapshot| {
                     snapshot.ghost.calls.forgotten && has_collected(snapshot)

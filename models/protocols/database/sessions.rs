@@ -334,7 +334,7 @@ fn guaranteed<M: Machine<Call = Call, Event = Event>>(
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(323_895, 2_385_801, || {
+        Check::holds_by_subsumption(4_844, 6_971, || {
             with_tokens("sessions-read", LEVEL_ONE, &["Ar", "rr"])
                 .describe(
                     "two clients carry tokens, at level ONE: one writes and reads, one reads twice",

@@ -382,17 +382,17 @@ pub(super) fn worlds() -> Vec<Check> {
             correct("transactions", ONE_BALLOT, &["A", "B"])
                 .describe("two clients set a key if it has no value; each tries one ballot")
         }),
-        Check::holds(645_174, 3_777_815, || {
+        Check::holds_by_subsumption(209_529, 211_992, || {
             correct("serial-reads", ONE_BALLOT, &["A", "ss"]).describe(
                 "one client sets a key, another reads it twice by transactions; one ballot each",
             )
         }),
-        Check::holds(303_977, 1_820_190, || {
+        Check::holds_by_subsumption(79_698, 82_095, || {
             correct("plain-reads", ONE_BALLOT, &["A", "sr"]).describe(
                 "one client sets a key, another reads it by a transaction and then plainly",
             )
         }),
-        Check::holds(696_528, 5_071_552, || {
+        Check::holds_by_subsumption(114_942, 124_016, || {
             correct("serial-read-again", TWO_BALLOTS, &["A", "s"]).describe(
                 "one client sets a key, another reads it by a transaction; two ballots each",
             )

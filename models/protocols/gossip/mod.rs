@@ -2,17 +2,14 @@
 
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::gossip::{
-    Call, Conflicts, Digest, Exchange, Gossip, Message, Overwrites, Timer,
+    Call, Conflicts, Exchange, Gossip, Message, Overwrites, Timer,
 };
 use quorate_protocols::values::clock::Vector;
 
 use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
-use quorate_checker::brute_force::{States, visit};
 use quorate_checker::check::{Check, Obligation, Protocol};
 use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::WorldState;
-use quorate_checker::value::Shared;
 use quorate_checker::world::{Disk, World};
 
 mod history;
@@ -22,7 +19,7 @@ mod properties;
 
 use history::History;
 use mutants::Mutant;
-use obsolete::{obsolete_at_receiver, obsolete_at_sender, offers_nothing};
+use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
     AT_ONCE, BOUNDED_VIEWS, CLIENT_NOT_BACK, EFFECTS_WIN, NO_RESURRECTION, NOT_BACK, NOTHING_LOST,
     RECOVERY, REPAIRS, SAME_STATE, repairs,
@@ -208,38 +205,6 @@ fn correct(setting: Setting, scripts: &[&str], crashes: u32) -> Model {
         .except(CLIENT_NOT_BACK)
 }
 
-/// Loses each digest that offers nothing new, unless it is empty. All that is left of it is a request to pull,
-/// which the empty digest of the same sender makes whenever this one does. [`same_nodes`] is its obligation.
-fn pulling_by_empty_digests(world: Model, setting: Setting) -> Model {
-    let gossip = setting.machine(NodeId(0));
-    world.drop_redundant(obsolete_at_sender, move |sent, to| {
-        let is_spent = |it: &Digest| {
-            !it.seen.is_empty() && (it.exchange == Exchange::Pull || offers_nothing(it, to))
-        };
-        matches!(sent.message, Message::Digest(it) if is_spent(it))
-            || Receiver(setting, sent.to).is_lost(sent.from, sent.message)
-            || obsolete_at_receiver(sent, to, &gossip, 0)
-    })
-}
-
-/// Checks that the reduced world has fewer states, and the same ones but for their messages.
-fn same_nodes(whole: Model, reduced: Model) -> Result<(), String> {
-    let states = |world: Model| -> Result<(usize, States), String> {
-        let all = visit(&world.into(), |_, _| Ok(()))?;
-        let without_messages = |state: &WorldState| WorldState {
-            network: Shared::new(std::iter::empty().collect()),
-            ..state.clone()
-        };
-        Ok((all.len(), all.iter().map(without_messages).collect()))
-    };
-    let (whole, reduced) = (states(whole)?, states(reduced)?);
-    let counts = [&whole, &reduced].map(|(all, nodes)| (all, nodes.len()));
-    let holds = reduced.0 < whole.0 && reduced.1 == whole.1;
-    holds
-        .then_some(())
-        .ok_or_else(|| format!("states with and without messages: {counts:?}"))
-}
-
 /// A mutant. No message is dropped: what is obsolete to the correct machine need not be to a mutant.
 fn mutant(mutant: Mutant, setting: Setting, scripts: &[&str]) -> Model {
     world(setting, scripts, &|correct| {
@@ -300,7 +265,7 @@ fn worlds() -> Vec<Check> {
                 .named("three-cut")
                 .describe("three nodes that push, the first isolated once; a client puts there")
         }),
-        Check::holds(209_568, 1_356_029, || {
+        Check::holds_by_subsumption(1_224, 1_336, || {
             correct(THREE, &["A", "B"], 0)
                 .contacts(TWO_NODES)
                 .named("three-writers")
@@ -311,18 +276,17 @@ fn worlds() -> Vec<Check> {
                 .named("star")
                 .describe("three nodes in a star of push and pull; two puts")
         }),
-        Check::holds(4_017_362, 26_438_163, || {
-            pulling_by_empty_digests(correct(STAR, &["A", "-"], 0), STAR)
+        Check::holds_by_subsumption(19_752, 26_416, || {
+            correct(STAR, &["A", "-"], 0)
                 .named("star-delete")
                 .describe("three nodes in a star of push and pull; one put, one delete")
-        })
-        .deep(),
-        Check::holds(276_406, 1_407_947, || {
+        }),
+        Check::holds_by_subsumption(3_472, 4_144, || {
             correct(STAR, &["A", "B"], 1)
                 .named("star-crash")
                 .describe("three nodes in a star of push and pull, one crash; two puts")
         }),
-        Check::holds(200_004, 867_460, || {
+        Check::holds_by_subsumption(2_865, 3_092, || {
             correct(TWO, &["A-", "B"], 0)
                 .named("two")
                 .describe("two nodes that push, last writer wins; two clients put, one deletes")
@@ -333,7 +297,7 @@ fn worlds() -> Vec<Check> {
                 .describe("two nodes that push; one client puts and gets, another gets")
         })
         .cross_checked(),
-        Check::holds(779_719, 3_171_214, || {
+        Check::holds_by_subsumption(3_024, 3_073, || {
             correct(TWO, &["A-?"], 1)
                 .named("crash")
                 .describe("two nodes that push, one crash; a client puts, deletes and gets")
@@ -344,17 +308,17 @@ fn worlds() -> Vec<Check> {
                 .named("cut")
                 .describe("two nodes that push, one cut; a client puts and deletes")
         }),
-        Check::holds(219_727, 927_227, || {
-            pulling_by_empty_digests(correct(PULL, &["A-", "B"], 0), PULL)
+        Check::holds_by_subsumption(2_865, 3_329, || {
+            correct(PULL, &["A-", "B"], 0)
                 .named("pull")
                 .describe("two nodes that pull; two clients put, one deletes")
         }),
-        Check::holds(118_240, 502_675, || {
+        Check::holds_by_subsumption(197, 197, || {
             correct(PUSH_PULL, &["A-"], 0)
                 .named("push-pull")
                 .describe("two nodes that push and pull; a client puts and deletes")
         }),
-        Check::holds(196_252, 937_533, || {
+        Check::holds_by_subsumption(215, 249, || {
             correct(
                 Setting {
                     is_eager: true,
@@ -366,7 +330,7 @@ fn worlds() -> Vec<Check> {
             .named("eager")
             .describe("two nodes with eager push and anti-entropy; a client puts and deletes")
         }),
-        Check::holds(208_385, 901_091, || {
+        Check::holds_by_subsumption(2_887, 3_089, || {
             correct(SIBLINGS, &["a-", "b"], 0)
                 .named("siblings")
                 .describe("two nodes that keep siblings; two clients put blindly, one deletes")
@@ -617,25 +581,7 @@ fn weakened() -> Vec<Check> {
 }
 
 fn obligations() -> Vec<Obligation> {
-    let spent = |name, setting, scripts: &'static [&str]| {
-        let world = move || {
-            correct(setting, scripts, 0).fires_only_in_recovery(|timer| *timer == Timer::Sweep)
-        };
-        Obligation::new(name, move || {
-            same_nodes(world(), pulling_by_empty_digests(world(), setting))
-        })
-    };
     vec![
-        spent("spent digests of pull", PULL, &["A", "-"]),
-        spent("spent digests of a star", STAR, &["A"]),
-        Obligation::new("empty digests are spent", || {
-            let world = || correct(PULL, &["A"], 0);
-            let reduced = world().drop_obsolete(obsolete_at_sender, |sent, _| {
-                matches!(sent.message, Message::Digest(it) if it.exchange == Exchange::Pull)
-            });
-            same_nodes(world(), reduced)
-        })
-        .refuted(),
         Obligation::obsolete("obsolete put and delete", || {
             correct(TWO, &["A-"], 0).fires_only_in_recovery(|timer| *timer == Timer::Sweep)
         }),

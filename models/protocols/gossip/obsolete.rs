@@ -12,7 +12,7 @@ fn seen(node: &Node, origin: NodeId) -> u64 {
 }
 
 /// True if the node will never fetch anything because of this digest.
-pub(super) fn offers_nothing(digest: &Digest, to: &Node) -> bool {
+fn offers_nothing(digest: &Digest, to: &Node) -> bool {
     digest.seen.iter().all(|(it, time)| time <= seen(to, it))
         && digest
             .strays

@@ -313,7 +313,7 @@ pub fn protocol() -> Protocol {
                 .describe("three members, of which the third only listens; it forwards a transfer while the leader changes")),
             Check::holds(68_708, 452_101, || raft(3, &[(1, 0, "T r")], false).named("forwarder-elected")
                 .describe("the same members; the second forwards a transfer and a read, and becomes the leader under way")),
-            Check::holds(270_544, 1_912_845, || leader_crash().named("leader-crash")
+            Check::holds_by_subsumption(1_546, 1_642, || leader_crash().named("leader-crash")
                 .describe("the same, and the first leader may crash, also between sending an entry and writing it")),
             Check::holds(1_622, 6_486, move || impatient().crashes(1..2, 1).named("giving-up")
                 .describe("two members; the follower gives up a transfer or a read at any time, and may crash")),

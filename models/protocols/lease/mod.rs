@@ -260,7 +260,7 @@ fn worlds() -> Vec<Check> {
                 .describe("two clients acquire and write, each at any of two nodes")
         })
         .cross_checked(),
-        Check::holds(213_484, 896_853, || {
+        Check::holds_by_subsumption(101_816, 106_562, || {
             correct("crash", WRITE_CRASH)
                 .describe("two clients acquire and write; one crash of any node")
         }),
@@ -269,20 +269,20 @@ fn worlds() -> Vec<Check> {
                 .describe("one client acquires and renews, another acquires")
         })
         .cross_checked(),
-        Check::holds(873_828, 3_756_315, || {
+        Check::holds_by_subsumption(365_078, 389_284, || {
             correct("renewal-crash", bounds(&["ARW", "AW"], 1, 1)).describe(
                 "one client acquires, renews and writes, another acquires and writes; one crash of any node",
             )
         }),
-        Check::holds(780_251, 2_938_097, || {
+        Check::holds_by_subsumption(135_403, 177_495, || {
             correct("attempts", bounds(&["AW", "AW"], 2, 0))
                 .describe("two clients acquire and write; a denied node asks once more")
         }),
-        Check::holds(831_576, 3_808_237, || {
+        Check::holds_by_subsumption(378_608, 407_810, || {
             correct("two-crashes", bounds(&["AW", "AW"], 1, 2))
                 .describe("two clients acquire and write; two crashes of any nodes")
         }),
-        Check::holds(475_434, 1_842_323, || {
+        Check::holds_by_subsumption(98_448, 129_022, || {
             succession("succession", bounds(&["A"], 2, 1), &Variant::correct)
                 .never("fire Retry")
                 .describe(

@@ -301,7 +301,7 @@ fn worlds() -> Vec<Check> {
                  write, each at any of them",
             )
         }),
-        Check::holds(15_395_690, 86_670_842, move || {
+        Check::holds_by_subsumption(195_518, 256_737, move || {
             let bounds = Bounds {
                 can_crash,
                 ..PROBED
@@ -309,15 +309,14 @@ fn worlds() -> Vec<Check> {
             writing("crash", bounds)
                 .never(KEEP_LEASE)
                 .describe("the same, and one crash of any node")
-        })
-        .deep(),
+        }),
         Check::holds(2_420, 9_351, || {
             recovering("recovery", WITHOUT_WRITES, &Variant::correct)
                 .never(RETRY)
                 .never(KEEP_LEASE)
                 .describe("two workers, the second of which probes once; no client writes")
         }),
-        Check::holds(369_447, 1_749_221, move || {
+        Check::holds_by_subsumption(7_056, 8_484, move || {
             let bounds = Bounds {
                 can_crash,
                 ..WITHOUT_WRITES

@@ -218,7 +218,7 @@ fn worlds() -> Vec<Check> {
             forking("fork-long", 3, 2, CORRECT)
                 .describe("a log that shows each of two clients any list of at most three entries")
         }),
-        Check::holds(404_017, 25_574_443, || {
+        Check::holds_by_subsumption(28_225, 28_225, || {
             forking("fork-three", 2, 3, CORRECT)
                 .describe("a log that shows each of three clients any list of at most two entries")
         }),

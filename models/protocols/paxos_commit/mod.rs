@@ -98,16 +98,16 @@ fn worlds() -> Vec<Check> {
                 .describe("two participants and a third node, all acceptors; one transaction")
         })
         .cross_checked(),
-        Check::holds(105_921, 590_043, || {
+        Check::holds_by_subsumption(27_398, 31_690, || {
             correct("crash", PAIR.with_crashes(1), &["A"])
                 .describe("the same, and one crash of any node")
         }),
-        Check::holds(105_462, 524_665, || {
+        Check::holds_by_subsumption(32_340, 36_498, || {
             correct("cut", PAIR, &["A"])
                 .describe("the same without the crash, and one partition of any shape")
                 .cuts(Cut::all(3), 1)
         }),
-        Check::holds(1_482_894, 8_112_708, || {
+        Check::holds_by_subsumption(383_572, 443_660, || {
             correct("crash-and-cut", PAIR.with_crashes(1), &["A"])
                 .describe("the same, with one crash and one partition")
                 .cuts(Cut::all(3), 1)
@@ -116,7 +116,7 @@ fn worlds() -> Vec<Check> {
             correct("two-rounds", PAIR.with_rounds(2), &["A"])
                 .describe("the same without faults, and ballots of two rounds")
         }),
-        Check::holds(351_684, 2_011_248, || {
+        Check::holds_by_subsumption(76_039, 93_735, || {
             correct(
                 "two-rounds-crash",
                 PAIR.with_rounds(2).with_crashes(1),
@@ -124,11 +124,11 @@ fn worlds() -> Vec<Check> {
             )
             .describe("the same, and one crash of any node")
         }),
-        Check::holds(449_475, 1_795_791, || {
+        Check::holds_by_subsumption(179_105, 182_757, || {
             correct("two-transactions", DUO.open(), &["A", "B"])
                 .describe("two participants and one acceptor; two conflicting transactions")
         }),
-        Check::holds(255_401, 943_073, || {
+        Check::holds_by_subsumption(93_275, 96_369, || {
             correct("two-in-a-row", DUO.with_crashes(1), &["AB"])
                 .describe("two participants and one acceptor; two transactions in a row; one crash")
         }),
@@ -137,19 +137,19 @@ fn worlds() -> Vec<Check> {
 
 fn large_worlds() -> Vec<Check> {
     vec![
-        Check::holds(121_287, 847_706, || {
+        Check::holds_by_subsumption(15_363, 17_676, || {
             correct("acceptors-apart", FIVE, &["A"])
                 .describe("two participants and three acceptors; one transaction")
         }),
-        Check::holds(251_336, 1_846_280, || {
+        Check::holds_by_subsumption(36_003, 39_624, || {
             correct("all-apart", LONE.with_crashes(1), &["A"])
                 .describe("a participant, a coordinator and three acceptors; one crash of any node")
         }),
-        Check::holds(329_319, 2_624_641, || {
+        Check::holds_by_subsumption(22_947, 30_477, || {
             correct("coordinator-apart", THREE, &["A"])
                 .describe("two participants and a coordinator, all acceptors; one transaction")
         }),
-        Check::holds(1_617_784, 13_178_977, || {
+        Check::holds_by_subsumption(77_593, 126_020, || {
             correct("three-participants", ALL, &["A"])
                 .describe("three participants, all acceptors; one transaction")
         }),
@@ -157,7 +157,7 @@ fn large_worlds() -> Vec<Check> {
             stopped("crash-stop", PAIR.with_crashes(1), 1)
                 .describe("two participants and a third node, all acceptors; one crash for good")
         }),
-        Check::holds(606_831, 4_288_898, || {
+        Check::holds_by_subsumption(96_925, 103_000, || {
             stopped("crash-stop-two", LONE.with_crashes(2), 1)
                 .describe("a participant, a coordinator and three acceptors; two crashes for good")
         }),

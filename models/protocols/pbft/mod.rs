@@ -424,7 +424,7 @@ fn client_worlds() -> Vec<Check> {
             optimistic_reader("reads", &replying(sum(1)), "+r")
                 .describe("1 view, a write and an optimistic read; a backup sends false replies")
         }),
-        Check::holds(184_938, 1_405_854, || {
+        Check::holds_by_subsumption(44_925, 44_925, || {
             let config = Config {
                 reads: Reads::Optimistic,
                 readings: vec![sum(1)],
@@ -456,15 +456,15 @@ fn client_worlds() -> Vec<Check> {
                 .eventually_for_clients(FAIR_RUNS, nobody_waits)
                 .describe("2 views, 1 request; the first primary is silent")
         }),
-        Check::holds(453_190, 3_734_755, || {
+        Check::holds_by_subsumption(164_161, 164_161, || {
             clients("isolated-replica", &isolated(), &["+"])
  .describe("4 correct replicas, 1 request; one alone suspects the primary, as often as it will")
         }),
-        Check::holds(912_968, 6_929_976, || {
+        Check::holds_by_subsumption(315_537, 315_537, || {
             clients("voting-primary", &first_primary(Behaviour::Votes), &["+"])
                 .describe("2 views, 1 request; the first primary sends any orders and votes")
         }),
-        Check::holds(15_470_923, 129_632_519, || {
+        Check::holds_by_subsumption(4_998_237, 5_075_969, || {
             clients("arbitrary-primary", &first_primary(Behaviour::All), &["+"])
                 .describe("2 views, 1 request; the first primary sends all that it can sign")
         })

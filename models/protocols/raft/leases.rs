@@ -269,30 +269,31 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(1_196_568, 9_745_133, || {
-            leased("leases", TWO_ROUNDS, &Variant::correct)
-                .describe("three members with clocks; a leader renews its lease, and its follower campaigns")
+        Check::holds_by_subsumption(2_233, 2_337, || {
+            leased("leases", TWO_ROUNDS, &Variant::correct).describe(
+                "three members with clocks; a leader renews its lease, and its follower campaigns",
+            )
         }),
-        Check::holds(2_333_576, 22_050_925, || {
-            leased("leases-two-candidates", RIVAL, &Variant::correct)
-                .describe("the same with one round; both followers campaign, and may vote for each other")
+        Check::holds_by_subsumption(9_257, 9_369, || {
+            leased("leases-two-candidates", RIVAL, &Variant::correct).describe(
+                "the same with one round; both followers campaign, and may vote for each other",
+            )
         }),
-        Check::holds(11_302_672, 109_995_281, || {
+        Check::holds_by_subsumption(33_738, 35_774, || {
             leased("leases-crash", CRASH, &Variant::correct)
                 .describe("the same, and the follower on which the lease rests crashes")
-        })
-        .deep(),
-        Check::holds(6_789_756, 55_823_353, || {
-            leased("leases-transfer", TRANSFER, &Variant::correct)
-                .describe("three members with clocks; a leader has a lease, and transfers its leadership")
         }),
-        Check::holds(18_243_652, 176_124_745, || {
+        Check::holds_by_subsumption(4_530, 10_628, || {
+            leased("leases-transfer", TRANSFER, &Variant::correct).describe(
+                "three members with clocks; a leader has a lease, and transfers its leadership",
+            )
+        }),
+        Check::holds_by_subsumption(11_579, 20_034, || {
             leased("leases-read", CLIENTS, &Variant::correct)
                 .describe("three members with clocks; a leader with a lease reads a key that another client puts")
                 // It has begun its round.
                 .never("fire Heartbeat")
-        })
-        .deep(),
+        }),
     ]
 }
 

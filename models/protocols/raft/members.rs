@@ -171,7 +171,7 @@ fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(153_411, 722_544, || {
+        Check::holds_by_subsumption(23_278, 29_138, || {
             let changes = [
                 MemberChange::AddLearner(NodeId(2)),
                 MemberChange::Promote(NodeId(2)),
@@ -199,7 +199,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
         }),
-        Check::holds(189_916, 720_705, || {
+        Check::holds_by_subsumption(4_039, 4_495, || {
             correct("leader-of-two-removed", DEPLOYED, &[&REMOVE_FIRST]).except(TWO_LEADERS).except(OVERWRITTEN)
  .describe("two members with pre-votes and quorum checks, two terms, one crash; either removes the first")
         }),
@@ -215,7 +215,7 @@ pub(super) fn worlds() -> Vec<Check> {
  .never("crash").never("restart").never("deliver Vote").never("fire Election")
  .describe("two members; one is removed, gets an empty disk, and joins again in the same term")
         }),
-        Check::holds(613_088, 4_747_389, || {
+        Check::holds_by_subsumption(2_768, 5_296, || {
             let cluster = Cluster {
                 terms: 1,
                 reads: Reads::ReadIndex,
@@ -224,7 +224,7 @@ pub(super) fn worlds() -> Vec<Check> {
             correct("reads-while-adding", cluster, &[&ADD]).client(calls(0, "rr")).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY)
  .describe("two members, one term; a learner joins, which begins a round, while reads wait for theirs")
         }),
-        Check::holds(2_120_062, 14_058_739, || {
+        Check::holds_by_subsumption(152_235, 214_661, || {
             correct("two-leaders-change", APART, &CHANGES_APART)
                 .describe("four members, two terms begun with no-ops, one candidate in each; two removals")
                 .except(OVERWRITTEN)

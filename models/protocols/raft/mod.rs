@@ -22,6 +22,7 @@ use quorate_protocols::consensus::raft::{
     Raft, Reads, RequestId, Snapshots, Timer,
 };
 
+mod all_options;
 mod byzantine;
 mod healthy_leader;
 mod history;
@@ -359,6 +360,7 @@ pub fn protocol() -> Protocol {
         worlds: [
             core_worlds(),
             option_worlds(),
+            all_options::worlds(),
             request_ids::worlds(),
             pipelining::worlds(),
             snapshots::worlds(),
@@ -407,11 +409,11 @@ fn core_worlds() -> Vec<Check> {
             correct("one-by-one", Cluster { batch: 1, ..THREE }, &["ABC"])
                 .describe("three members, two terms; three commands, one entry per message")
         }),
-        Check::holds(4_011_908, 24_481_050, || {
+        Check::holds_by_subsumption(417_657, 637_102, || {
             correct("three-terms", Cluster { terms: 3, ..THREE }, &["ABC"])
                 .describe("three members, three terms; three commands, one for each leader")
         }),
-        Check::holds(893_403, 4_692_502, || {
+        Check::holds_by_subsumption(106_316, 160_177, || {
             let cluster = Cluster {
                 crashes: 2,
                 ..THREE
@@ -437,7 +439,7 @@ fn core_worlds() -> Vec<Check> {
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
         }),
-        Check::holds(212_122, 998_349, || {
+        Check::holds_by_subsumption(58_557, 70_884, || {
             let world: Model = world("figure-8", FOUR_TERMS, &["ABC"], &Variant::correct);
             drop_obsolete(world, FOUR_TERMS)
                 .begins_after(&FIGURE_8)
@@ -445,7 +447,7 @@ fn core_worlds() -> Vec<Check> {
                     "three members, four terms, from the beginning of Figure 8; three commands",
                 )
         }),
-        Check::holds(550_106, 3_828_398, || {
+        Check::holds_by_subsumption(56_669, 88_728, || {
             let cluster = Cluster {
                 members: 4,
                 ..THREE
@@ -453,7 +455,7 @@ fn core_worlds() -> Vec<Check> {
             correct("four-members", cluster, &["AB"])
                 .describe("four members, two terms; two commands")
         }),
-        Check::holds(263_154, 2_041_269, || {
+        Check::holds_by_subsumption(83_078, 104_004, || {
             let cluster = Cluster {
                 members: 5,
                 ..THREE
@@ -521,11 +523,11 @@ fn three_terms(crashes: u32) -> Cluster {
 /// Worlds that take minutes.
 fn deep_worlds() -> Vec<Check> {
     let worlds = vec![
-        Check::holds(5_276_776, 35_882_460, || {
+        Check::holds_by_subsumption(196_996, 398_592, || {
             correct("two-entries", THREE, &["ABCD"])
                 .describe("three members, two terms; four commands, two for each leader")
         }),
-        Check::holds(139_487_737, 983_184_239, || {
+        Check::holds_by_subsumption(1_611_014, 3_625_708, || {
             let cluster = Cluster {
                 crashes: 4,
                 ..THREE
@@ -533,11 +535,11 @@ fn deep_worlds() -> Vec<Check> {
             correct("four-crashes", cluster, &["ABC"])
                 .describe("three members, two terms, four crashes of any; three commands")
         }),
-        Check::holds(97_498_000, 563_035_306, || {
+        Check::holds_by_subsumption(2_681_621, 4_847_652, || {
             correct("three-terms-crash", three_terms(1), &["ABC"])
                 .describe("three members, three terms, one crash of any; three commands")
         }),
-        Check::holds(308_884_740, 2_012_037_749, || {
+        Check::holds_by_subsumption(7_563_361, 13_909_718, || {
             correct("three-terms-two-crashes", three_terms(2), &["ABC"])
                 .describe("three members, three terms, two crashes of any; three commands")
         }),
@@ -545,21 +547,13 @@ fn deep_worlds() -> Vec<Check> {
             correct("three-terms-five-crashes", three_terms(5), &["ABC"])
                 .describe("three members, three terms, five crashes of any; three commands")
         }),
-        Check::holds(44_743_341, 309_149_944, || {
+        Check::holds_by_subsumption(2_379_410, 4_278_312, || {
             correct(
                 "three-terms-four-commands",
                 Cluster { terms: 3, ..THREE },
                 &["ABCD"],
             )
             .describe("three members, three terms; four commands")
-        }),
-        Check::holds(6_844_733, 42_210_845, || {
-            let cluster = Cluster {
-                elections: Elections::PreVote,
-                ..NO_OPS
-            };
-            correct("pre-vote-three", cluster, &[])
-                .describe("three members, two terms begun with no-ops, elections with pre-votes")
         }),
     ];
     worlds.into_iter().map(Check::deep).collect()
@@ -569,7 +563,7 @@ fn deep_worlds() -> Vec<Check> {
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn option_worlds() -> Vec<Check> {
     vec![
-        Check::holds(121_806, 602_486, || {
+        Check::holds_by_subsumption(20_406, 25_700, || {
             let cluster = Cluster { terms: 3, ..NO_OPS };
             correct("no-ops", cluster, &[])
                 .describe("three members, three terms, each begun with a no-op")
@@ -594,6 +588,14 @@ fn option_worlds() -> Vec<Check> {
                 .except(OVERWRITTEN)
         })
         .cross_checked(),
+        Check::holds_by_subsumption(2_596, 7_300, || {
+            let cluster = Cluster {
+                elections: Elections::PreVote,
+                ..NO_OPS
+            };
+            correct("pre-vote-three", cluster, &[])
+                .describe("three members, two terms begun with no-ops, elections with pre-votes")
+        }),
         Check::holds(1_055, 2_612, || {
             let cluster = Cluster {
                 members: 2,
@@ -620,7 +622,7 @@ fn option_worlds() -> Vec<Check> {
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
         }),
-        Check::holds(689_193, 4_159_109, || {
+        Check::holds_by_subsumption(25_416, 54_328, || {
             let world = reading_twice("reads-at-a-deposed-leader", &Variant::correct);
             drop_obsolete(world, READS)
                 .except(OVERWRITTEN)
@@ -642,12 +644,11 @@ fn option_worlds() -> Vec<Check> {
                      follower crashes",
                 )
         }),
-        Check::holds(5_765_737, 42_504_884, || {
+        Check::holds_by_subsumption(42_165, 94_635, || {
             correct_serving("reads-after-no-ops", READS, &["Ar"]).describe(
                 "three members, two terms begun with no-ops; a client puts, and reads by ReadIndex",
             )
-        })
-        .deep(),
+        }),
         Check::holds(1_367, 3_797, || {
             correct_serving("two-members-read", TWO_READ, &["Ar"])
                 .describe(

@@ -59,12 +59,12 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
         }),
-        Check::holds(971_607, 5_545_226, || {
+        Check::holds_by_subsumption(99_420, 155_033, || {
             expiring("session-expiry-two-leaders", EXPIRING, &["+*", "+"]).describe(
                 "three members, two terms; the store remembers one client of two, and one repeats",
             )
         }),
-        Check::holds(188_991, 1_068_281, || {
+        Check::holds_by_subsumption(29_297, 30_722, || {
             let world = expiring("snapshots-session-expiry", EXPIRING_SNAPSHOTS, &["+*", "+"]);
             snapshots::with_stores(world, 1)
                 .describe("three members, one term; the same, with a snapshot after each entry")

@@ -254,7 +254,7 @@ fn world(
 }
 
 pub(super) fn worlds() -> Vec<Check> {
-    vec![Check::holds(2_106_393, 8_086_361, || {
+    vec![Check::holds_by_subsumption(3_373, 6_524, || {
         let cluster = Cluster {
             crashes: 1,
             candidates: Candidates::InTurn,

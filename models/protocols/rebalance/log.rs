@@ -201,7 +201,7 @@ fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(158_443, 982_851, || {
+        Check::holds_by_subsumption(28_628, 35_580, || {
             world(
                 "replicated",
                 replicated(Change::Join, &["wr"]),
@@ -211,7 +211,7 @@ pub(super) fn worlds() -> Vec<Check> {
             .never("fire Ballot")
             .describe("a node joins three, which replicate the log; a client writes and reads")
         }),
-        Check::holds(117_861, 925_856, || {
+        Check::holds_by_subsumption(3_041, 4_664, || {
             race("race", 2, 0, &Variant::correct)
                 .describe("the switch competes with an abort, in three ballots")
         }),
@@ -227,7 +227,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     "a node that never starts is added and removed; a client writes and reads",
                 )
         }),
-        Check::holds(354_965, 2_781_406, || {
+        Check::holds_by_subsumption(11_296, 13_544, || {
             let scenario = scenario(Change::JoinAndLeave, &["wr"]).at(CALLED.0);
             let make = |machine| Variant::correct(machine).within(ReadyIsLost);
             scenario

@@ -143,7 +143,7 @@ fn correct(name: &str, scenario: Scenario) -> Model<History> {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(846_124, 3_938_323, || {
+        Check::holds_by_subsumption(528_462, 583_946, || {
             CHOSEN_BEFORE
                 .correct("chosen-before")
                 .describe("a change was chosen by the old replicas alone, and another is tried")
@@ -158,7 +158,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .correct("continued-transaction")
                 .describe("an old replica continues a transaction, and the new ones get another")
         }),
-        Check::holds(565_737, 4_233_926, || {
+        Check::holds_by_subsumption(217_304, 233_538, || {
             MEANWHILE.correct("transactions-during-switch").describe(
                 "one client sets a key, another reads it by a transaction, while reads switch",
             )

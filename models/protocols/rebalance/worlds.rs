@@ -139,18 +139,18 @@ pub(super) fn worlds() -> Vec<Check> {
     let join = scenario(Change::Join, WRITE_AND_READ_TWICE);
     let two = two_replicas(WRITE_AND_READ);
     vec![
-        Check::holds(1_507_490, 9_614_733, move || {
+        Check::holds_by_subsumption(164_967, 219_290, move || {
             correct("join", join).describe(
                 "a node joins three; a client writes and reads twice, at any of two nodes",
             )
         }),
-        Check::holds(977_689, 6_618_342, move || {
+        Check::holds_by_subsumption(60_154, 74_105, move || {
             let log = Some(Log::Node(NodeId(2)));
             correct("member-log", Scenario { log, ..join }).describe(
                 "a node joins three, one of which has the log; a client writes and reads twice",
             )
         }),
-        Check::holds(1_468_519, 9_328_077, move || {
+        Check::holds_by_subsumption(162_286, 216_351, move || {
             let write_quorum = WriteQuorum::PlusPending;
             let join = Scenario {
                 write_quorum,
@@ -159,7 +159,7 @@ pub(super) fn worlds() -> Vec<Check> {
             correct("quorum-plus-pending", join)
                 .describe("a write needs a quorum of all replicas and one more for the pending one")
         }),
-        Check::holds(108_273, 624_372, move || {
+        Check::holds_by_subsumption(8_590, 8_987, move || {
             let change = Change::Leave;
             correct("leave", Scenario { change, ..two })
                 .describe("one of three nodes leaves, with two replicas; a client writes and reads")
@@ -176,23 +176,22 @@ pub(super) fn worlds() -> Vec<Check> {
                 .describe("a node joins two, with two replicas; a client writes and reads")
         })
         .cross_checked(),
-        Check::holds(183_254, 989_005, move || {
+        Check::holds_by_subsumption(22_802, 25_702, move || {
             let change = Change::JoinAndLeave;
             correct("join-and-leave", Scenario { change, ..two })
                 .describe("a node joins two and leaves again; a client writes and reads")
         }),
-        Check::holds(2_663_293, 17_122_780, || {
+        Check::holds_by_subsumption(64_379, 83_066, || {
             let join = scenario(Change::Join, WRITE_AND_READ).at(1);
             correct("crash", join.with_crash(node(3))).describe(
                 "a node joins three, and crashes once; a client writes and reads at one node",
             )
-        })
-        .deep(),
+        }),
         Check::holds(85_134, 363_057, move || {
             correct("log-crash", two.with_crash(node(3)))
                 .describe("a node joins two; the log crashes once; a client writes and reads")
         }),
-        Check::holds(286_902, 1_183_059, move || {
+        Check::holds_by_subsumption(36_575, 44_399, move || {
             correct("any-crash", two.with_crash(NodeSet::first(3)))
                 .describe("a node joins two; any member crashes once; a client writes and reads")
         }),

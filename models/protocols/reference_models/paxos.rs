@@ -181,16 +181,3 @@ pub fn is_obsolete(envelope: &Envelope<'_, Message>, to: &Node<Paxos>) -> bool {
         ) => true,
     }
 }
-
-/// True if a node may still send a new message to another.
-pub fn may_send(proposers: NodeSet, node: &Node<Paxos>, to: NodeId) -> bool {
-    match node.up().map(|state| &state.volatile) {
-        Some(Stage::Preparing(..)) => !proposers.contains(to),
-        Some(Stage::Accepting(promised, accepted)) => {
-            proposers.contains(to)
-                && *promised <= Some(to)
-                && accepted.is_none_or(|(round, _)| round < to)
-        }
-        Some(Stage::Proposing(..) | Stage::Done(_)) | None => false,
-    }
-}

@@ -200,7 +200,7 @@ fn worlds() -> Vec<Check> {
                 .describe("3 replicas; one client puts, another gets twice")
         })
         .cross_checked(),
-        Check::holds(866_690, 4_916_560, || {
+        Check::holds_by_subsumption(51_733, 55_873, || {
             correct("two-writers", THREE, &["A", "B", "r"])
                 .describe("3 replicas; two clients put, a third gets")
         }),
@@ -209,7 +209,7 @@ fn worlds() -> Vec<Check> {
                 .describe("2 replicas, both needed; two clients put and get")
         })
         .cross_checked(),
-        Check::holds(168_340, 640_339, || {
+        Check::holds_by_subsumption(33_076, 35_086, || {
             correct("crash", THREE, &["A", "rr"])
                 .describe("3 replicas, 1 crash; one client puts, another gets twice")
                 .crashes(everyone(THREE), 1)
@@ -239,7 +239,7 @@ fn worlds() -> Vec<Check> {
             .describe("3 replicas, 2 other coordinators; one client puts, another gets twice")
             .symmetric(everyone(THREE))
         }),
-        Check::holds(420_982, 3_578_855, || {
+        Check::holds_by_subsumption(12_710, 13_374, || {
             correct("five", FIVE, &["A", "rr"])
                 .describe("5 replicas, 2 other coordinators; one client puts, another gets twice")
                 .symmetric(everyone(FIVE))
@@ -277,11 +277,11 @@ fn worlds() -> Vec<Check> {
                 .describe("3 replicas, gets without write-back, which are only regular")
         })
         .cross_checked(),
-        Check::holds(1_932_981, 10_306_815, || {
+        Check::holds_by_subsumption(78_473, 95_593, || {
             correct("two-writers-two-readers", THREE, &["Ar", "Br"])
                 .describe("3 replicas; two clients put and then get")
         }),
-        Check::holds(708_824, 3_290_971, || {
+        Check::holds_by_subsumption(89_556, 100_866, || {
             correct("two-writers-crash", THREE, &["A", "Br"])
                 .describe("3 replicas, 1 crash; two clients put, one of them gets")
                 .crashes(everyone(THREE), 1)

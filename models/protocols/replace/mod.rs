@@ -392,7 +392,7 @@ pub fn protocol() -> Protocol {
                 store(Plan("store", "1:0A 2:00Br", "12", None))
                     .describe("strong store; n1 and n2 campaign and put, and reach only n0")
             }),
-            Check::holds(374_418, 2_093_685, || {
+            Check::holds_by_subsumption(5_352, 6_084, || {
                 store(Plan("store-leader", "0:0A0r", "", None))
                     .describe("strong store; n0 leads, puts, leads again and gets")
             }),
@@ -416,7 +416,7 @@ pub fn protocol() -> Protocol {
                 gossip(Plan("gossip", "0:A1BC", "", None))
                     .describe("gossip; three puts of n0 spread by digest and by push")
             }),
-            Check::holds(948_019, 3_696_369, || {
+            Check::holds_by_subsumption(11_483, 20_432, || {
                 gossip(Plan("gossip-siblings", "0:A 1:B 2:C0", "", None))
                     .describe("gossip; all three put concurrently")
             }),

@@ -187,10 +187,10 @@ fn worlds() -> Vec<Check> {
             )
         })
         .cross_checked(),
-        Check::holds(130_316, 671_424, || {
+        Check::holds_by_subsumption(61_668, 65_700, || {
             correct("crash", SPLIT_CRASH).describe("the same, and one crash of any node")
         }),
-        Check::holds(113_698, 527_880, || {
+        Check::holds_by_subsumption(22_058, 28_906, || {
             healing("healing", &Variant::correct).never(RETRY).describe(
                 "two nodes, each of which may learn that it is alone; one crash of any node; at last both \
                  see each other",

@@ -84,7 +84,7 @@ fn failover() -> Model {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(2_853_767, 6_444_038, || {
+        Check::holds_by_subsumption(8_337, 10_228, || {
             failover().named("forwarding").describe(
                 "three members, two terms; the third only forwards a put, and the second gets, puts and gets",
             )

@@ -262,13 +262,13 @@ fn live_worlds() -> Vec<Check> {
                 .except(SEEN)
         })
         .cross_checked(),
-        Check::holds(118_760, 684_141, || {
+        Check::holds_by_subsumption(62_496, 64_324, || {
             correct(CRASH, &["A", "r"])
                 .named("crash")
                 .describe("three members, two terms, one crash; one client puts, another gets")
                 .except(ABORTED)
         }),
-        Check::holds(121_220, 661_816, || {
+        Check::holds_by_subsumption(59_588, 61_580, || {
             reduced(
                 Cluster {
                     stopped: 1,
@@ -281,7 +281,7 @@ fn live_worlds() -> Vec<Check> {
             .describe("three members, two terms, one crash for good; one client puts, another gets")
             .except(ABORTED)
         }),
-        Check::holds(334_206, 1_873_189, || {
+        Check::holds_by_subsumption(135_050, 140_158, || {
             correct(CUT, &["A", "r"])
                 .named("cut")
                 .describe("three members, two terms, one cut; one client puts, another gets")
@@ -295,7 +295,7 @@ fn live_worlds() -> Vec<Check> {
                 .except(ABORTED)
                 .except(SEEN)
         }),
-        Check::holds(135_366, 787_174, || {
+        Check::holds_by_subsumption(64_742, 66_655, || {
             correct(THREE_TERMS, &["A", "r"])
                 .named("three-terms")
                 .describe("three members, three terms; one client puts, another gets")
@@ -307,20 +307,20 @@ fn live_worlds() -> Vec<Check> {
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn safe_worlds() -> Vec<Check> {
     vec![
-        Check::holds(124_040, 711_414, || {
+        Check::holds_by_subsumption(41_037, 43_325, || {
             correct(THREE, &["A", "rr"])
                 .named("two-gets")
                 .describe("three members, two terms; one client puts, another gets twice")
                 .except(ABORTED)
         }),
-        Check::holds(216_632, 1_363_091, || {
+        Check::holds_by_subsumption(54_745, 57_159, || {
             correct(THREE, &["a", "br"])
                 .named("swaps")
                 .describe("three members, two terms; two clients compare and swap, one gets")
                 .except(ABORTED)
                 .sometimes_observed(MISMATCHED, |seen| seen.ghost.has_mismatch)
         }),
-        Check::holds(273_165, 1_735_866, || {
+        Check::holds_by_subsumption(81_750, 84_844, || {
             correct(THREE, &["AB", "r"])
                 .named("puts-and-get")
                 .describe("three members, two terms; one client puts twice, another gets")
@@ -337,7 +337,7 @@ fn safe_worlds() -> Vec<Check> {
                 .describe("three members, two terms, one cut; two clients put")
                 .except(SEEN)
         }),
-        Check::holds(296_367, 1_761_374, || {
+        Check::holds_by_subsumption(179_523, 184_219, || {
             let two_crashes = Cluster {
                 crashes: 2,
                 ..THREE
@@ -353,24 +353,24 @@ fn safe_worlds() -> Vec<Check> {
                 .describe("three members, three terms; two clients put")
                 .except(SEEN)
         }),
-        Check::holds(708_410, 4_934_501, || {
+        Check::holds_by_subsumption(198_805, 222_964, || {
             correct(THREE, &["A/B", "r"])
                 .named("two-keys")
                 .describe("three members, two terms; one client puts two keys, another gets one")
                 .except(ABORTED)
         }),
-        Check::holds(868_225, 5_659_106, || {
+        Check::holds_by_subsumption(223_907, 232_271, || {
             correct(THREE, &["A", "B", "r"])
                 .named("three-clients")
                 .describe("three members, two terms; two clients put, another gets")
         }),
-        Check::holds(397_448, 3_135_070, || {
+        Check::holds_by_subsumption(70_028, 75_820, || {
             correct(FOUR, &["A", "r"])
                 .named("four-members")
                 .describe("four members, two terms; one client puts, another gets")
                 .except(ABORTED)
         }),
-        Check::holds(315_574, 2_943_870, || {
+        Check::holds_by_subsumption(177_572, 215_006, || {
             let five = Cluster {
                 members: 5,
                 ..THREE
@@ -387,7 +387,7 @@ fn safe_worlds() -> Vec<Check> {
 
 fn large_worlds() -> Vec<Check> {
     vec![
-        Check::holds(1_656_096, 9_997_985, || {
+        Check::holds_by_subsumption(869_272, 895_120, || {
             correct(CRASH_AND_CUT, &["A", "r"])
                 .named("crash-and-cut-and-get")
                 .describe(
@@ -395,7 +395,7 @@ fn large_worlds() -> Vec<Check> {
                 )
                 .except(ABORTED)
         }),
-        Check::holds(791_705, 4_780_958, || {
+        Check::holds_by_subsumption(451_418, 465_915, || {
             let cluster = Cluster {
                 crashes: 1,
                 ..THREE_TERMS

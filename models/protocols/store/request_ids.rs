@@ -25,7 +25,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(ABORTED)
                 .except(SEEN)
         }),
-        Check::holds(338_771, 2_218_734, || {
+        Check::holds_by_subsumption(88_767, 92_970, || {
             correct(THREE, &["+*", "A"])
                 .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
                 .named("retry-between-puts")

@@ -215,11 +215,11 @@ pub fn protocol() -> Protocol {
 fn worlds_of_three() -> Vec<Check> {
     let third: NodeSet = [NodeId(2)].into_iter().collect();
     vec![
-        Check::holds(185_449, 1_082_496, || {
+        Check::holds_by_subsumption(2_227, 4_399, || {
             with_spread(with_two_symmetric(correct("three", TWO_PROBE)))
                 .describe("three members, two of which probe once each")
         }),
-        Check::holds(116_665, 663_173, || {
+        Check::holds_by_subsumption(5_585, 9_096, || {
             let setting = Setting {
                 suspicion: Suspicion::Stays,
                 ..THREE
@@ -232,19 +232,19 @@ fn worlds_of_three() -> Vec<Check> {
                 .except(RUNS_AND_BELIEVED_DEAD)
                 .never("fire Suspicion")
         }),
-        Check::holds(402_442, 2_712_549, || {
+        Check::holds_by_subsumption(3_716, 8_793, || {
             let setting = Setting {
                 probes: [2, 0, 0],
                 ..THREE
             };
             correct("two-probes", setting).describe("three members, one of which probes twice")
         }),
-        Check::holds(556_347, 2_924_473, || {
+        Check::holds_by_subsumption(6_681, 13_197, || {
             with_spread(with_two_symmetric(correct("cut", TWO_PROBE)))
                 .describe("three members, two of which probe once each; the third is isolated once")
                 .cuts(vec![Cut::Isolate(NodeId(2))], 1)
         }),
-        Check::holds(208_021, 1_353_329, move || {
+        Check::holds_by_subsumption(3_611, 6_803, move || {
             let setting = Setting {
                 crash: Crash::Stop,
                 can_crash: third,
@@ -262,7 +262,7 @@ fn worlds_of_three() -> Vec<Check> {
                 .describe("three members, one of which probes once; any one may crash and restart")
         })
         .cross_checked(),
-        Check::holds(1_711_002, 11_595_314, move || {
+        Check::holds_by_subsumption(6_511, 19_905, move || {
             let setting = Setting {
                 can_crash: third,
                 updates_max: 0,
@@ -272,9 +272,8 @@ fn worlds_of_three() -> Vec<Check> {
                 "three members without piggybacked updates, two of which probe once each; the third may \
                  crash and restart",
             )
-        })
-        .deep(),
-        Check::holds(1_076_122, 6_634_875, || {
+        }),
+        Check::holds_by_subsumption(13_125, 25_296, || {
             let setting = Setting {
                 probes: [1, 0, 1],
                 joins: true,

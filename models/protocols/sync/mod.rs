@@ -1,6 +1,6 @@
 //! The model of data synchronization, [`quorate_protocols::storage::sync`].
 
-use quorate_protocols::storage::sync::{Call, Message, Sync};
+use quorate_protocols::storage::sync::{Call, Sync};
 use quorate_protocols::values::merkle::keyed::{Place, Shape};
 
 mod history;
@@ -144,25 +144,11 @@ fn stored_entries_stay(snapshot: &Snapshot<'_, Replica, History>) -> bool {
     })
 }
 
-/// True if the receiver has the entry that is pushed, or a newer one.
-fn obsolete_at_receiver(envelope: &Envelope<'_, Message<String>>, to: &Node<Replica>) -> bool {
-    match envelope.message {
-        Message::Push { key, entry } => {
-            let known = to.durable().and_then(|disk| disk.entries.get(key));
-            known.is_some_and(|known| known.version >= entry.version)
-        }
-        Message::Compare { .. }
-        | Message::Children { .. }
-        | Message::Offer { .. }
-        | Message::Pull { .. } => false,
-    }
-}
-
 fn correct(name: &str, line: Line, clients: &[&str]) -> Model {
-    world(name, line, clients, &Variant::correct).drop_obsolete(|_, _| true, obsolete_at_receiver)
+    world(name, line, clients, &Variant::correct)
 }
 
-/// A world of two mutants. It keeps obsolete messages, since the reduction is proven for the correct machine.
+/// A world of two replicas with a seeded bug.
 fn mutant(mutant: Mutant, clients: &[&str]) -> Model {
     world(&name_of(mutant), TWO, clients, &with(mutant))
 }
@@ -174,13 +160,13 @@ pub fn protocol() -> Protocol {
         summary: "data synchronization: replicas find their differences by a tree of digests",
         worlds: worlds(),
         mutants: mutants(),
-        obligations: obligations(),
+        obligations: Vec::new(),
     }
 }
 
 fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(352, 556, || {
+        Check::holds(468, 756, || {
             correct("one-key", TWO, &["a=x", "a=y"])
                 .describe("two replicas; two clients write one key, at any replica")
                 .sometimes_observed("two writes are concurrent", |seen| {
@@ -188,21 +174,21 @@ fn worlds() -> Vec<Check> {
                 })
         })
         .cross_checked(),
-        Check::holds(5_134, 10_674, || {
+        Check::holds(11_644, 25_979, || {
             correct("deletes", TWO, &["a=x a-", "a=y"])
                 .describe("two replicas; one client writes and deletes a key, another writes it")
         }),
-        Check::holds(1_714, 3_232, || {
+        Check::holds(1_810, 3_432, || {
             correct("shapes", TWO, &["a=x b=x"])
                 .describe("two replicas with trees of different shapes; one client writes two keys")
         })
         .cross_checked(),
-        Check::holds(2_407_413, 10_219_228, || {
+        Check::holds_by_subsumption(281, 515, || {
             correct("more-shapes", TWO, &["a=x b=x", "c=y"]).describe(
                 "two replicas with trees of different shapes; two clients write three keys",
             )
         }),
-        Check::holds(179_063, 382_727, || {
+        Check::holds_by_subsumption(281, 459, || {
             let wide = Line {
                 bucket_max: 2,
                 ..TWO
@@ -210,34 +196,34 @@ fn worlds() -> Vec<Check> {
             correct("wide", wide, &["a=x b=x", "c=y"])
                 .describe("two replicas whose trees branch at three keys; two clients write three")
         }),
-        Check::holds(1_408, 3_074, || {
+        Check::holds(1_872, 4_138, || {
             correct("crash", TWO, &["a=x", "a=y"])
                 .describe("two replicas, one crash of any; two clients write one key")
                 .crashes(NodeSet::first(2), 1)
         })
         .cross_checked(),
-        Check::holds(6_856, 16_550, || {
+        Check::holds(7_240, 17_534, || {
             correct("shapes-crash", TWO, &["a=x b=x"])
                 .describe("two replicas, one crash of any; one client writes two keys")
                 .crashes(NodeSet::first(2), 1)
         }),
-        Check::holds(14_782, 40_641, || {
+        Check::holds(27_102, 80_227, || {
             correct("three", THREE, &["a=x", "a=y"])
                 .describe("three replicas in a line; two clients write one key")
         }),
-        Check::holds(206_948, 777_189, || {
+        Check::holds_by_subsumption(2_030, 2_030, || {
             correct("three-cut", THREE, &["a=x", "a=y"])
                 .describe(
                     "three replicas in a line, one cut of any shape; two clients write one key",
                 )
                 .cuts(Cut::all(3), 1)
         }),
-        Check::holds(73_910, 251_253, || {
+        Check::holds_by_subsumption(725, 725, || {
             correct("three-crash", THREE, &["a=x", "a=y"])
                 .describe("three replicas in a line, one crash of any; two clients write one key")
                 .crashes(NodeSet::first(3), 1)
         }),
-        Check::holds(1_002_858, 3_541_950, || {
+        Check::holds_by_subsumption(145, 216, || {
             correct("three-keys", THREE, &["a=x b=y"])
                 .describe("three replicas in a line; one client writes two keys")
         }),
@@ -307,20 +293,5 @@ fn mutants() -> Vec<Check> {
                 .crashes(NodeSet::first(2), 1)
                 .disk(Disk::Lying)
         }),
-    ]
-}
-
-fn obligations() -> Vec<Obligation> {
-    vec![
-        Obligation::obsolete("obsolete push", || correct("", TWO, &["a=x", "a=y"])),
-        Obligation::obsolete("obsolete push with a crash", || {
-            correct("", TWO, &["a=x", "b=y"]).crashes(NodeSet::first(2), 1)
-        }),
-        // To a replica that stores whatever arrives, no push is obsolete.
-        Obligation::obsolete("obsolete push where arrival wins", || {
-            mutant(Mutant::ArrivalWins, &["a=x", "a=y"])
-                .drop_obsolete(|_, _| true, obsolete_at_receiver)
-        })
-        .refuted(),
     ]
 }

@@ -249,7 +249,7 @@ fn worlds() -> Vec<Check> {
                 .eventually(TERMINATION, everything_is_settled)
                 .cuts(Cut::all(4), 1)
         }),
-        Check::holds(494_305, 2_847_216, || {
+        Check::holds_by_subsumption(95_060, 95_060, || {
             correct("crash-and-cut", THREE, &["A"], 1)
                 .describe("the same, with one crash and one partition")
                 .cuts(Cut::all(4), 1)
@@ -280,12 +280,12 @@ fn worlds() -> Vec<Check> {
                 .describe("the same, and one crash of any node")
         })
         .cross_checked(),
-        Check::holds(103_405, 444_397, || {
+        Check::holds_by_subsumption(28_399, 28_399, || {
             correct("two-of-three", THREE_OF_THREE, &["A", "B"], 0).describe(
                 "three participants, any of them the coordinator; two conflicting transactions",
             )
         }),
-        Check::holds(886_243, 3_943_381, || {
+        Check::holds_by_subsumption(244_309, 244_309, || {
             correct("two-of-three-crash", THREE_OF_THREE, &["A", "B"], 1)
                 .describe("the same, and one crash of any node")
         }),

@@ -60,6 +60,7 @@ pub fn protocol() -> Protocol {
     let conflict = Bounds { last_view: 2, ..view_change };
 
     let holds = |name, states, transitions, bounds: Bounds| Check::holds(states, transitions, move || bounds.world(name));
+    let subsumed = |name, cores, maximal, bounds: Bounds| Check::holds_by_subsumption(cores, maximal, move || bounds.world(name));
     let mutant = |name, bug: Bug, bounds: Bounds, summary| move || {
         // No trace may blame more than f failures at once.
         let world = AnyWorld::from(bounds.world(name).describe(summary).with_bug(bug).within(has_majority));
@@ -70,18 +71,18 @@ pub fn protocol() -> Protocol {
         summary: "Viewstamped Replication: a replicated log in memory, with two errors of the paper corrected",
         worlds: vec![
             holds("normal", 67_058, 265_065, normal),
-            holds("view-change", 277_488, 1_470_339, view_change),
-            holds("two-view-changes", 240_453, 1_864_264, two_views),
+            subsumed("view-change", 12_235, 14_582, view_change),
+            subsumed("two-view-changes", 7_774, 8_916, two_views),
             holds("restart", 2_506, 7_280, restart).cross_checked(),
-            holds("restart-and-transfer", 110_530, 421_068, Bounds { clients: &[(0, 2)], ..restart }),
+            subsumed("restart-and-transfer", 1_075, 2_082, Bounds { clients: &[(0, 2)], ..restart }),
             holds("client-restart", 21_245, 76_289, Bounds { clients: &[(1, 2)], heartbeats: false, ..restart }),
             holds("four-replicas", 2_892, 10_650, Bounds { replicas: 4, heartbeats: false, ..restart }),
-            holds("crash", 165_637, 611_661, crash),
-            holds("two-crashes", 3_241_833, 12_691_512, two_crashes),
-            holds("queued-calls", 1_906_347, 7_775_687, queued).deep(),
-            holds("crash-with-heartbeats", 7_319_286, 33_038_763, Bounds { last_view: 1, ..restart }).deep(),
-            holds("primary-crash", 6_981_242, 33_323_989, Bounds { crashes: 1, can_crash: &[0], ..view_change }).deep(),
-            holds("conflicting-logs", 3_153_664, 24_213_465, conflict).deep(),
+            subsumed("crash", 6_055, 10_277, crash),
+            subsumed("two-crashes", 30_323, 86_955, two_crashes),
+            subsumed("queued-calls", 13_303, 20_976, queued),
+            subsumed("crash-with-heartbeats", 8_388, 19_508, Bounds { last_view: 1, ..restart }),
+            subsumed("primary-crash", 43_346, 76_343, Bounds { crashes: 1, can_crash: &[0], ..view_change }),
+            subsumed("conflicting-logs", 115_262, 144_375, conflict),
             Check::holds(1_575_824, 12_349_311, move || {
                 let over = ["call Increment", "crash", "restart", "deliver Recovery", "deliver RecoveryResponse",
                     "deliver Request Request", "deliver Reply"];

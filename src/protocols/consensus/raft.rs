@@ -46,10 +46,9 @@
 //!   `raft` has all the settings of [`Raft::new`]. Snapshots are never checked together with
 //!   membership changes, reads, leases, pre-votes or quorum checks, nor pipelining with membership
 //!   changes or leases. The worlds of [`crate::values::keyspace`] do use [`Raft::new`], but take no
-//!   snapshot, change no member and do not ask the properties of Figure 3. Some cases are only in
-//!   deep worlds, which `cargo test` runs only with `DEEP=1`: a client's read under a lease
-//!   (`raft/leases-read`), a crash during a lease (`raft/leases-crash`), and pre-votes among three
-//!   members that may all campaign (`raft/pre-vote-three`).
+//!   snapshot, change no member and do not ask the properties of Figure 3. The worlds
+//!   `raft/all-options-*` have pre-votes, quorum checks, no-ops and pipelining together, but with
+//!   either one term or no command.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -1,28 +1,27 @@
-//! Engines compared on the same states: `cargo bench -p quorate-tests --bench engines`.
+//! Engines compared: `cargo bench -p quorate-tests --bench engines`.
 //!
 //! On the reference models each engine has one thread and is measured in CPU time, which a busy machine disturbs less.
-//! The worlds of the registry and the whole of `cargo model check` are in wall-clock time, and need two idle cores. Runs of the
-//! engines alternate, the median counts, and every run must find the expected number of states.
-//!
-//! The registry is compared with commit 56b6ce3. To run that side by side, build it with `cargo build --release -p quorate-models`
-//! and set `BASELINE` to its `model` program. Otherwise its times are those recorded on an AMD EPYC, and a ratio compares the
-//! machines, too.
+//! Runs of the engines alternate, the median counts, and every run must find the expected number of states. Then one
+//! worker is compared with two, by the clock, and the search by subsumption with an earlier commit (`baseline.rs`).
 //!
 //! - `-- --quick`: small state spaces, once: a test, not a measurement.
 //! - `-- --large`: two-phase commit with nine resource managers as well.
+//! - `-- --subsumption`: only the comparison with the earlier commit, which takes half an hour.
+//! - `-- --subsumption --quick`: the same without the whole of `cargo model check`, in three minutes.
 
 mod abd;
+mod baseline;
 mod spin;
 mod two_phase;
 
 use std::fmt::Debug;
 use std::hash::Hash;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::rc::Rc;
+use std::time::Duration;
 
 use cpu_time::ProcessTime;
-use quorate_checker::check::Expected;
-use quorate_checker::engine::{Options, Verdict, Workers, ignore_progress, search_with};
+use quorate_checker::check::{Expected, Settings};
+use quorate_checker::engine::{Options, Verdict, ignore_progress, search};
 use quorate_checker::reference::Reference;
 use quorate_checker::world::AnyWorld;
 use quorate_models::{reference_models, registry};
@@ -46,8 +45,8 @@ struct Engine {
 /// A state space and the engines that explore it. The first engine is the baseline.
 struct Space {
     name: String,
-    /// The number of states, unless each engine has worlds of its own and checks their counts itself.
-    unique: Option<usize>,
+    /// The number of states that each engine must find.
+    unique: usize,
     engines: Vec<Engine>,
 }
 
@@ -66,15 +65,17 @@ fn main() {
         [] => (false, false),
         ["--quick"] => (true, false),
         ["--large"] => (false, true),
+        ["--subsumption"] => return baseline::compare(true),
+        ["--subsumption", "--quick"] => return baseline::compare(false),
         _ => {
-            eprintln!("usage: engines [--quick | --large]");
+            eprintln!("usage: engines [--quick | --large | --subsumption [--quick]]");
             std::process::exit(2);
         }
     };
     if is_quick {
         compare(&two_phase_commit(6), 1);
         compare(&register(abd::SMALL), 1);
-        compare(&workers("register", "regular", 0.02), 1);
+        compare(&workers("register", "regular"), 1);
         return;
     }
     compare(&two_phase_commit(8), 3);
@@ -82,15 +83,15 @@ fn main() {
     if is_large {
         compare(&two_phase_commit(9), 3);
     }
-    for (protocol, world, recorded) in [
-        ("register", "two-writers-two-readers", 3.6),
-        ("raft", "three-terms", 12.8),
-        ("pbft", "three-views", 5.9),
-        ("database", "two-writers", 4.7),
+    for (protocol, world) in [
+        ("register", "two-writers-two-readers"),
+        ("raft", "three-terms"),
+        ("pbft", "three-views"),
+        ("database", "two-writers"),
     ] {
-        compare(&workers(protocol, world, recorded), 3);
+        compare(&workers(protocol, world), 3);
     }
-    compare(&whole_check(), 3);
+    baseline::compare(true);
 }
 
 fn two_phase_commit(resources: usize) -> Space {
@@ -107,7 +108,7 @@ fn two_phase_commit(resources: usize) -> Space {
     }
     Space {
         name: format!("two-phase commit, {resources} resource managers; CPU time"),
-        unique: Some(two_phase::states(resources)),
+        unique: two_phase::states(resources),
         engines,
     }
 }
@@ -118,89 +119,38 @@ fn register(size: Size) -> Space {
     engines.extend(quorate(move || abd::world(size)));
     Space {
         name: format!("ABD register, {servers} servers, clients that put {puts:?} times; CPU time"),
-        unique: Some(size.states),
+        unique: size.states,
         engines,
     }
 }
 
-/// One worker and two on a world of the registry.
-fn workers(protocol: &str, name: &str, recorded: f64) -> Space {
-    let registry = registry();
-    let found = registry.iter().find(|known| known.name == protocol);
-    let check = found.and_then(|protocol| protocol.check(name));
-    let check = check.expect("the registry has this world");
-    let Expected::Holds { unique, .. } = check.expected else {
+/// One worker and two on a world of the registry, in the search whose counts are pinned.
+fn workers(protocol: &'static str, name: &'static str) -> Space {
+    let found = registry().into_iter().find(|known| known.name == protocol);
+    let found = Rc::new(found.expect("a protocol"));
+    let Some(Expected::Holds(size)) = found.check(name).map(|check| check.expected) else {
         panic!("the states of {name} are not counted");
     };
-    let world = check.world();
-    let engine = |name, threads| {
-        let world = world.clone();
+    let engine = |label, threads| {
+        let found = Rc::clone(&found);
+        let mut settings = Settings::one_of(usize::MAX);
+        settings.workers.threads = threads;
         let run = Box::new(move || {
-            let start = Instant::now();
-            let unique = explore(world.clone(), false, threads);
-            let time = start.elapsed();
-            Run { unique, time }
+            let check = found.check(name).expect("a world");
+            let report = check.run(protocol, &settings, &mut ignore_progress);
+            let report = report.expect("the world has a verdict");
+            Run {
+                unique: report.unique,
+                time: Duration::from_secs_f64(report.seconds),
+            }
         });
-        Engine { name, run }
+        Engine { name: label, run }
     };
-    let baseline = baseline(&[protocol, "--world", name], unique, recorded);
     Space {
         name: format!("{protocol}, {name}; wall-clock time"),
-        unique: Some(unique),
-        engines: vec![baseline, engine("one worker", 1), engine("two workers", 2)],
+        unique: size.states(),
+        engines: vec![engine("one worker", 1), engine("two workers", 2)],
     }
-}
-
-/// `cargo model check` as people run it, in the development profile. It has more worlds and properties than 56b6ce3 had.
-fn whole_check() -> Space {
-    let cargo = |arguments: &[&str]| {
-        let mut command = Command::new(env!("CARGO"));
-        command.current_dir(quorate_models::ROOT).args(arguments);
-        command
-    };
-    let built = cargo(&["build", "-q", "--bin", "model"]).status();
-    assert!(built.is_ok_and(|status| status.success()), "it compiles");
-    let ours = Engine {
-        name: "quorate",
-        run: Box::new(move || check(&mut cargo(&["model", "check"]))),
-    };
-    Space {
-        name: "cargo model check; wall-clock time".to_owned(),
-        unique: None,
-        engines: vec![baseline(&[], 108_357_642, 270.0), ours],
-    }
-}
-
-/// The `check` of 56b6ce3 with these arguments, or the states that it found and the seconds that it took.
-fn baseline(arguments: &[&str], unique: usize, recorded: f64) -> Engine {
-    let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
-    let time = Duration::from_secs_f64(recorded);
-    match std::env::var_os("BASELINE") {
-        Some(program) => Engine {
-            name: "56b6ce3",
-            run: Box::new(move || check(Command::new(&program).arg("check").args(&arguments))),
-        },
-        None => Engine {
-            name: "56b6ce3, recorded",
-            run: Box::new(move || Run { unique, time }),
-        },
-    }
-}
-
-/// Runs the `check` of a `model` program, which fails unless it finds the pinned counts.
-fn check(command: &mut Command) -> Run {
-    let start = Instant::now();
-    let output = (command.args(["--format", "json"]).stderr(Stdio::inherit())).output();
-    let time = start.elapsed();
-    let output = output.unwrap_or_else(|error| panic!("cannot run {command:?}: {error}"));
-    assert!(output.status.success(), "{command:?} failed");
-    #[derive(serde::Deserialize)]
-    struct Report {
-        unique: usize,
-    }
-    let reports: Vec<Report> = serde_json::from_slice(&output.stdout).expect("reports in JSON");
-    let unique = reports.iter().map(|report| report.unique).sum();
-    Run { unique, time }
 }
 
 /// stateright's breadth-first and depth-first search, on one thread.
@@ -228,24 +178,19 @@ fn quorate(world: impl Fn() -> AnyWorld + Copy + 'static) -> impl Iterator<Item 
     let names = ["stateright BFS, World", "stateright DFS, World"];
     let reference = stateright(names, move || Reference::new(world()));
     let ours = [
-        Engine::new("quorate", move || explore(world(), false, 1)),
-        Engine::new("quorate, exact", move || explore(world(), true, 1)),
+        Engine::new("quorate", move || explore(&world(), false)),
+        Engine::new("quorate, exact", move || explore(&world(), true)),
     ];
     reference.into_iter().chain(ours)
 }
 
 /// Our engine, which keeps fingerprints as stateright does, or whole states if `exact`.
-fn explore(world: AnyWorld, exact: bool, threads: usize) -> usize {
+fn explore(world: &AnyWorld, exact: bool) -> usize {
     let options = Options {
         exact,
         ..Options::default()
     };
-    let workers = Workers {
-        threads,
-        ..Workers::default()
-    };
-    let outcome = search_with(&world, options, &workers, &mut ignore_progress);
-    let outcome = outcome.expect("threads can be started");
+    let outcome = search(world, options, &mut ignore_progress);
     assert_eq!(outcome.verdict, Verdict::Exhausted);
     outcome.unique
 }
@@ -269,8 +214,7 @@ fn compare(space: &Space, repeats: usize) {
     for _ in 0..repeats {
         for (engine, runs) in space.engines.iter().zip(&mut runs) {
             let run = (engine.run)();
-            let expected = space.unique.unwrap_or(run.unique);
-            assert_eq!(run.unique, expected, "{}, {}", space.name, engine.name);
+            assert_eq!(run.unique, space.unique, "{}, {}", space.name, engine.name);
             runs.push(run);
         }
     }

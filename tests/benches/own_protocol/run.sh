@@ -23,10 +23,10 @@ done
 measure "quorate: first build" cargo build -q --bin lock
 sed -i.old 's/ms + 10/10 + ms/' lock.rs
 measure "quorate: rebuild after a change" cargo build -q --bin lock
-ours=$(measure "quorate: search, with recoveries" states target/debug/lock)
+ours=$(measure "quorate: search, with recoveries" states target/debug/lock check --no-subsumption)
 sed -i.old 's/world("lock", true)/&.except(RETURNS)/' lock.rs
 cargo build -q --bin lock
-measure "quorate: search, safety alone" states target/debug/lock
+measure "quorate: search, safety alone" states target/debug/lock check --no-subsumption
 cp lock.rs.old lock.rs
 
 # A type without its derives causes one error, which says what to do.

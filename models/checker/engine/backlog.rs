@@ -1,0 +1,60 @@
+//! The states that wait in a search by subsumption, by rank.
+//!
+//! The result of the search does not depend on the order of the states, but its cost does. If a
+//! core is expanded before its largest set of messages is known, all that follows the core is
+//! expanded again later. Breadth-first order is the worst, because the shortest path to a core
+//! sends the fewest messages: in `raft/pre-vote-three` it expands 20 times as many states as are
+//! maximal. The best order takes each core after all cores that lead to it.
+//!
+//! Ranks approximate that order. The *rank* of a node is the length of the longest chain of its own
+//! steps that is known to lead to it, and the rank of a state is the sum over its nodes. Each round
+//! expands the waiting states of the least rank. In the same world that is 1.2 times as many states
+//! as are maximal.
+
+use std::collections::BTreeMap;
+
+use super::level::Level;
+use super::numbers::StateVector;
+
+pub(super) struct Backlog {
+    levels: BTreeMap<u32, Level>,
+    /// The bytes that each level may keep in memory.
+    room: usize,
+}
+
+impl Backlog {
+    /// An empty backlog that keeps about so many bytes in memory.
+    pub(super) fn new(room: usize) -> Self {
+        // Most states wait at the next dozen ranks or so.
+        Self {
+            levels: BTreeMap::new(),
+            room: room / 16,
+        }
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, rank: u32, vector: &StateVector) {
+        let level = self.levels.entry(rank);
+        level.or_insert_with(|| Level::new(self.room)).push(vector);
+    }
+
+    /// The number of waiting states.
+    pub(super) fn states(&self) -> usize {
+        self.levels.values().map(Level::states).sum()
+    }
+
+    pub(super) fn least_rank(&self) -> Option<u32> {
+        self.levels.keys().next().copied()
+    }
+
+    /// Takes the states of one rank.
+    pub(super) fn take(&mut self, rank: u32) -> Option<Level> {
+        self.levels.remove(&rank)
+    }
+
+    /// All waiting states, ready to be read.
+    pub(super) fn levels(&mut self) -> impl Iterator<Item = &Level> {
+        self.levels.values_mut().for_each(Level::seal);
+        self.levels.values()
+    }
+}

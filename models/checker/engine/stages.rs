@@ -1,0 +1,245 @@
+//! The searches that make up one check: of all states, by subsumption, and for a trace.
+
+use std::ops::ControlFlow;
+use std::time::Instant;
+
+use super::cycles;
+use super::interner::not_replayable;
+use super::outcome::{
+    Obstacle, Options, Outcome, PERMUTATIONS_MAX, Progress, SMALL, Stop, Subsumption, Verdict,
+    Watch,
+};
+use super::search::Search;
+use super::space::Space;
+use super::workers::{self, Workers};
+use crate::action::Action;
+use crate::property::Kind;
+use crate::world::AnyWorld;
+
+/// The states that a breadth-first search may visit to find a shortest trace to a violation that a
+/// search by subsumption has found.
+const TRACE_STATES_MAX: usize = 3_000_000;
+
+/// Checks a world in the way that `options` asks for.
+pub(super) fn run(
+    world: &AnyWorld,
+    options: Options,
+    workers: &Workers,
+    watch: &mut Watch<'_>,
+) -> Result<Outcome, String> {
+    let started = Instant::now();
+    workers.threads_for(options)?;
+    let mut stages = Stages {
+        world,
+        options,
+        workers,
+        watch,
+        was_stopped: false,
+    };
+    let mut outcome = stages.choose()?;
+    outcome.elapsed = started.elapsed();
+    Ok(outcome)
+}
+
+struct Stages<'a, 'b> {
+    world: &'a AnyWorld,
+    options: Options,
+    workers: &'a Workers,
+    watch: &'a mut Watch<'b>,
+    /// True once `watch` has stopped a search.
+    was_stopped: bool,
+}
+
+impl Stages<'_, '_> {
+    fn choose(&mut self) -> Result<Outcome, String> {
+        let obstacle = self.known_obstacle();
+        if obstacle.is_some() || self.options.subsumption == Subsumption::Never {
+            return self.all_states_because(obstacle);
+        }
+        let mut first = None;
+        if self.options.subsumption == Subsumption::IfLarge {
+            let outcome = self.first_states(SMALL + 1, self.options.stop)?;
+            // Where a search stops varies, so one that just manages to finish counts as large.
+            let is_small = outcome.waiting == 0 && outcome.unique <= SMALL;
+            let is_limited = self.options.states_max.is_some_and(|most| most <= SMALL);
+            if is_small || is_limited || self.was_stopped || self.is_settled(&outcome) {
+                return Ok(outcome);
+            }
+            first = Some(outcome);
+        }
+        let outcome = self.by_subsumption()?;
+        if outcome.obstacle.is_some() && !self.is_settled(&outcome) {
+            let all = self.all_states_because(outcome.obstacle)?;
+            return Ok(unless_refutation_is_lost(all, outcome));
+        }
+        if let Some(first) = first.filter(|first| violated(first).is_some()) {
+            return Ok(with_violations_of(first, outcome));
+        }
+        match violated(&outcome) {
+            Some(property) if !self.options.without_trace => self.add_trace(outcome, property),
+            Some(_) | None => Ok(outcome),
+        }
+    }
+
+    /// True if a violation was found, and the search is to stop at the first one.
+    fn is_settled(&self, outcome: &Outcome) -> bool {
+        self.options.stop != Stop::Never && violated(outcome).is_some()
+    }
+
+    /// The reason against subsumption that is known before any state is seen, if there is one.
+    fn known_obstacle(&self) -> Option<Obstacle> {
+        let world = self.world;
+        let mut properties = world.properties().iter();
+        if let Some(property) = properties.find(|it| it.kind == Kind::Eventually) {
+            return Some(Obstacle::Eventually(property.name));
+        }
+        let obstacles = [
+            (world.is_fused(), Obstacle::Fused),
+            (
+                world.permutations() > PERMUTATIONS_MAX,
+                Obstacle::Permutations,
+            ),
+            (self.options.exact, Obstacle::Exact),
+            (self.workers.processes.is_some(), Obstacle::Processes),
+        ];
+        (obstacles.into_iter()).find_map(|(applies, obstacle)| applies.then_some(obstacle))
+    }
+
+    fn all_states_because(&mut self, obstacle: Option<Obstacle>) -> Result<Outcome, String> {
+        let mut outcome = breadth_first(self.world, self.options, self.workers, self.watch)?;
+        outcome.obstacle = obstacle.or(outcome.obstacle);
+        Ok(outcome)
+    }
+
+    /// Searches breadth first up to about so many states. That is quick, so it needs no checkpoint.
+    fn first_states(&mut self, states_max: usize, stop: Stop) -> Result<Outcome, String> {
+        let options = Options {
+            stop,
+            states_max: Some(states_max.min(self.options.states_max.unwrap_or(usize::MAX))),
+            ..self.options
+        };
+        let workers = Workers {
+            checkpoint: None,
+            ..self.workers.clone()
+        };
+        let mut watch = |progress: &Progress| -> ControlFlow<()> {
+            let flow = (self.watch)(progress);
+            self.was_stopped |= flow.is_break();
+            flow
+        };
+        breadth_first(self.world, options, &workers, &mut watch)
+    }
+
+    fn by_subsumption(&mut self) -> Result<Outcome, String> {
+        let started = Instant::now();
+        let (tally, search) = workers::run(self.world, self.options, self.workers, self.watch)?;
+        Ok(tally.outcome(self.world.properties(), started.elapsed(), search.bytes()))
+    }
+
+    /// Adds a trace to the outcome of a search by subsumption that found the property at an index
+    /// violated. The trace is a shortest one if a breadth-first search finds a violation soon.
+    fn add_trace(&mut self, mut outcome: Outcome, property: usize) -> Result<Outcome, String> {
+        let world = self.world;
+        let first = self.first_states(TRACE_STATES_MAX, Stop::AtUnexpectedViolation)?;
+        if self.is_settled(&first) {
+            return Ok(first);
+        }
+        if violated(&first).is_some() {
+            return Ok(with_violations_of(first, outcome));
+        }
+        let mut search = Search::new(world, self.options, 1);
+        let Some(path) = search.long_trace(property, self.watch)? else {
+            if search.tally.is_halted {
+                return Ok(outcome);
+            }
+            // The property failed in a state that is not maximal, and that only the first search
+            // happened to expand. The violation is real, so the search of all states finds it.
+            drop(search);
+            let all = self.all_states_because(None)?;
+            return Ok(unless_refutation_is_lost(all, outcome));
+        };
+        outcome.findings[property].steps = Some(path.len());
+        outcome.trace = Some(actions(world, &path));
+        outcome.is_trace_shortest = false;
+        Ok(outcome)
+    }
+}
+
+/// The outcome of a search by subsumption, with the violations and the trace that a breadth-first
+/// search has found.
+fn with_violations_of(breadth_first: Outcome, mut outcome: Outcome) -> Outcome {
+    for (finding, shortest) in outcome.findings.iter_mut().zip(breadth_first.findings) {
+        finding.steps = shortest.steps.or(finding.steps);
+    }
+    outcome.verdict = breadth_first.verdict;
+    outcome.trace = breadth_first.trace;
+    outcome
+}
+
+/// The `later` outcome, unless that search was stopped before it met a violation that the `earlier`
+/// one has found. A violation without a trace is worth more than no verdict.
+fn unless_refutation_is_lost(later: Outcome, earlier: Outcome) -> Outcome {
+    if violated(&earlier).is_some() && violated(&later).is_none() {
+        earlier
+    } else {
+        later
+    }
+}
+
+/// The index of the violated property that the verdict names, if it names one.
+fn violated(outcome: &Outcome) -> Option<usize> {
+    let Verdict::Refuted { property } = outcome.verdict else {
+        return None;
+    };
+    let mut findings = outcome.findings.iter();
+    findings.position(|finding| finding.property == property && finding.steps.is_some())
+}
+
+/// Visits every state level by level, whatever `options` says about subsumption.
+fn breadth_first(
+    world: &AnyWorld,
+    mut options: Options,
+    workers: &Workers,
+    watch: &mut Watch<'_>,
+) -> Result<Outcome, String> {
+    options.subsumption = Subsumption::Never;
+    let (started, properties) = (Instant::now(), world.properties());
+    let (mut tally, mut search) = workers::run(world, options, workers, watch)?;
+    let mut lassos = vec![None; properties.len()];
+    for (at, property) in properties.iter().enumerate() {
+        let is_over = options.stop != Stop::Never && tally.violation(properties).is_some();
+        if property.kind == Kind::Eventually && tally.waiting == 0 && !is_over {
+            lassos[at] = cycles::lasso(&mut Space::new(world), at);
+            tally.decided[at] = lassos[at].as_ref().map(Vec::len);
+        }
+    }
+    let violation = tally
+        .violation(properties)
+        .filter(|_| !options.without_trace);
+    let mut outcome = tally.outcome(properties, started.elapsed(), search.bytes());
+    if let Some((steps, at)) = violation {
+        let path = match lassos.swap_remove(at) {
+            Some(lasso) => lasso,
+            // A reduced step may stand for several.
+            None => search
+                .trace(at, search.space.takes_single_steps().then_some(steps))?
+                .unwrap_or_else(|| not_replayable(world)),
+        };
+        outcome.findings[at].steps = Some(path.len());
+        outcome.trace = Some(actions(world, &path));
+    }
+    Ok(outcome)
+}
+
+/// The actions at these indices among those that the world offers after the previous ones.
+pub(super) fn actions(world: &AnyWorld, path: &[usize]) -> Vec<Action> {
+    let mut state = world.initial();
+    let mut actions = Vec::with_capacity(path.len());
+    for at in path {
+        let action = world.actions(&state).swap_remove(*at);
+        let next = world.apply(&state, &action);
+        state = next.unwrap_or_else(|| not_replayable(world));
+        actions.push(action);
+    }
+    actions
+}

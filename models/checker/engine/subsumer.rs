@@ -1,0 +1,158 @@
+//! The part that one worker has in a [search by subsumption](crate::subsumption): it turns states
+//! into canonical cores and sets of messages for the shared [`Antichains`].
+
+use std::sync::Arc;
+
+use super::antichains::{Antichains, Comparer, Images, Key, Standing};
+use super::numbers::{ENVELOPE, NONE, StateVector, low};
+use super::outcome::SubsumptionBug;
+use super::space::Space;
+use super::symmetry::Symmetry;
+
+#[derive(Default)]
+pub(super) struct Subsumer {
+    pub(super) antichains: Arc<Antichains>,
+    pub(super) bug: Option<SubsumptionBug>,
+    comparer: Comparer,
+    /// The shared number of the image of each message, by permutation, or [`NONE`].
+    numbers: Vec<Vec<u32>>,
+}
+
+/// The states of one call of [`Subsumer::offer`].
+struct Batch<'a, 'w> {
+    space: &'a Space<'w>,
+    symmetry: &'a mut Symmetry,
+    antichains: &'a Antichains,
+    numbers: &'a mut Vec<Vec<u32>>,
+    /// The messages of each state.
+    messages: Vec<&'a [u32]>,
+    /// The permutations that lead to the canonical cores, and where those of each state start.
+    permutations: Vec<u32>,
+    starts: Vec<usize>,
+    /// The image that was asked for last.
+    image: Vec<u32>,
+}
+
+impl Subsumer {
+    pub(super) fn new(bug: Option<SubsumptionBug>) -> Self {
+        Self {
+            bug,
+            ..Self::default()
+        }
+    }
+
+    /// Compares states with the known ones of their cores, and adds those that none subsumes.
+    pub(super) fn offer(
+        &mut self,
+        space: &Space<'_>,
+        symmetry: &mut Symmetry,
+        vectors: &[&StateVector],
+    ) -> Vec<Standing> {
+        let mut batch = Batch {
+            space,
+            symmetry,
+            antichains: &self.antichains,
+            numbers: &mut self.numbers,
+            messages: Vec::with_capacity(vectors.len()),
+            permutations: Vec::with_capacity(vectors.len()),
+            starts: vec![0],
+            image: Vec::new(),
+        };
+        let mut core = Vec::new();
+        let keys = vectors.iter().map(|it| batch.push(it, &mut core, self.bug));
+        let keys: Vec<Key> = keys.collect();
+        let standings = self.comparer.offer(&self.antichains, &keys, &mut batch);
+        for (vector, standing) in vectors.iter().zip(&standings) {
+            if *standing == (Standing::Added { replaces: true }) {
+                (self.antichains).note_shrunk(symmetry.class_of_core(space, vector));
+            }
+        }
+        standings
+    }
+
+    /// Removes the states that were subsumed while they waited. Expanding one would only cost
+    /// time, so it does no harm that a few are missed, as after a checkpoint.
+    pub(super) fn retain_maximal(
+        &mut self,
+        space: &Space<'_>,
+        symmetry: &mut Symmetry,
+        vectors: &mut Vec<&StateVector>,
+    ) {
+        let is_in_doubt = |vector: &mut &StateVector| {
+            (self.antichains).may_have_shrunk(symmetry.class_of_core(space, vector))
+        };
+        let in_doubt: Vec<_> = vectors.extract_if(.., is_in_doubt).collect();
+        let standings = self.offer(space, symmetry, &in_doubt);
+        for (vector, standing) in in_doubt.into_iter().zip(standings) {
+            if standing != Standing::Subsumed {
+                vectors.push(vector);
+            }
+        }
+    }
+}
+
+impl<'a> Batch<'a, '_> {
+    /// Adds a state, and returns the key of its canonical core. `core` is a buffer.
+    #[inline]
+    fn push(
+        &mut self,
+        vector: &'a StateVector,
+        core: &mut Vec<u32>,
+        bug: Option<SubsumptionBug>,
+    ) -> Key {
+        let space = self.space;
+        let (own, mut messages) = vector.split_at(space.node_count + 1);
+        own.clone_into(core);
+        if !space.rules.byzantine.is_empty() && bug != Some(SubsumptionBug::TrustsForgers) {
+            core.extend(messages.iter().filter(|it| space.is_to_byzantine(**it)));
+        }
+        if bug == Some(SubsumptionBug::IgnoresEnvironment) {
+            core[space.node_count] = 0;
+        }
+        if bug == Some(SubsumptionBug::IgnoresMessages) {
+            messages = &[];
+        }
+        let start = self.permutations.len();
+        let fingerprint = (self.symmetry).all_canonical(space, core, &mut self.permutations);
+        if bug == Some(SubsumptionBug::TriesOnePermutation) {
+            self.permutations.truncate(start + 1);
+        }
+        self.starts.push(self.permutations.len());
+        self.messages.push(messages);
+        Key::new(fingerprint)
+    }
+}
+
+impl Images for Batch<'_, '_> {
+    fn count(&self, state: usize) -> usize {
+        self.starts[state + 1] - self.starts[state]
+    }
+
+    #[inline]
+    fn hash(&mut self, state: usize) -> u64 {
+        let permutation = self.permutations[self.starts[state]];
+        (self.symmetry).hash_of_image(self.space, permutation, ENVELOPE, self.messages[state])
+    }
+
+    #[inline]
+    fn numbers(&mut self, state: usize, image: usize) -> &[u32] {
+        let permutation = self.permutations[self.starts[state] + image];
+        if self.numbers.len() <= permutation as usize {
+            self.numbers.resize_with(permutation as usize + 1, Vec::new);
+        }
+        let numbers = &mut self.numbers[permutation as usize];
+        numbers.resize(self.space.envelopes.len(), NONE);
+        self.image.clear();
+        self.image
+            .extend(self.messages[state].iter().map(|&envelope| {
+                let number = &mut numbers[envelope as usize];
+                if *number == NONE {
+                    let hash =
+                        (self.symmetry).image_of(self.space, permutation, ENVELOPE, &[envelope]);
+                    *number = self.antichains.number(low(hash));
+                }
+                *number
+            }));
+        &self.image
+    }
+}

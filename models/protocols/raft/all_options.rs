@@ -1,0 +1,41 @@
+//! Pre-vote, check-quorum, no-ops, `ReadIndex` and pipelining together, as in a deployed cluster.
+//!
+//! These worlds are too large for a search of every state. They have no snapshots
+//! and no changes of members, and no client reads.
+
+use quorate_checker::check::Check;
+use quorate_protocols::consensus::raft::{Elections, Flow, Leadership};
+
+use super::{Cluster, INDIRECTLY, OVERWRITTEN, READS, TWO_LEADERS, correct};
+
+const ALL_OPTIONS: Cluster = Cluster {
+    elections: Elections::PreVote,
+    leadership: Leadership::CheckQuorum,
+    flow: Flow::Pipelined { messages_max: 2 },
+    ..READS
+};
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds_by_subsumption(4_383, 12_127, || {
+            let cluster = Cluster {
+                terms: 1,
+                ..ALL_OPTIONS
+            };
+            correct("all-options-one-term", cluster, &["A"])
+                .describe(
+                    "three members with pre-vote, check-quorum, no-ops, ReadIndex and pipelining; \
+                     one term, one command",
+                )
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+        }),
+        Check::holds_by_subsumption(9_807, 30_859, || {
+            correct("all-options-two-terms", ALL_OPTIONS, &[]).describe(
+                "three members with pre-vote, check-quorum, no-ops, ReadIndex and pipelining; \
+                 two terms, no command",
+            )
+        }),
+    ]
+}
