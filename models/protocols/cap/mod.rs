@@ -288,7 +288,7 @@ fn worlds() -> Vec<Check> {
                 .named("cp-two-gets")
                 .describe("CP: three nodes; one client puts, another gets twice")
         }),
-        Check::holds_by_subsumption(582_050, 586_334, || {
+        Check::holds(963_956, 5_061_367, || {
             cp(CP_ONCE, &["A", "?"], CRASH_AND_CUT)
                 .named("cp-crash-and-cut")
                 .describe("CP: three nodes, one crash, one cut; one client puts, another gets")
@@ -331,7 +331,7 @@ fn worlds() -> Vec<Check> {
                 .named("ap-crash-and-cut")
                 .describe("AP: three nodes, one crash, one cut; two clients put, one of them gets")
         }),
-        Check::holds_by_subsumption(121_764, 121_764, || {
+        Check::holds(237_546, 790_759, || {
             ap(2, &["A-?", "B?"], CRASH_AND_CUT)
                 .named("ap-two-nodes")
                 .describe("AP: two nodes, one crash, one cut; two clients put and get, one deletes")

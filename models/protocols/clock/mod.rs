@@ -301,7 +301,7 @@ fn hybrid_worlds() -> Vec<Check> {
                 "hybrid clocks: three nodes with two events each, physical clocks from 0 to 1",
             )
         }),
-        Check::holds_by_subsumption(91_298, 91_298, || {
+        Check::holds(149_261, 304_771, || {
             hybrid("hybrid-long", bounds(2, 3, 3), ANY_DRIFT).describe(
                 "hybrid clocks: two nodes with three events each, physical clocks from 0 to 3",
             )

@@ -364,7 +364,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .crashes(THREE.nodes(), 1)
                 .describe("a client increments and retries that; any one node crashes")
         }),
-        Check::holds_by_subsumption(65_240, 71_674, || {
+        Check::holds(103_365, 572_809, || {
             sees_retry(correct("retry-two-clients", THREE, &["+*", "+"]))
                 .contacts(NodeSet::first(1))
                 .symmetric(THREE.nodes().difference(NodeSet::first(1)))

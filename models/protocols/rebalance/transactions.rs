@@ -143,7 +143,7 @@ fn correct(name: &str, scenario: Scenario) -> Model<History> {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds_by_subsumption(528_462, 583_946, || {
+        Check::holds(846_124, 3_938_323, || {
             CHOSEN_BEFORE
                 .correct("chosen-before")
                 .describe("a change was chosen by the old replicas alone, and another is tried")

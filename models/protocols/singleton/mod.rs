@@ -187,7 +187,7 @@ fn worlds() -> Vec<Check> {
             )
         })
         .cross_checked(),
-        Check::holds_by_subsumption(61_668, 65_700, || {
+        Check::holds(130_316, 671_424, || {
             correct("crash", SPLIT_CRASH).describe("the same, and one crash of any node")
         }),
         Check::holds_by_subsumption(22_058, 28_906, || {

@@ -262,13 +262,13 @@ fn live_worlds() -> Vec<Check> {
                 .except(SEEN)
         })
         .cross_checked(),
-        Check::holds_by_subsumption(62_496, 64_324, || {
+        Check::holds(118_760, 684_141, || {
             correct(CRASH, &["A", "r"])
                 .named("crash")
                 .describe("three members, two terms, one crash; one client puts, another gets")
                 .except(ABORTED)
         }),
-        Check::holds_by_subsumption(59_588, 61_580, || {
+        Check::holds(121_220, 661_816, || {
             reduced(
                 Cluster {
                     stopped: 1,
@@ -337,7 +337,7 @@ fn safe_worlds() -> Vec<Check> {
                 .describe("three members, two terms, one cut; two clients put")
                 .except(SEEN)
         }),
-        Check::holds_by_subsumption(179_523, 184_219, || {
+        Check::holds(296_367, 1_761_374, || {
             let two_crashes = Cluster {
                 crashes: 2,
                 ..THREE
@@ -370,7 +370,7 @@ fn safe_worlds() -> Vec<Check> {
                 .describe("four members, two terms; one client puts, another gets")
                 .except(ABORTED)
         }),
-        Check::holds_by_subsumption(177_572, 215_006, || {
+        Check::holds(315_574, 2_943_870, || {
             let five = Cluster {
                 members: 5,
                 ..THREE
@@ -387,7 +387,7 @@ fn safe_worlds() -> Vec<Check> {
 
 fn large_worlds() -> Vec<Check> {
     vec![
-        Check::holds_by_subsumption(869_272, 895_120, || {
+        Check::holds(1_656_096, 9_997_985, || {
             correct(CRASH_AND_CUT, &["A", "r"])
                 .named("crash-and-cut-and-get")
                 .describe(
@@ -395,7 +395,7 @@ fn large_worlds() -> Vec<Check> {
                 )
                 .except(ABORTED)
         }),
-        Check::holds_by_subsumption(451_418, 465_915, || {
+        Check::holds(791_705, 4_780_958, || {
             let cluster = Cluster {
                 crashes: 1,
                 ..THREE_TERMS
