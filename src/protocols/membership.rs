@@ -25,8 +25,7 @@
 //!   worker it believes alive sees the same workers. Where this is wrong two sides may decide to
 //!   run, and the lease admits one. Giving way: if the chosen worker reaches the other workers but
 //!   not the authority, the service runs nowhere until that link heals.
-//! - **Limits of the check.** The worlds have two workers. Writes together with a crash are only in
-//!   the deep world `membership/crash`, which `cargo test` runs only with `DEEP=1`.
+//! - **Limits of the check.** The worlds have two workers.
 
 pub mod detector;
 pub mod lease;

@@ -31,8 +31,7 @@
 //! view change and recovery send it in one message, so they fail once it outgrows the 5 MiB that the runtime sends.
 //!
 //! **Limits of the check.** No world has more than two crashes. Five replicas (`vsr/five-replicas`)
-//! and two calls across two view changes (`vsr/conflicting-logs`) are only in deep worlds, which
-//! `cargo test` runs only with `DEEP=1`.
+//! are only in a deep world, which `cargo test` runs only with `DEEP=1`.
 #![allow(missing_docs, reason = "the other names are those of the paper")]
 
 use alloc::collections::{BTreeMap, VecDeque};

@@ -57,9 +57,7 @@
 //!   left and joins again could reuse a dot. Sloppy quorums.
 //! - **Limits of the check.** In most worlds a single node stands for the log;
 //!   `rebalance/replicated`, `rebalance/race`, `rebalance/race-crash` and `rebalance/dead-spare`
-//!   have the replicated log that is deployed. No world streams more than one chunk. The crash of a
-//!   node that joins three others is only in the deep world `rebalance/crash`, which `cargo test`
-//!   runs only with `DEEP=1`.
+//!   have the replicated log that is deployed. No world streams more than one chunk.
 
 use alloc::vec::Vec;
 use core::ops::Range;
