@@ -78,42 +78,59 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::engine::{
     Options, Outcome, Subsumed, Subsumption, Workers, ignore_progress, search_with,
 };
+use crate::error::CheckError;
 use crate::images::{Images, class, swaps};
 use crate::property::{Condition, Kind, Scope};
 use crate::state::{Parts, WorldState};
 use crate::value::Shared;
 use crate::world::AnyWorld;
 
-/// The sizes of a world on which both searches agree.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Compared {
-    /// All reachable states, without symmetry.
-    pub states: usize,
-    /// The cores and the maximal states, up to symmetry. Nothing if there is an obstacle.
-    pub subsumed: Option<Subsumed>,
+/// The reason why [`compare`] does not confirm a search by subsumption.
+#[derive(Debug, thiserror::Error)]
+pub enum CompareError {
+    /// Only one search reaches these nodes with this environment, which are given as `Debug` text.
+    #[error("only one of the searches reaches {0}")]
+    Core(String),
+    /// The numbers of cores or of maximal states differ.
+    #[error("expected {expected:?}, found {found:?}")]
+    Counts {
+        /// The numbers by the definition.
+        expected: Subsumed,
+        /// The numbers that the search by subsumption reports.
+        found: Subsumed,
+    },
+    /// Only one search finds a violation of this property, or an example of this `sometimes`.
+    #[error("only one of the searches decides {0:?}")]
+    Property(&'static str),
+    /// One of the searches has no result.
+    #[error(transparent)]
+    Search(#[from] CheckError),
 }
 
 /// Compares a search by subsumption on so many `threads` with the search of every state.
 ///
-/// The reference visits every state without symmetry, and finds the maximal ones by the definition.
-/// Both must have the same nodes and environments, the same numbers of cores and of maximal states,
-/// and decide the same properties. Only a recovery in which messages arrive may fail in the
-/// reference alone, and then not from a maximal state.
+/// The reference search visits every state without symmetry, and finds the maximal states by their
+/// definition. The two searches must reach the same nodes and environments, count the same numbers
+/// of cores and of maximal states, and decide the same properties. Only a recovery in which
+/// messages arrive may fail in the reference alone, and then not from a maximal state.
+///
+/// Returns the counts on which the searches agree, or nothing if the world cannot be searched by
+/// subsumption.
 ///
 /// # Errors
 ///
-/// The first difference, in words; or the reason why a search has no result.
-pub fn compare(world: &AnyWorld, how: Subsumption, threads: usize) -> Result<Compared, String> {
-    let unreduced = world.clone().without_symmetry().only(&[]);
-    let (reference, states) = search_and_list(&unreduced, Scope::Whole, Subsumption::Never, 1)?;
+/// The first difference, or the reason why a search has no result.
+pub fn compare(
+    world: &AnyWorld,
+    how: Subsumption,
+    threads: usize,
+) -> Result<Option<Subsumed>, CompareError> {
     let (outcome, met) = search_and_list(world, Scope::WithoutMessages, how, threads)?;
-    let compared = Compared {
-        states: reference.unique,
-        subsumed: outcome.subsumed,
+    let Some(subsumed) = outcome.subsumed else {
+        return Ok(None);
     };
-    if outcome.subsumed.is_none() {
-        return Ok(compared);
-    }
+    let unreduced = world.clone().without_symmetry().only(&[]);
+    let (_, states) = search_and_list(&unreduced, Scope::Whole, Subsumption::Never, 1)?;
 
     let swaps = swaps(world.len(), &world.symmetric);
     let mut images = Images::all(world, &swaps);
@@ -133,17 +150,20 @@ pub fn compare(world: &AnyWorld, how: Subsumption, threads: usize) -> Result<Com
     let expected: HashSet<_> =
         (antichains.keys().cloned().map(WorldState::without_messages)).collect();
     if let Some(core) = expected.symmetric_difference(&found).next() {
-        return Err(format!("only one of the searches reaches {core:?}"));
+        return Err(CompareError::Core(format!("{core:?}")));
     }
     let counts = Subsumed {
         cores: classes(&mut antichains.keys()).1,
         maximal: classes(&mut antichains.values().flatten()).1,
     };
-    if outcome.subsumed != Some(counts) {
-        return Err(format!("expected {counts:?}, found {:?}", outcome.subsumed));
+    if subsumed != counts {
+        return Err(CompareError::Counts {
+            expected: counts,
+            found: subsumed,
+        });
     }
     compare_findings(world, &outcome, &antichains)?;
-    Ok(compared)
+    Ok(Some(subsumed))
 }
 
 /// The maximal states of each core.
@@ -176,7 +196,7 @@ fn compare_findings(
     world: &AnyWorld,
     outcome: &Outcome,
     antichains: &Antichains,
-) -> Result<(), String> {
+) -> Result<(), CompareError> {
     let reference = run(world, Subsumption::Never, 1)?;
     let findings = reference.findings.iter().zip(&outcome.findings);
     for (property, (expected, found)) in world.properties().iter().zip(findings) {
@@ -188,16 +208,13 @@ fn compare_findings(
                 && maximal.all(|state| world.satisfies(property, state))
         };
         if is_expected != is_found && (is_found || !may_be_missed()) {
-            return Err(format!(
-                "only one of the searches decides {:?}",
-                property.name
-            ));
+            return Err(CompareError::Property(property.name));
         }
     }
     Ok(())
 }
 
-fn run(world: &AnyWorld, subsumption: Subsumption, threads: usize) -> Result<Outcome, String> {
+fn run(world: &AnyWorld, subsumption: Subsumption, threads: usize) -> Result<Outcome, CheckError> {
     let options = Options {
         subsumption,
         without_trace: true,
@@ -207,7 +224,7 @@ fn run(world: &AnyWorld, subsumption: Subsumption, threads: usize) -> Result<Out
         threads,
         ..Workers::default()
     };
-    Ok(search_with(world, options, &workers, &mut ignore_progress)?)
+    search_with(world, options, &workers, &mut ignore_progress)
 }
 
 /// Searches a world with one more property, which lists the states that it is asked about. They
@@ -217,7 +234,7 @@ fn search_and_list(
     scope: Scope,
     subsumption: Subsumption,
     threads: usize,
-) -> Result<(Outcome, Vec<WorldState>), String> {
+) -> Result<(Outcome, Vec<WorldState>), CheckError> {
     let list = Arc::new(Mutex::new(Vec::new()));
     let shared = Arc::clone(&list);
     let note = move |parts: &Parts<'_>| {

@@ -63,7 +63,7 @@ proptest! {
     fn subsumption_finds_the_same_cores_and_verdicts(plan in plan(), threads in 1..4_usize) {
         if let Some(world) = small(&plan) {
             let compared = compare(&world, Subsumption::Always, threads);
-            prop_assert!(compared.map_err(TestCaseError::fail)?.subsumed.is_some());
+            prop_assert!(compared?.is_some());
         }
     }
 

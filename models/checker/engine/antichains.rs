@@ -46,7 +46,7 @@ pub(super) struct Antichains {
 struct Shard {
     slots: Vec<Slot>,
     cores: usize,
-    /// The number of sets in the antichains of all cores together.
+    /// The number of maximal states: each set of messages counts once for each core that has it.
     maximal: usize,
     /// The antichains of the cores that have had several sets at once.
     chains: Vec<Vec<u32>>,
@@ -144,7 +144,7 @@ impl Antichains {
         self.shards.iter().map(|shard| lock(shard).cores).sum()
     }
 
-    /// The number of sets in the antichains of all cores together.
+    /// The number of maximal states: each set of messages counts once for each core that has it.
     pub(super) fn maximal(&self) -> usize {
         self.shards.iter().map(|shard| lock(shard).maximal).sum()
     }

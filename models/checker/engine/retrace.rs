@@ -31,16 +31,8 @@ impl Search<'_> {
             if steps.is_none_or(|steps| steps == self.tally.depth) {
                 self.evaluator.ask(1 << property);
                 let level = std::mem::take(&mut self.level);
-                let decides = |this: &mut Self, vector: &StateVector| {
-                    let decides = this
-                        .evaluator
-                        .decide(&this.space, &mut this.symmetry, &[vector])
-                        != 0;
-                    if decides {
-                        this.evaluator.ask(1 << property);
-                    }
-                    decides
-                };
+                let decides =
+                    |this: &mut Self, vector: &StateVector| this.decides(property, vector);
                 if let Some(end) = self.least(&level, |_, _| true, decides)? {
                     break end;
                 }
@@ -104,6 +96,7 @@ impl Search<'_> {
             }
             self.advance()?;
         }
+        self.evaluator.ask(1 << property);
         // Each state was expanded after the one that it came from, so one pass backwards finds all.
         let mut states: Vec<Vec<u32>> = Vec::new();
         let mut successors = Successors::default();
@@ -134,10 +127,14 @@ impl Search<'_> {
         Ok(Some(path))
     }
 
-    /// True if a state decides the property at an index.
+    /// True if a state decides the property at an index, which the evaluator was asked for.
     fn decides(&mut self, property: usize, vector: &StateVector) -> bool {
-        self.evaluator.ask(1 << property);
-        (self.evaluator).decide(&self.space, &mut self.symmetry, &[vector]) != 0
+        let decides = (self.evaluator).decide(&self.space, &mut self.symmetry, &[vector]) != 0;
+        if decides {
+            // The evaluator stops evaluating a property once it is decided.
+            self.evaluator.ask(1 << property);
+        }
+        decides
     }
 
     /// True if one step leads from a state to a `later` one, or all steps that only send do.

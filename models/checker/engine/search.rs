@@ -59,8 +59,9 @@ fn successors(is_exact: bool, space: &Space<'_>) -> Successors {
 }
 
 impl<'w> Search<'w> {
-    /// A search without states, by one of so many threads. The caller has ruled out the obstacles
-    /// to subsumption that are known beforehand, if `options` asks for subsumption.
+    /// The search of one worker, before it has any state. `threads` workers share the memory that
+    /// `options` allows. If `options` asks for subsumption, the caller must have checked that the
+    /// world has no fused steps, no `eventually` property and not too many permutations.
     pub(super) fn new(world: &'w AnyWorld, options: Options, threads: usize) -> Self {
         let mut space = Space::new(world);
         if !world.expects_violation {
@@ -68,7 +69,7 @@ impl<'w> Search<'w> {
         }
         space.is_exact = options.exact;
         let mut symmetry = Symmetry::new(world.len(), &world.symmetric);
-        space.orbits = symmetry.orbits();
+        space.orbits = symmetry.orbits(world.permutations());
         let room = options.memory.unwrap_or(256_000_000) / threads / 2;
         let subsumer = match options.subsumption {
             Subsumption::Never => None,

@@ -220,7 +220,7 @@ fn breadth_first(
     if let Some((steps, at)) = violation {
         let path = match lassos.swap_remove(at) {
             Some(lasso) => lasso,
-            // A reduced step may stand for several.
+            // A fused step stands for several actions, so its level is not the length of the trace.
             None => search
                 .trace(at, search.space.takes_single_steps().then_some(steps))?
                 .unwrap_or_else(|| not_replayable(world)),

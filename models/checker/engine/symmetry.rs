@@ -94,22 +94,19 @@ impl Symmetry {
         new
     }
 
-    /// Numbers all permutations, if they are few, for the images of all parts.
-    pub(super) fn orbits(&mut self) -> Option<Orbits> {
-        let size = self.symmetric.iter().flat_map(|class| 1..=class.len());
-        (2..=IMAGES)
-            .contains(&size.fold(1, usize::saturating_mul))
-            .then(|| {
-                let classes = [0]
-                    .into_iter()
-                    .chain(self.ends.clone())
-                    .zip(self.ends.clone());
-                let classes: Vec<_> = classes.filter(|(start, end)| start < end).collect();
-                self.order = (0..self.members.len()).collect();
-                self.permute(&classes, 0, &mut |_, _| {});
-                let group = self.permutations.iter().map(|it| it.permutation.clone());
-                Orbits::new(group.collect(), self.count)
-            })
+    /// Numbers all `permutations` of the world, if they are few, for the images of all parts.
+    pub(super) fn orbits(&mut self, permutations: usize) -> Option<Orbits> {
+        (2..=IMAGES).contains(&permutations).then(|| {
+            let classes = [0]
+                .into_iter()
+                .chain(self.ends.clone())
+                .zip(self.ends.clone());
+            let classes: Vec<_> = classes.filter(|(start, end)| start < end).collect();
+            self.order = (0..self.members.len()).collect();
+            self.permute(&classes, 0, &mut |_, _| {});
+            let group = self.permutations.iter().map(|it| it.permutation.clone());
+            Orbits::new(group.collect(), self.count)
+        })
     }
 
     /// True if no two nodes are symmetric.

@@ -106,7 +106,7 @@ struct Team {
     /// The connection to each process but this one.
     sockets: Vec<Option<Mutex<TcpStream>>>,
     checkpoint: Option<Checkpoint>,
-    /// The keys of the visited states.
+    /// The fingerprints of the states that any worker of this process has visited.
     table: Arc<Table>,
     /// The maximal states, in a search by subsumption.
     antichains: Option<Arc<Antichains>>,
