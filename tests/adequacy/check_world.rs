@@ -1,0 +1,86 @@
+//! Checks one world for `cargo adequacy`, which builds this program with instrumented protocols.
+//!
+//! Unlike `cargo model check`, it looks for no trace and compares no counts: the only question is
+//! whether a property is violated.
+//!
+//! - Without arguments, it prints `PROTOCOL NUMBER NAME STATES` for each correct default world.
+//!   `STATES` is the pinned size, or 0.
+//! - With `PROTOCOL NUMBER`, it prints one line: `holds`, `violates PROPERTY` or `no-verdict WHY`.
+
+use std::process::ExitCode;
+
+use quorate_checker::check::{Check, Depth, Expected, Protocol, Size};
+use quorate_checker::engine::{
+    Options, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
+};
+use quorate_checker::error::{CheckError, Rule};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    let registry = quorate_models::registry();
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if arguments.is_empty() {
+        registry.iter().for_each(list);
+    } else if let Some(check) = find(&registry, &arguments) {
+        println!("{}", verdict(check));
+    } else {
+        eprintln!("no such world. This program is for `cargo adequacy`: use `cargo model check`");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+fn list(protocol: &Protocol) {
+    for (number, check) in protocol.worlds.iter().enumerate() {
+        let states = match check.expected {
+            _ if check.depth == Depth::Deep => continue,
+            Expected::Violates { .. } => continue,
+            Expected::Unpinned => 0,
+            Expected::Holds(size) => size.states(),
+        };
+        println!("{} {number} {} {states}", protocol.name, check.name());
+    }
+}
+
+fn find<'a>(registry: &'a [Protocol], arguments: &[String]) -> Option<&'a Check> {
+    let [name, number] = arguments else {
+        return None;
+    };
+    let protocol = registry.iter().find(|protocol| protocol.name == name)?;
+    protocol.worlds.get(number.parse::<usize>().ok()?)
+}
+
+fn verdict(check: &Check) -> String {
+    let options = Options {
+        stop: Stop::AtViolation,
+        // The search that `cargo model check` makes.
+        subsumption: match check.expected {
+            Expected::Holds(Size::States { .. }) => Subsumption::Never,
+            Expected::Holds(Size::Subsumed(_)) => Subsumption::Always,
+            Expected::Unpinned | Expected::Violates { .. } => Subsumption::IfLarge,
+        },
+        without_trace: true,
+        samples: 0,
+        ..Options::default()
+    };
+    let workers = Workers {
+        threads: 1,
+        ..Workers::default()
+    };
+    let world = check.world();
+    let outcome = (world.validate())
+        .and_then(|()| search_with(&world, options, &workers, &mut ignore_progress));
+    match outcome.map(|outcome| outcome.verdict) {
+        Ok(Verdict::Exhausted) => "holds".to_owned(),
+        Ok(Verdict::Refuted { property }) => format!("violates {property}"),
+        Ok(bounded @ Verdict::Bounded { .. }) => format!("no-verdict {bounded}"),
+        // This rule is a property in all but name: every distinct step of every world must keep it.
+        Err(CheckError::Broken {
+            rule: Rule::Journaled,
+            ..
+        }) => "violates the journal restores the disk".to_owned(),
+        Err(error) => format!("no-verdict {}", error.to_string().replace('\n', " ")),
+    }
+}

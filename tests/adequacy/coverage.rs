@@ -1,0 +1,189 @@
+//! Line coverage: the lines of the protocols that the correct default worlds execute.
+//!
+//! The compiler counts the lines (`-C instrument-coverage`), and LLVM's tools read the counters.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+use anyhow::{Context, Result, ensure};
+use rayon::prelude::*;
+
+use crate::source::Source;
+use crate::subjects::{self, Subject};
+use crate::worlds::{self, Program};
+use crate::{Scope, percent};
+
+/// The least percentage of the lines of each served protocol that must be executed.
+const BAR: f64 = 97.0;
+
+/// The environment variable that is set while cargo runs this program in place of `rustc`.
+const WRAPPING: &str = "QUORATE_ADEQUACY_WRAPS_RUSTC";
+
+/// The crates with counters. The models need them because they instantiate the protocols' generic
+/// code. Counters in the checker would only slow the search.
+const INSTRUMENTED: [&str; 3] = ["quorate_protocols", "quorate_models", "check_world"];
+
+/// By file and line: true if the line was executed. Lines without code are absent.
+type Lines = BTreeMap<String, BTreeMap<usize, bool>>;
+
+pub fn is_wrapping_rustc() -> bool {
+    env::var_os(WRAPPING).is_some()
+}
+
+/// Runs the compiler as cargo asked, with counters for the [`INSTRUMENTED`] crates.
+pub fn run_rustc() -> Result<ExitCode> {
+    let mut arguments = env::args_os().skip(1);
+    let mut rustc = Command::new(arguments.next().context("no compiler was named")?);
+    rustc.args(arguments);
+    if env::var("CARGO_CRATE_NAME").is_ok_and(|name| INSTRUMENTED.contains(&name.as_str())) {
+        rustc.arg("-Cinstrument-coverage");
+    }
+    Ok(ExitCode::from(u8::from(!rustc.status()?.success())))
+}
+
+/// Measures and prints the coverage. True if every served subject meets the bar and has a reason
+/// for each line that is not executed.
+pub fn run(scope: &Scope) -> Result<bool> {
+    let subjects = subjects::select(&scope.subjects)?;
+    let lines = measure(&subjects, scope.skip_above)?;
+    let mut rows = Vec::new();
+    let mut is_adequate = true;
+    for subject in &subjects {
+        let own = subject.files.iter().filter_map(|file| lines.get(file));
+        let own: Vec<bool> = own.flat_map(BTreeMap::values).copied().collect();
+        let executed = own.iter().filter(|is_executed| **is_executed).count();
+        let share = percent(executed, own.len());
+        let unexplained = print_unexecuted(subject, &lines)?;
+        is_adequate &= !subject.served || BAR <= share && unexplained == 0;
+        let (name, all) = (&subject.name, own.len());
+        rows.push(format!(
+            "{name:<12}{all:>7}{executed:>10}{share:>8.1} %{unexplained:>13}"
+        ));
+    }
+    println!("\nsubject       lines  executed     share  unexplained");
+    println!("{}", rows.join("\n"));
+    if !is_adequate {
+        println!(
+            "\nA served protocol needs {BAR} %, and a reason in tests/adequacy/subjects for each \
+             other line."
+        );
+    }
+    Ok(is_adequate)
+}
+
+fn measure(subjects: &[Subject], states_max: Option<usize>) -> Result<Lines> {
+    let (profdata, cov) = (llvm_tool("llvm-profdata")?, llvm_tool("llvm-cov")?);
+    let folder = crate::scratch("coverage")?;
+    let target = folder.join("target");
+    let mut cargo = worlds::build(crate::root(), &target);
+    cargo.env("RUSTC_WRAPPER", env::current_exe()?);
+    let status = cargo.env(WRAPPING, "1").status()?;
+    ensure!(status.success(), "the models do not compile");
+
+    let counters = folder.join("counters");
+    if counters.exists() {
+        fs::remove_dir_all(&counters)?;
+    }
+    let mut program = Program::in_target(&target);
+    // With `%4m`, all processes add their counters to four files.
+    program.profile = Some(counters.join("%4m.profraw"));
+    let worlds = program.worlds(subjects, states_max)?;
+    ensure!(!worlds.is_empty(), "no world fits the options");
+    eprintln!("Searching {} worlds.", worlds.len());
+    let each = worlds.par_iter().with_max_len(1);
+    each.try_for_each(|world| program.check_correct(world).map(drop))?;
+
+    let merged = folder.join("merged.profdata");
+    let mut merge = Command::new(profdata);
+    output(
+        merge
+            .args(["merge", "-sparse", "-o"])
+            .args([&merged, &counters]),
+    )?;
+    let mut export = Command::new(cov);
+    export.args([
+        "export",
+        "-format=lcov",
+        "-skip-functions",
+        "-instr-profile",
+    ]);
+    export.args([&merged, &program.path, &crate::protocols()]);
+    Ok(parse_lcov(&output(&mut export)?))
+}
+
+fn output(command: &mut Command) -> Result<String> {
+    let output = command.output()?;
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?} failed: {complaint}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// The path of a tool of the compiler's own LLVM. Other versions cannot read its counters.
+fn llvm_tool(name: &str) -> Result<PathBuf> {
+    let libraries = output(Command::new("rustc").arg("--print=target-libdir"))?;
+    let tool = Path::new(libraries.trim()).with_file_name("bin").join(name);
+    ensure!(
+        tool.exists(),
+        "{name} is missing: run `rustup component add llvm-tools`"
+    );
+    Ok(tool)
+}
+
+/// Reads the records `SF:file` and `DA:line,count` of a tracefile.
+fn parse_lcov(text: &str) -> Lines {
+    let mut lines = Lines::new();
+    let mut file = "";
+    for record in text.lines() {
+        if let Some(path) = record.strip_prefix("SF:") {
+            file = path.rsplit("src/protocols/").next().unwrap_or(path);
+        } else if let Some((line, count)) =
+            record.strip_prefix("DA:").and_then(|it| it.split_once(','))
+            && let Ok(line) = line.parse()
+        {
+            let of_file = lines.entry(file.to_owned()).or_default();
+            of_file.insert(line, count != "0");
+        }
+    }
+    lines
+}
+
+/// Prints the lines that were not executed, function by function. Returns the number of those that
+/// have no reason.
+fn print_unexecuted(subject: &Subject, lines: &Lines) -> Result<usize> {
+    let mut unexplained = 0;
+    let mut unused: Vec<_> = subject.unexecuted.iter().collect();
+    for file in &subject.files {
+        let source = Source::read(file)?;
+        let text: Vec<&str> = source.text.lines().collect();
+        let mut by_function: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        for (line, is_executed) in lines.get(file).into_iter().flatten() {
+            if !is_executed {
+                let function = source.function_at(*line);
+                by_function.entry(function).or_default().push(*line);
+            }
+        }
+        for (function, missed) in by_function {
+            println!("\n{function}, lines: {}", missed.len());
+            for line in &missed {
+                println!("{line:>6}  {}", text[line - 1].trim());
+            }
+            let mut covered = 0;
+            for explanation in unused.extract_if(.., |it| it.function == function) {
+                println!("  Reason: {}", explanation.reason);
+                covered += explanation.lines;
+            }
+            if covered < missed.len() {
+                println!("  UNEXPLAINED");
+                unexplained += missed.len() - covered;
+            }
+        }
+    }
+    for explanation in unused {
+        let function = &explanation.function;
+        println!("\n{function} is executed now: delete its reason.");
+    }
+    Ok(unexplained)
+}
