@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use rayon::prelude::*;
@@ -33,15 +33,16 @@ pub fn is_wrapping_rustc() -> bool {
     env::var_os(WRAPPING).is_some()
 }
 
-/// Runs the compiler as cargo asked, with counters for the [`INSTRUMENTED`] crates.
-pub fn run_rustc() -> Result<ExitCode> {
+/// Runs the compiler as cargo asked, with counters for the [`INSTRUMENTED`] crates. True if it
+/// succeeds.
+pub fn run_rustc() -> Result<bool> {
     let mut arguments = env::args_os().skip(1);
     let mut rustc = Command::new(arguments.next().context("no compiler was named")?);
     rustc.args(arguments);
     if env::var("CARGO_CRATE_NAME").is_ok_and(|name| INSTRUMENTED.contains(&name.as_str())) {
         rustc.arg("-Cinstrument-coverage");
     }
-    Ok(ExitCode::from(u8::from(!rustc.status()?.success())))
+    Ok(rustc.status()?.success())
 }
 
 /// Measures and prints the coverage. True if every served subject meets the bar and has a reason

@@ -42,15 +42,23 @@ struct Scope {
     skip_above: Option<usize>,
 }
 
-fn main() -> Result<ExitCode> {
-    if coverage::is_wrapping_rustc() {
-        return coverage::run_rustc();
-    }
-    let is_adequate = match Command::parse() {
-        Command::Coverage(scope) => coverage::run(&scope)?,
-        Command::Mutants { scope, sample } => mutants::run(&scope, &sample)?,
+fn main() -> ExitCode {
+    let result = if coverage::is_wrapping_rustc() {
+        coverage::run_rustc()
+    } else {
+        match Command::parse() {
+            Command::Coverage(scope) => coverage::run(&scope),
+            Command::Mutants { scope, sample } => mutants::run(&scope, &sample),
+        }
     };
-    Ok(ExitCode::from(u8::from(!is_adequate)))
+    match result {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::from(2)
+        }
+    }
 }
 
 /// The folder of the repository.

@@ -171,8 +171,10 @@ impl Mutant<'_> {
         reaching.sort_by_key(|(time, _)| *time);
         let mut remark = None;
         for (time, world) in &reaching {
-            // A mutation may make a world infinite.
-            let time_max = *time * 4 + Duration::from_secs(2);
+            // A mutation may make a world infinite. The checker's watchdog needs ten seconds to tell
+            // an endless step from that, and gets them until one search has had no verdict.
+            let grace = Duration::from_secs(if remark.is_none() { 14 } else { 1 });
+            let time_max = *time * 4 + grace;
             match program.check(world, Some(self.number), time_max)?.verdict {
                 Verdict::Holds => {}
                 Verdict::Violates(property) => {

@@ -141,7 +141,11 @@ impl Visitor {
         let (whole, part) = (expression.span().byte_range(), token.span().byte_range());
         let text = &self.source.text;
         let (before, after) = (&text[whole.start..part.start], &text[part.end..whole.end]);
-        let replacement = format!("{before}{new}{after}");
+        // After a cast, as in `a as usize < b`, the compiler would read the start of generics.
+        let replacement = match new {
+            "<" => format!("({before}){new}{after}"),
+            _ => format!("{before}{new}{after}"),
+        };
         let change = match new {
             "" => format!("drop {} of", self.text(token)),
             _ => format!("{} to {new} in", self.text(token)),

@@ -136,6 +136,10 @@ impl Program {
             text.lines().partition(|line| line.starts_with("reached "));
         let verdict = match (status, others.last().map(|line| line.split_once(' '))) {
             (None, _) => Verdict::None("the search does not end".to_owned()),
+            // The checker's watchdog exits so when it has found an endless loop within one step.
+            (Some(status), None) if status.code() == Some(2) => {
+                Verdict::Violates("every handler returns".to_owned())
+            }
             (Some(status), None) => Verdict::None(format!("the search dies with {status}")),
             (_, Some(None)) => Verdict::Holds,
             (_, Some(Some(("violates", property)))) => Verdict::Violates(property.to_owned()),
