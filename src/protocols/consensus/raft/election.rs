@@ -64,7 +64,10 @@ impl<A: Application> Raft<A> {
         state.volatile.role = Role::PreCandidate { votes };
         let term = next(state.durable.term);
         let last = state.durable.log.last();
-        out.broadcast(self.others(state), &Message::RequestPreVote { term, last });
+        // Only voters are asked, so a learner that is asked knows that its promotion was appended.
+        let members = state.volatile.members.membership;
+        let voters = self.others(state).difference(members.learners);
+        out.broadcast(voters, &Message::RequestPreVote { term, last });
     }
 
     /// Thesis §9.6: grants a pre-vote as it would a vote, unless it has a leader. A pre-vote is no promise,
@@ -83,17 +86,28 @@ impl<A: Application> Raft<A> {
         if self.is_stale(state, from, before(term), out) {
             return;
         }
+        // A deposed leader that has appended the sender's removal sends it nothing, so no `Stale` tells
+        // that leader of the sender's term. Without quorum checks it would lead for ever, and both it
+        // and its followers would refuse every pre-vote.
+        if self.leadership == Leadership::UntilDeposed {
+            self.adopt_term(state, before(term), out);
+        }
         let has_leader = match &state.volatile.role {
             Role::Follower { leader } => leader.is_some(),
             Role::PreCandidate { .. } | Role::Candidate { .. } => false,
             Role::Leader(_) => true,
         };
-        if !has_leader
-            && !state.volatile.promised
-            && state.durable.term < term
-            && state.durable.log.last() <= last
-        {
+        if has_leader || state.volatile.promised || term <= state.durable.term {
+            return;
+        }
+        if state.durable.log.last() <= last {
             out.send(from, Message::PreVote { term });
+        } else if state.volatile.members.membership.learners.contains(self.me) {
+            // The sender has appended this learner's promotion and may need its vote, but a later leader
+            // has reached this node and not the sender. If that leader is down, no voter may be able to
+            // win. So this node campaigns, without counting its own vote, like a removed one: it replaces
+            // the promotion by its own entries, commits them and steps down.
+            self.become_pre_candidate(state, out);
         }
     }
 
