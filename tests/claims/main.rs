@@ -7,12 +7,14 @@
 //!   counted again by brute force.
 //! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
 //! - The search by subsumption must agree with the search of every state: see [`subsumption`].
+//! - Each pair of features of served Raft must share a world, and random walks must pass: see [`served`].
 //! - A world must recover, also after one more failure, or `models/README.md` must say why not.
 //! - The tables of the READMEs must be those of the registry; `BLESS=1` writes them, too.
 //!
 //! `DEEP=1` adds the worlds that take minutes each.
 
 mod second_opinion;
+mod served;
 mod subsumption;
 mod tables;
 
@@ -46,6 +48,7 @@ fn main() -> ExitCode {
     if !is_set("BLESS") {
         trials.extend(second_opinion::trials(&registry));
     }
+    trials.extend(served::trials());
     trials.extend(subsumption::trials(&registry));
     for at in 0..registry.len() {
         trials.extend(trials_of(&registry, at));

@@ -58,6 +58,7 @@ fn machine(me: NodeId, settings: Settings) -> Raft {
         batch_entries_max: settings.batch,
         batch_bytes_max: 1000,
         clients_max: u32::MAX,
+        pending_max: usize::MAX,
         flow: settings.flow,
         snapshots: Snapshots::Never,
         changes: MemberChanges::Never,

@@ -7,8 +7,10 @@ use quorate_checker::histories::OperationId;
 use quorate_checker::symmetry::Permutation;
 use quorate_machine::{CallId, Machine, NodeId};
 use quorate_protocols::consensus::raft::{
-    Call, Command, Entry, Event, Index, Membership, Operation, Outcome, Position, Store, Term,
+    Application, Call, Command, Entry, Event, Index, KeyValues, Membership, Operation, Outcome,
+    Position, Reply, Store, Term,
 };
+use quorate_protocols::values::keyspace::Keyspace;
 
 use crate::kv;
 
@@ -33,22 +35,22 @@ pub(super) struct TermLeader {
 
 /// The history of a cluster.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
-pub(super) struct History {
+pub(super) struct History<A: Application = KeyValues> {
     /// By term.
     pub(super) leaders: Vec<TermLeader>,
     /// The committed entries, from index 1 on. Each with the lowest term of a node that knew it to be
     /// committed.
-    pub(super) committed: Vec<(Entry, Term)>,
+    pub(super) committed: Vec<(Entry<A>, Term)>,
     pub(super) violated: Violations,
     pub(super) has_installed: bool,
     /// A leader that transferred its leadership no longer leads.
     pub(super) has_transferred: bool,
 }
 
-impl History {
+impl<A: Application> History<A> {
     /// The store that the entries up to `commit` make, with the sessions of at least `clients_max` clients.
     /// Nothing if not all of these are committed.
-    pub(super) fn store(&self, commit: Index, clients_max: u32) -> Option<Store> {
+    pub(super) fn store(&self, commit: Index, clients_max: u32) -> Option<Store<A>> {
         let entries = usize::try_from(commit.0).ok()?;
         let mut store = Store::default();
         for (index, (entry, _)) in (1..).map(Index).zip(self.committed.get(..entries)?) {
@@ -66,7 +68,7 @@ impl History {
         })
     }
 
-    fn commit(&mut self, term: Term, index: Index, entry: &Entry) {
+    fn commit(&mut self, term: Term, index: Index, entry: &Entry<A>) {
         let place = usize::try_from(index.0).unwrap_or(usize::MAX) - 1;
         match self.committed.get_mut(place) {
             Some((known, since)) => {
@@ -94,7 +96,7 @@ impl History {
     }
 }
 
-impl fmt::Debug for History {
+impl<A: Application> fmt::Debug for History<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for leader in &self.leaders {
             write!(f, "{} led {:?}; ", leader.node, leader.term)?;
@@ -113,23 +115,23 @@ impl fmt::Debug for History {
     }
 }
 
-impl AsRef<Self> for History {
+impl<A: Application> AsRef<Self> for History<A> {
     fn as_ref(&self) -> &Self {
         self
     }
 }
 
-impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
+impl<A: Application, M: Machine<Call = Call<A>, Event = Event<A>>> Ghost<M> for History<A> {
     /// Nothing: clients do not wait for replies, which saves states.
-    fn call_id(_: &Call) -> Option<CallId> {
+    fn call_id(_: &Call<A>) -> Option<CallId> {
         None
     }
 
-    fn finished(_: &Event) -> Option<CallId> {
+    fn finished(_: &Event<A>) -> Option<CallId> {
         None
     }
 
-    fn on_event(&mut self, node: NodeId, event: &Event) {
+    fn on_event(&mut self, node: NodeId, event: &Event<A>) {
         match event {
             Event::Elected { term, last } => {
                 let is_second = self.leaders.iter().any(|leader| leader.term == *term);
@@ -177,37 +179,59 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
 
 /// The history of a cluster and of its clients, which wait for replies.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
-pub(super) struct ClientHistory {
-    pub(super) cluster: History,
+pub(super) struct ClientHistory<A: Application = KeyValues> {
+    pub(super) cluster: History<A>,
     pub(super) calls: kv::ClientHistory,
 }
 
-impl fmt::Debug for ClientHistory {
+impl<A: Application> fmt::Debug for ClientHistory<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}; {:?}", self.cluster, self.calls)
     }
 }
 
-impl AsRef<History> for ClientHistory {
-    fn as_ref(&self) -> &History {
+impl<A: Application> AsRef<History<A>> for ClientHistory<A> {
+    fn as_ref(&self) -> &History<A> {
         &self.cluster
     }
 }
 
+/// The client whose calls change the members and transfer the leadership.
+pub(super) const OPERATOR: u64 = 7;
+
+const CALLS_MAX: u64 = 16;
 const ATTEMPTS_MAX: u64 = 8;
 
 /// The id of the call by which a client sends its command of this number for the `attempt`th time.
 pub(super) fn call_id(client: u64, number: u64, attempt: u64) -> CallId {
-    (client * 16 + number) * ATTEMPTS_MAX + attempt
+    (client * CALLS_MAX + number) * ATTEMPTS_MAX + attempt
 }
 
 /// The operation that a call belongs to: one for all attempts of a command.
-fn operation_id(call_id: CallId) -> OperationId {
+pub(super) fn operation_id(call_id: CallId) -> OperationId {
     OperationId(u32::try_from(call_id / ATTEMPTS_MAX).unwrap_or(u32::MAX))
 }
 
-impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for ClientHistory {
-    fn call_id(call: &Call) -> Option<CallId> {
+/// An application that [`kv::ClientHistory`] can judge.
+pub(super) trait KeyValueStore: Application<Operation = Operation, Reply = Reply> {
+    /// The operation that reads what a query does.
+    fn operation(query: &Self::Query) -> Operation;
+}
+
+impl KeyValueStore for KeyValues {
+    fn operation(key: &String) -> Operation {
+        Operation::Get { key: key.clone() }
+    }
+}
+
+impl KeyValueStore for Keyspace {
+    fn operation(query: &Operation) -> Operation {
+        query.clone()
+    }
+}
+
+impl<A: KeyValueStore, M: Machine<Call = Call<A>, Event = Event<A>>> Ghost<M> for ClientHistory<A> {
+    fn call_id(call: &Call<A>) -> Option<CallId> {
         let (Call::Command { call_id, .. }
         | Call::Read { call_id, .. }
         | Call::Members { call_id, .. }
@@ -215,7 +239,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for ClientHistory {
         Some(*call_id)
     }
 
-    fn finished(event: &Event) -> Option<CallId> {
+    fn finished(event: &Event<A>) -> Option<CallId> {
         let (Event::Replied { call_id, .. }
         | Event::Abandoned { call_id }
         | Event::Transferred { call_id, .. }
@@ -226,21 +250,23 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for ClientHistory {
         Some(*call_id)
     }
 
-    fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
+    fn on_call(&mut self, _: usize, _: NodeId, call: &Call<A>) {
         let (call_id, operation) = match call {
             Call::Command {
                 call_id, operation, ..
             } => (call_id, operation.clone()),
-            Call::Read { call_id, key } => (call_id, Operation::Get { key: key.clone() }),
+            Call::Read { call_id, key } => (call_id, A::operation(key)),
             // These do not concern the store.
             Call::Members { .. } | Call::Transfer { .. } => return,
         };
         self.calls.asked(operation_id(*call_id), operation);
     }
 
-    fn on_event(&mut self, node: NodeId, event: &Event) {
+    fn on_event(&mut self, node: NodeId, event: &Event<A>) {
         Ghost::<M>::on_event(&mut self.cluster, node, event);
-        if let Event::Replied { call_id, reply } = event {
+        if let Event::Replied { call_id, reply } = event
+            && call_id / ATTEMPTS_MAX / CALLS_MAX != OPERATOR
+        {
             self.calls.replied(operation_id(*call_id), reply);
         }
     }

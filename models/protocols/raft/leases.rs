@@ -14,30 +14,34 @@ use std::time::Duration;
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::Check;
+use quorate_checker::ghost::Ghost;
 use quorate_checker::mutant::{Make, Variant};
 use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
 use quorate_checker::world::World;
-use quorate_machine::{Machine as _, NodeId, NodeSet, State};
+use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::{
-    Call, ELECTION_MIN_MS, Elections, Message, Raft, Reads, Role, Timer,
+    Application, Call, ELECTION_MIN_MS, Elections, Message, Raft, Reads, Role, Timer,
 };
 
 use super::mutants::make;
-use super::properties::{ELECTION_SAFETY, LEASE_EXCLUSIVE, LINEARIZABLE, has_converged};
+use super::properties::{ELECTION_SAFETY, LEASE_EXCLUSIVE, LINEARIZABLE, a_leader_committed};
 use super::{Cluster, Member, NO_OPS, Terms, calls, is_new_reply, recovering};
 
 mod history;
 mod mutants;
 
-use history::LeaseHistory;
+pub(super) use history::LeaseHistory;
 use mutants::Mutant;
 
 /// The shortest election timeout, in ticks.
 const TIMEOUT: u64 = 3;
 /// The permitted drift: the ticks that a leader's clock may lose in that time.
-const DRIFT: u64 = 1;
+pub(super) const DRIFT: u64 = 1;
 /// The length of a tick for the machine.
-const TICK_MS: u32 = ELECTION_MIN_MS / 3;
+pub(super) const TICK_MS: u32 = ELECTION_MIN_MS / 3;
+
+const SUCCESSOR: &str = "another leads after a lease";
+pub(super) const READ_BY_LEASE: &str = "a read is answered by a lease";
 
 const LEADER: NodeId = NodeId(0);
 
@@ -46,19 +50,31 @@ type Model = World<Timed<Member, Timeouts>, LeaseHistory>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Timeouts {
     /// False if it does not matter when the election timer of this node fires.
-    campaigns: bool,
+    pub(super) campaigns: bool,
 }
 
-impl Timing<Member> for Timeouts {
+/// A machine whose timers include those of Raft.
+pub(super) trait HasTimers: Machine {
+    /// The timer of Raft that this is, if it is one.
+    fn raft_timer(timer: &Self::Timer) -> Option<Timer>;
+}
+
+impl HasTimers for Member {
+    fn raft_timer(timer: &Timer) -> Option<Timer> {
+        Some(*timer)
+    }
+}
+
+impl<M: HasTimers> Timing<M> for Timeouts {
     const TICK: Duration = Duration::from_millis(TICK_MS as u64);
 
-    fn count(&self, machine: &Member, timer: &Timer) -> Option<Count> {
+    fn count(&self, machine: &M, timer: &M::Timer) -> Option<Count> {
         let ticks = |delay: Duration| {
             u64::try_from(delay.as_millis() / u128::from(TICK_MS)).expect("a few ticks")
         };
 
         let Range { start, end } = machine.delay(timer);
-        match timer {
+        match M::raft_timer(timer)? {
             Timer::Election => self.campaigns.then(|| Count {
                 least: ticks(start),
                 most: None,
@@ -75,7 +91,7 @@ impl Timing<Member> for Timeouts {
         }
     }
 
-    fn is_observed(&self, _: &Timer) -> bool {
+    fn is_observed(&self, _: &M::Timer) -> bool {
         true
     }
 }
@@ -206,6 +222,24 @@ const FIRST_LEASE: [&str; 3] = [
     "n0 receives from n1: Appended { term: t1, matching: 1, round: 1",
 ];
 
+/// Adds the assumption about clocks, and the property that rests on it.
+pub(super) fn with_leases<M: Machine, A: Application>(
+    world: World<M, LeaseHistory<A>>,
+) -> World<M, LeaseHistory<A>>
+where
+    LeaseHistory<A>: Ghost<M>,
+{
+    world
+        .assuming(
+            "the leader's clock loses no more than the permitted drift during a follower's timeout",
+            |ghost| !ghost.has_drifted,
+        )
+        .always_observed(LEASE_EXCLUSIVE, |seen| {
+            !seen.ghost.has_violated(LEASE_EXCLUSIVE)
+        })
+        .sometimes_observed(SUCCESSOR, |seen| seen.ghost.has_successor)
+}
+
 fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     let member = |me: NodeId| {
         let is_rival = me == NodeId(1) || (me == NodeId(2) && bounds.rival == Rival::Another);
@@ -229,25 +263,16 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     let mut world = World::new(name, members.collect(), LeaseHistory::new(bounds.drift))
         .crashes(follower, bounds.crashes)
         .begins_after(&[&BEGINNING[..], more].concat())
-        .assuming(
-            "the leader's clock loses no more than the permitted drift during a follower's timeout",
-            |ghost| !ghost.has_drifted,
-        )
-        .always_observed(LEASE_EXCLUSIVE, |seen| {
-            !seen.ghost.has_violated(LEASE_EXCLUSIVE)
-        })
         .always_observed(ELECTION_SAFETY, |seen| {
             !seen.ghost.has_violated(ELECTION_SAFETY)
-        })
-        .sometimes_observed("another leads after a lease", |seen| {
-            seen.ghost.has_successor
         });
+    world = with_leases(world);
     if bounds.has_clients {
         world = world
             .client_at(follower, calls(0, "A"))
             .client_at(NodeSet::from_iter([LEADER]), calls(1, "r"))
             .always_observed(LINEARIZABLE, |seen| seen.ghost.clients.calls.linearizable)
-            .sometimes_observed("a read is answered by a lease", |seen| seen.ghost.has_read);
+            .sometimes_observed(READ_BY_LEASE, |seen| seen.ghost.has_read);
     }
     if let Some(to) = bounds.transferee {
         let transfer = Call::Transfer { call_id: 1000, to };
@@ -256,20 +281,14 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     recovering(
         world,
         false,
-        |snapshot| {
-            has_converged(
-                snapshot
-                    .running()
-                    .map(|(id, state)| (id, &state.durable, &state.volatile.volatile)),
-            )
-        },
+        a_leader_committed,
         |event| matches!(event, TimedEvent::Event(event) if is_new_reply(event)),
     )
 }
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds_by_subsumption(2_233, 2_337, || {
+        Check::holds_by_subsumption(2_256, 2_356, || {
             leased("leases", TWO_ROUNDS, &Variant::correct).describe(
                 "three members with clocks; a leader renews its lease, and its follower campaigns",
             )
@@ -283,12 +302,12 @@ pub(super) fn worlds() -> Vec<Check> {
             leased("leases-crash", CRASH, &Variant::correct)
                 .describe("the same, and the follower on which the lease rests crashes")
         }),
-        Check::holds_by_subsumption(4_530, 10_628, || {
+        Check::holds_by_subsumption(4_829, 10_627, || {
             leased("leases-transfer", TRANSFER, &Variant::correct).describe(
                 "three members with clocks; a leader has a lease, and transfers its leadership",
             )
         }),
-        Check::holds_by_subsumption(11_579, 20_034, || {
+        Check::holds_by_subsumption(11_116, 19_519, || {
             leased("leases-read", CLIENTS, &Variant::correct)
                 .describe("three members with clocks; a leader with a lease reads a key that another client puts")
                 // It has begun its round.

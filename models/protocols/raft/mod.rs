@@ -12,14 +12,14 @@ use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Protocol};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Node, Observed, Snapshot};
+use quorate_checker::state::{Node, Snapshot};
 use quorate_checker::timed::Timed;
 use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::obsolete::{Rules, View};
 use quorate_protocols::consensus::raft::{
     Call, Elections, Event, FirstEntry, Flow, KeyValues, Leadership, MemberChanges, Operation,
-    Raft, Reads, RequestId, Snapshots, Timer,
+    PENDING_MAX, Raft, Reads, RequestId, Snapshots, Timer,
 };
 
 mod all_options;
@@ -32,16 +32,14 @@ mod mutants;
 mod pipelining;
 mod properties;
 mod request_ids;
+pub mod served;
 mod snapshots;
 mod transfer;
 mod write_behind;
 
 use history::{ClientHistory, History, call_id};
 use mutants::Mutant;
-use properties::{
-    A_LEADER_COMMITS, ELECTION_SAFETY, FAIR_RUNS, LEADER_APPEND_ONLY, LEADER_COMPLETENESS,
-    LINEARIZABLE, LOG_MATCHING, MATCH_INDEX, OWN_TERM, STATE_MACHINE_SAFETY, SURVIVES,
-};
+use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
 
 const TWO_LEADERS: &str = "two leaders of different terms at once";
 const COMMITTED: &str = "an entry is committed";
@@ -148,6 +146,7 @@ impl Cluster {
             snapshots: self.snapshots,
             changes: self.changes,
             clients_max: self.clients_max,
+            pending_max: PENDING_MAX,
         }
     }
 
@@ -252,28 +251,16 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
         world
     };
     let clients = (0..).zip(clients);
-    clients
+    let world = clients
         .fold(world, |world, (id, script)| world.client(calls(id, script)))
-        .crashes(cluster.nodes(), cluster.crashes)
-        .always_observed(ELECTION_SAFETY, is_unviolated(ELECTION_SAFETY))
-        .always_observed(STATE_MACHINE_SAFETY, is_unviolated(STATE_MACHINE_SAFETY))
-        .always_observed(OWN_TERM, is_unviolated(OWN_TERM))
-        .always_of_nodes(LOG_MATCHING, properties::log_matching)
-        .always_of_nodes(MATCH_INDEX, properties::match_index_is_sound)
-        .always_of_nodes(SURVIVES, move |nodes| properties::survives(nodes, first))
-        .always(LEADER_APPEND_ONLY, properties::leader_append_only)
-        .always(LEADER_COMPLETENESS, properties::leader_completeness)
+        .crashes(cluster.nodes(), cluster.crashes);
+    properties::with_safety(world, first)
         .sometimes(TWO_LEADERS, properties::two_leaders)
         .sometimes_observed(COMMITTED, |seen| !seen.ghost.as_ref().committed.is_empty())
         .sometimes_observed(OVERWRITTEN, |seen| seen.ghost.as_ref().has_overwritten())
         .sometimes_observed(INDIRECTLY, |seen| {
             seen.ghost.as_ref().has_committed_indirectly()
         })
-}
-
-/// A condition on the history: it has not violated the property.
-fn is_unviolated<G: AsRef<History>>(property: &'static str) -> impl Fn(&Observed<'_, G>) -> bool {
-    move |seen| !seen.ghost.as_ref().violated.of(property)
 }
 
 /// A world whose clients wait for replies.
@@ -361,6 +348,7 @@ pub fn protocol() -> Protocol {
             core_worlds(),
             option_worlds(),
             all_options::worlds(),
+            served::worlds(),
             request_ids::worlds(),
             pipelining::worlds(),
             snapshots::worlds(),
@@ -385,6 +373,7 @@ pub fn protocol() -> Protocol {
             write_behind::mutants(),
             healthy_leader::mutants(),
             leases::mutants(),
+            served::mutants(),
         ]
         .into_iter()
         .flatten()
@@ -576,7 +565,7 @@ fn option_worlds() -> Vec<Check> {
             correct("no-ops-crash", cluster, &[])
                 .describe("three members, two terms, each begun with a no-op; one crash of any")
         }),
-        Check::holds(878, 1_749, || {
+        Check::holds(872, 1_723, || {
             let cluster = Cluster {
                 members: 2,
                 elections: Elections::PreVote,
@@ -588,7 +577,7 @@ fn option_worlds() -> Vec<Check> {
                 .except(OVERWRITTEN)
         })
         .cross_checked(),
-        Check::holds_by_subsumption(2_596, 7_300, || {
+        Check::holds_by_subsumption(2_593, 7_297, || {
             let cluster = Cluster {
                 elections: Elections::PreVote,
                 ..NO_OPS

@@ -1,10 +1,12 @@
 //! The properties of Raft: Figure 3 of the paper, and those of replication, clients and extensions.
 
 use quorate_checker::ghost::Ghost;
-use quorate_checker::state::{Node, Snapshot};
-use quorate_machine::{NodeId, NodeSet};
+use quorate_checker::state::{Node, Observed, Snapshot};
+use quorate_checker::timed::{Timed, Timing};
+use quorate_checker::world::World;
+use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{
-    Durable, Index, Log, Membership, Position, Role, Volatile,
+    Application, Durable, Index, KeyValues, Log, Membership, Position, Role, Volatile,
 };
 
 use super::Member;
@@ -38,17 +40,81 @@ pub(super) const NOT_DEPOSED: &str = "a healthy leader is not deposed";
 /// Nobody else is elected while a leader has a lease.
 pub(super) const LEASE_EXCLUSIVE: &str = "no other leader during a lease";
 
-pub(super) fn is_leader(volatile: &Volatile) -> bool {
+/// A machine that has a member of Raft inside, so that these properties apply to it.
+pub(super) trait HasRaft:
+    Machine<Durable = Durable<<Self as HasRaft>::Application>>
+{
+    type Application: Application;
+
+    /// The memory of the member.
+    fn raft(volatile: &Self::Volatile) -> &Volatile<Self::Application>;
+
+    /// The log of a leader that has sent entries which are not on its disk yet.
+    fn unwritten(volatile: &Self::Volatile) -> Option<&Log<Self::Application>>;
+}
+
+impl HasRaft for Member {
+    type Application = KeyValues;
+
+    fn raft(volatile: &Volatile) -> &Volatile {
+        volatile
+    }
+
+    fn unwritten(_: &Volatile) -> Option<&Log> {
+        None
+    }
+}
+
+impl<M: HasRaft, C: Timing<M>> HasRaft for Timed<M, C> {
+    type Application = M::Application;
+
+    fn raft(timed: &Self::Volatile) -> &Volatile<M::Application> {
+        M::raft(&timed.volatile)
+    }
+
+    fn unwritten(timed: &Self::Volatile) -> Option<&Log<M::Application>> {
+        M::unwritten(&timed.volatile)
+    }
+}
+
+/// A ghost that includes the [`History`] of the cluster.
+pub(super) trait HasHistory<M: HasRaft>: Ghost<M> + AsRef<History<M::Application>> {}
+
+impl<M: HasRaft, G: Ghost<M> + AsRef<History<M::Application>>> HasHistory<M> for G {}
+
+/// Adds the properties of Figure 3 and of replication. `first` are the initial members.
+pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
+    world: World<M, G>,
+    first: NodeSet,
+) -> World<M, G> {
+    world
+        .always_observed(ELECTION_SAFETY, is_unviolated(ELECTION_SAFETY))
+        .always_observed(STATE_MACHINE_SAFETY, is_unviolated(STATE_MACHINE_SAFETY))
+        .always_observed(OWN_TERM, is_unviolated(OWN_TERM))
+        .always_of_nodes(LOG_MATCHING, log_matching)
+        .always_of_nodes(MATCH_INDEX, match_index_is_sound)
+        .always_of_nodes(SURVIVES, move |nodes| survives(nodes, first))
+        .always(LEADER_APPEND_ONLY, leader_append_only)
+        .always(LEADER_COMPLETENESS, leader_completeness)
+}
+
+/// A condition on the history: it has not violated the property.
+pub(super) fn is_unviolated<A: Application, G: AsRef<History<A>>>(
+    property: &'static str,
+) -> impl Fn(&Observed<'_, G>) -> bool + use<A, G> {
+    move |seen| !seen.ghost.as_ref().violated.of(property)
+}
+
+pub(super) fn is_leader<A: Application>(volatile: &Volatile<A>) -> bool {
     matches!(volatile.role, Role::Leader(_))
 }
 
-fn leaders<'a, G: Ghost<Member>>(
-    snapshot: &Snapshot<'a, Member, G>,
-) -> impl Iterator<Item = (NodeId, &'a Durable)> {
-    let leaders = snapshot
-        .running()
-        .filter(|(_, state)| is_leader(&state.volatile));
-    leaders.map(|(id, state)| (id, &state.durable))
+/// The nodes that run, each with its disk and the memory of its member.
+pub(super) fn running<'a, M: HasRaft, G: Ghost<M>>(
+    snapshot: &Snapshot<'a, M, G>,
+) -> impl Iterator<Item = (NodeId, &'a M::Durable, &'a Volatile<M::Application>)> + use<'a, M, G> {
+    let running = snapshot.running();
+    running.map(|(id, state)| (id, &state.durable, M::raft(&state.volatile)))
 }
 
 fn every_pair<T>(items: &[T], is_sound: impl Fn(&T, &T) -> bool) -> bool {
@@ -56,18 +122,18 @@ fn every_pair<T>(items: &[T], is_sound: impl Fn(&T, &T) -> bool) -> bool {
     places.all(|(place, one)| items[..place].iter().all(|other| is_sound(one, other)))
 }
 
-pub(super) fn two_leaders<G: Ghost<Member>>(snapshot: &Snapshot<'_, Member, G>) -> bool {
-    leaders(snapshot).count() > 1
+pub(super) fn two_leaders<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
+    running(snapshot).filter(|(.., it)| is_leader(it)).count() > 1
 }
 
-pub(super) fn log_matching(nodes: &[&Node<Member>]) -> bool {
+fn log_matching<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
     let logs = nodes.iter().filter_map(|node| Some(&node.durable()?.log));
     every_pair(&logs.collect::<Vec<_>>(), |one, other| {
         are_matching(one, other)
     })
 }
 
-fn are_matching(one: &Log, other: &Log) -> bool {
+fn are_matching<A: Application>(one: &Log<A>, other: &Log<A>) -> bool {
     let last = one.last().index.min(other.last().index);
     let base = one.base().index.max(other.base().index);
     let mut are_equal = one.position(base) == other.position(base);
@@ -80,9 +146,9 @@ fn are_matching(one: &Log, other: &Log) -> bool {
     })
 }
 
-pub(super) fn match_index_is_sound(nodes: &[&Node<Member>]) -> bool {
+fn match_index_is_sound<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
     nodes.iter().filter_map(|node| node.up()).all(|state| {
-        let Role::Leader(leader) = &state.volatile.role else {
+        let Role::Leader(leader) = &M::raft(&state.volatile).role else {
             return true;
         };
         leader.progress.iter().all(|(follower, progress)| {
@@ -101,22 +167,29 @@ pub(super) fn match_index_is_sound(nodes: &[&Node<Member>]) -> bool {
 
 /// True if the disk has the entry, or a snapshot that includes it. Compacted entries are committed, and
 /// [`STATE_MACHINE_SAFETY`] is that they are equal everywhere.
-fn has(disk: &Durable, position: Position) -> bool {
+fn has<A: Application>(disk: &Durable<A>, position: Position) -> bool {
     position.index < disk.log.base().index || disk.log.contains(position)
 }
 
-pub(super) fn survives(nodes: &[&Node<Member>], first: NodeSet) -> bool {
+fn survives<M: HasRaft>(nodes: &[&Node<M>], first: NodeSet) -> bool {
     let disks: Vec<_> = nodes.iter().map(|node| node.durable()).collect();
     let mut running = nodes.iter().filter_map(|node| node.up());
-    running.all(|state| is_on_quorum(&disks, first, &state.durable, state.volatile.commit))
+    running.all(|state| {
+        is_on_quorum(
+            &disks,
+            first,
+            &state.durable,
+            M::raft(&state.volatile).commit,
+        )
+    })
 }
 
 /// True if a quorum of the members as of the entry at `commit` have it on disk. `first` are the initial
 /// members.
-pub(super) fn is_on_quorum(
-    disks: &[Option<&Durable>],
+pub(super) fn is_on_quorum<A: Application>(
+    disks: &[Option<&Durable<A>>],
     first: NodeSet,
-    own: &Durable,
+    own: &Durable<A>,
     commit: Index,
 ) -> bool {
     let Some(position) = own.log.position(commit) else {
@@ -129,11 +202,11 @@ pub(super) fn is_on_quorum(
     members.is_quorum(holders.map(|(id, _)| id).collect())
 }
 
-pub(super) fn leader_append_only<G: Ghost<Member> + AsRef<History>>(
-    snapshot: &Snapshot<'_, Member, G>,
-) -> bool {
-    leaders(snapshot).all(|(id, Durable { term, log, .. })| {
-        let own = |leader: &&TermLeader| (leader.node, leader.term) == (id, *term);
+fn leader_append_only<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
+    let mut leaders = (snapshot.running()).filter(|(_, state)| is_leader(M::raft(&state.volatile)));
+    leaders.all(|(id, state)| {
+        let log = M::unwritten(&state.volatile).unwrap_or(&state.durable.log);
+        let own = |leader: &&TermLeader| (leader.node, leader.term) == (id, state.durable.term);
         let own = snapshot.ghost.as_ref().leaders.iter().find(own);
         own.is_some_and(|TermLeader { last, end, .. }| {
             log.last().index == *end && (last.index < log.base().index || log.contains(*last))
@@ -141,10 +214,9 @@ pub(super) fn leader_append_only<G: Ghost<Member> + AsRef<History>>(
     })
 }
 
-pub(super) fn leader_completeness<G: Ghost<Member> + AsRef<History>>(
-    snapshot: &Snapshot<'_, Member, G>,
-) -> bool {
-    leaders(snapshot).all(|(_, disk)| {
+fn leader_completeness<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
+    let mut leaders = running(snapshot).filter(|(.., memory)| is_leader(memory));
+    leaders.all(|(_, disk, _)| {
         let committed = &snapshot.ghost.as_ref().committed;
         let mut committed = (1..).map(Index).zip(committed);
         committed.all(|(index, (entry, since))| {
@@ -156,8 +228,8 @@ pub(super) fn leader_completeness<G: Ghost<Member> + AsRef<History>>(
 
 /// True if a voter leads, and all its members that run are in its term and have its log and its commit index.
 /// The log is committed and all reads are answered, unless it ends in an earlier term.
-pub(super) fn has_converged<'a>(
-    running: impl Iterator<Item = (NodeId, &'a Durable, &'a Volatile)>,
+pub(super) fn has_converged<'a, A: Application>(
+    running: impl Iterator<Item = (NodeId, &'a Durable<A>, &'a Volatile<A>)>,
 ) -> bool {
     let running: Vec<_> = running.collect();
     running.iter().any(|(id, disk, memory)| {
@@ -165,73 +237,73 @@ pub(super) fn has_converged<'a>(
         let mut followers = running
             .iter()
             .filter(|(id, ..)| members.everyone().contains(*id));
-        let Role::Leader(leader) = &memory.role else { return false; }; !members.is_joint() && !is_transferring(memory) && members.has_voter(*id)
-            && (last.term < disk.term || last.index == memory.commit && leader.reads.is_empty())
-            // Entries of a deposed leader stay until new ones replace them.
-            && followers.all(|(_, other, known)| other.term == disk.term && has(other, last) && memory.commit <= known.commit)
+        let Role::Leader(leader) = &memory.role else {
+            return false;
+        };
+        let is_settled = !members.is_joint() && !is_transferring(memory) && members.has_voter(*id);
+        let is_done =
+            last.term < disk.term || last.index == memory.commit && leader.reads.is_empty();
+        // A follower may have more: entries of a deposed leader stay until new ones replace them.
+        let has_log = |(_, other, known): &(_, &Durable<A>, &Volatile<A>)| {
+            other.term == disk.term && has(other, last) && memory.commit <= known.commit
+        };
+        is_settled && is_done && followers.all(has_log)
     })
 }
 
-/// [`has_converged`], of plain members.
-pub(super) fn a_leader_committed<G: Ghost<Member>>(snapshot: &Snapshot<'_, Member, G>) -> bool {
-    has_converged(
-        snapshot
-            .running()
-            .map(|(id, state)| (id, &state.durable, &state.volatile)),
-    )
+/// [`has_converged`], of the nodes of a world.
+pub(super) fn a_leader_committed<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
+    has_converged(running(snapshot))
 }
 
 /// True if more nodes have failed than the membership tolerates: those that run are no quorum for the candidate with the
 /// most up-to-date log.
-pub(super) fn lacks_quorum(snapshot: &Snapshot<'_, Member, History>) -> bool {
-    let running = snapshot.running().map(|(id, _)| id).collect();
-    let candidates = snapshot
-        .running()
-        .filter(|(id, state)| may_campaign(*id, &state.volatile));
-    let best = candidates.max_by_key(|(_, state)| state.durable.log.last());
-    best.is_none_or(|(_, state)| !state.volatile.members.membership.is_quorum(running))
+pub(super) fn lacks_quorum<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
+    let up = snapshot.running().map(|(id, _)| id).collect();
+    let candidates = running(snapshot).filter(|(id, _, memory)| may_campaign(*id, memory));
+    let best = candidates.max_by_key(|(_, disk, _)| disk.log.last());
+    best.is_none_or(|(.., memory)| !memory.members.membership.is_quorum(up))
 }
 
 /// True of a voter, and of a node that does not know its removal to be committed.
-fn may_campaign(id: NodeId, volatile: &Volatile) -> bool {
+fn may_campaign<A: Application>(id: NodeId, volatile: &Volatile<A>) -> bool {
     let members = volatile.members.membership;
     members.has_voter(id)
         || volatile.commit < volatile.members.index && !members.learners.contains(id)
 }
 
-pub(super) fn is_transferring(volatile: &Volatile) -> bool {
+pub(super) fn is_transferring<A: Application>(volatile: &Volatile<A>) -> bool {
     matches!(&volatile.role, Role::Leader(leader) if leader.transfer.is_some())
 }
 
-pub(super) fn stores<G: Ghost<Member> + AsRef<History>>(
-    snapshot: &Snapshot<'_, Member, G>,
+pub(super) fn stores<M: HasRaft, G: HasHistory<M>>(
+    snapshot: &Snapshot<'_, M, G>,
     clients_max: u32,
 ) -> bool {
-    let history = snapshot.ghost.as_ref();
-    snapshot.running().all(|(_, state)| {
-        let expected = history.store(state.volatile.commit, clients_max);
-        expected.is_some_and(|expected| expected == state.volatile.store)
-    })
+    let store_at = |index| snapshot.ghost.as_ref().store(index, clients_max);
+    running(snapshot).all(|(.., memory)| store_at(memory.commit).as_ref() == Some(&memory.store))
 }
 
 /// True if any two nodes that could be elected now, given all logs, have majorities that intersect.
 ///
 /// This is stronger than that two leaders never decide independently, and is violated sooner. A node whose
 /// members have gone on without it is harmless: no majority of the members that it knows would vote for it.
-pub(super) fn no_second_majority(nodes: &[&Node<Member>]) -> bool {
-    let last = |node: &&Node<Member>| node.durable().map(|disk| disk.log.last());
+pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
+    let last = |node: &&Node<M>| node.durable().map(|disk| disk.log.last());
     let ends: Vec<_> = nodes
         .iter()
         .map(|node| last(node).unwrap_or_default())
         .collect();
     let candidates = (0..).map(NodeId).zip(nodes).filter_map(|(id, node)| {
         let state = node.up()?;
-        let members = state.volatile.members.membership;
+        let memory = M::raft(&state.volatile);
+        let members = memory.members.membership;
         let own = state.durable.log.last();
         let voters = (0..).map(NodeId).zip(&ends).filter(|(_, end)| **end <= own);
         let voters: NodeSet = voters.map(|(id, _)| id).collect();
-        (may_campaign(id, &state.volatile) && members.is_quorum(voters))
-            .then_some((members, voters))
+        // With pre-votes even a learner campaigns, if a voter needs it to.
+        let campaigns = may_campaign(id, memory) || members.learners.contains(id);
+        (campaigns && members.is_quorum(voters)).then_some((members, voters))
     });
     every_pair(&candidates.collect::<Vec<_>>(), |one, other| {
         one.0 == other.0 || intersect(*one, *other)

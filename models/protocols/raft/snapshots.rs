@@ -20,7 +20,7 @@ use super::{
 
 /// A leader has the entries that follow a snapshot which it sends.
 const OUTLASTS: &str = "the log outlasts a snapshot transfer";
-const INSTALLED: &str = "a snapshot is installed";
+pub(super) const INSTALLED: &str = "a snapshot is installed";
 
 /// A snapshot after each entry, sent in pieces.
 pub(super) const COMPACTED: Cluster = Cluster {

@@ -12,7 +12,7 @@ use super::{
     Cluster, INDIRECTLY, Model, ONE_TERM, OVERWRITTEN, ROUNDS, THREE, drop_obsolete, world,
 };
 
-const TRANSFERRED: &str = "a leadership is handed over";
+pub(super) const TRANSFERRED: &str = "a leadership is handed over";
 
 fn transferring(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Raft>) -> Model {
     let (call_id, to) = (100, NodeId(2));

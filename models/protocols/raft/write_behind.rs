@@ -24,10 +24,10 @@ use serde::{Deserialize, Serialize};
 use super::history::History;
 use super::properties::{
     ELECTION_SAFETY, OWN_TERM, STATE_MACHINE_SAFETY, SURVIVES, has_converged, is_on_quorum,
+    is_unviolated,
 };
 use super::{
-    COMMITTED, Candidates, Cluster, Member, NO_OPS, ONE_TERM, PAIR, calls, is_new_reply,
-    is_unviolated, recovering,
+    COMMITTED, Candidates, Cluster, Member, NO_OPS, ONE_TERM, PAIR, calls, is_new_reply, recovering,
 };
 
 const LAGS: &str = "a disk lags behind, and an entry is committed";

@@ -157,7 +157,7 @@ impl<M: Served> Simulation<M> {
         };
         let mut machine = M::machine(&self.cluster, id(node));
         if self.phase == Phase::Apart
-            && let Some(Server(raft)) = (&mut machine as &mut dyn Any).downcast_mut()
+            && let Some(Server { raft, .. }) = (&mut machine as &mut dyn Any).downcast_mut()
         {
             // With PreVote the term of a member that is alone stands still.
             raft.elections = Elections::Direct;

@@ -30,25 +30,31 @@
 //!     communicate in time, a member that was partitioned, crashed or unknowingly removed starts no term.
 //!   - Leases (thesis §6.4.1): *no other leader during a lease*: while a leader has a lease, no other is
 //!     elected.
+//!   - A [served member](server) besides: *each answer is due*: a call gets one answer, and a membership change
+//!     gets it only once it is committed. *calls are refused for their reasons only*: see [`Refusal`].
+//!     *snapshots and members match the log*. *memory stays within its limits* and *messages stay within their
+//!     limits*, which the settings give. *timers fit the role*. *impossible messages are ignored*: those of
+//!     strangers, and those that contradict themselves. Once faults end, *a leader without a quorum steps down*,
+//!     *a leader with a quorum stays*, *followers catch up within a few heartbeats*, and in a cluster at rest
+//!     *no call waits for a timer*.
 //! - **Assumes.** Disks keep what they acknowledged; members crash and restart, but are not
 //!   Byzantine. Safety assumes nothing about the network or about time, except with
 //!   [`Reads::Lease`]: a leader's clock may lag only as far as the configured drift, while a
 //!   follower's clock measures the shortest election timeout, and a lease timer must fire no later
 //!   than its delay allows. A process that is paused past its timers violates that. Liveness (*a
-//!   leader commits*, *a transfer ends*) needs timely messages. With pre-votes, liveness also needs
-//!   quorum checks: without them, a deposed leader that has appended a removal can keep the others
-//!   from ever committing again. A leader accepts the removal of a voter even if the remaining
+//!   leader commits*, *a transfer ends*) needs timely messages. Without pre-votes,
+//!   a cluster can stop while one voter is down, if a learner has a later entry than the voter that has appended
+//!   its promotion. A leader accepts the removal of a voter even if the remaining
 //!   voters that run are no majority, and the cluster then stops.
 //! - **Leaves out.** Refusals of votes, which nobody uses: [`Message::Stale`] reports a higher term.
 //!   Addresses: a membership change names nodes, and the runtime knows where they are. Incremental snapshots.
 //!   Learners that request their own promotion.
-//! - **Limits of the check.** The worlds check the options of Raft a few at a time, and no world of
-//!   `raft` has all the settings of [`Raft::new`]. Snapshots are never checked together with
-//!   membership changes, reads, leases, pre-votes or quorum checks, nor pipelining with membership
-//!   changes or leases. The worlds of [`crate::values::keyspace`] do use [`Raft::new`], but take no
-//!   snapshot, change no member and do not ask the properties of Figure 3. The worlds
-//!   `raft/all-options-*` have pre-votes, quorum checks, no-ops and pipelining together, but with
-//!   either one term or no command.
+//! - **Limits of the check.** The worlds `raft/served-*` have the settings of [`server::Server::new`], with
+//!   smaller sizes. No search exhausts all features at once with three members: there, most worlds begin after
+//!   the first commit, give a second term one candidate, and leave heartbeats and quorum checks to their recoveries.
+//!   Snapshots, membership changes, transfers, reads,
+//!   leases and crashes all meet only in a cluster that grows from one member to two. Five members with all of
+//!   these but leases get random walks. Joint consensus is never checked with leases.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -93,7 +99,7 @@ pub use store::{Application, KeyValues, Parts, Store};
 pub use transfer::{Outcome, Transfer};
 pub use whole::{Applied, StateMachine, Whole};
 
-/// The number of calls in progress at which a leader refuses more.
+/// The value of [`Raft::pending_max`] in a deployment.
 pub const PENDING_MAX: usize = 1024;
 
 /// One member of the cluster.
@@ -125,6 +131,8 @@ pub struct Raft<A: Application = KeyValues> {
     pub snapshots: Snapshots,
     /// The number of clients whose sessions the store keeps at least. Must be equal at all members.
     pub clients_max: u32,
+    /// The number of commands in progress at which a leader refuses more; likewise of reads. Not 0.
+    pub pending_max: usize,
     /// The permitted membership changes.
     pub changes: MemberChanges,
     /// The type of the replicated state: write `PhantomData`.
@@ -263,7 +271,7 @@ pub enum Event<A: Application = KeyValues> {
 pub enum Refusal {
     /// This node is not the leader.
     NotLeader,
-    /// [`PENDING_MAX`] calls are in progress.
+    /// [`Raft::pending_max`] calls are in progress.
     Busy,
     /// This cluster reads through the log ([`Reads::Log`]).
     NoReads,
@@ -593,6 +601,7 @@ impl<A: Application> Raft<A> {
                 pieces_max: 256,
             },
             clients_max: CLIENTS_MAX,
+            pending_max: PENDING_MAX,
             changes: MemberChanges::OneByOne,
             application: PhantomData,
         }

@@ -6,10 +6,9 @@ use std::sync::LazyLock;
 use super::request_ids::{self, ClientSession};
 use super::{Answer, Command, Served, unsupported};
 use crate::configuration::Cluster;
-use crate::transport::MEMBERS_MAX;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
-use quorate_protocols::consensus::raft::{self, Entry, Outcome, Raft, Reads, Refusal, Role};
+use quorate_protocols::consensus::raft::{self, Entry, Outcome, Refusal, Role};
 use quorate_protocols::values::{keyspace::Keyspace, transaction::BYTES_MAX};
 
 impl Served for Server {
@@ -28,15 +27,7 @@ impl Served for Server {
 
     fn machine(cluster: &Cluster, node: NodeId) -> Self {
         let (members, _, lease) = Self::cluster_parameters(cluster);
-        Self(Raft {
-            // Any node that the settings come to list: the transport lets no other through.
-            spares: (0..MEMBERS_MAX)
-                .map(NodeId)
-                .filter(|node| !members.contains(*node))
-                .collect(),
-            reads: lease.map_or(Reads::ReadIndex, |drift_ms| Reads::Lease { drift_ms }),
-            ..Raft::new(node, members, cluster.snapshot_entries)
-        })
+        Self::new(node, members, cluster.snapshot_entries, lease)
     }
 
     fn session(unique: u64) -> ClientSession {

@@ -30,6 +30,8 @@ fn assert_current(file: &str, text: &str) {
 fn mutants() -> Vec<quorate_checker::check::Check> {
     let mut mutants = quorate_models::raft::protocol().mutants;
     mutants.retain(|check| check.world().fault_budget().byzantine == 0);
+    // The kit tests implementations of Raft alone, without forwarding and writing behind.
+    mutants.retain(|check| !check.name().starts_with("server-"));
     mutants
 }
 

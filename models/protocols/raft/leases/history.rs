@@ -5,12 +5,11 @@ use std::fmt;
 
 use quorate_checker::ghost::Ghost;
 use quorate_checker::timed::{Timed, TimedEvent};
-use quorate_machine::{CallId, NodeId};
-use quorate_protocols::consensus::raft::{Call, Event, Timer};
+use quorate_machine::{CallId, Machine, NodeId};
+use quorate_protocols::consensus::raft::{Application, Call, Event, KeyValues, Timer};
 
-use super::super::Member;
-use super::super::history::ClientHistory;
-use super::{LEADER, LEASE_EXCLUSIVE, TIMEOUT, Timeouts};
+use super::super::history::{ClientHistory, History, KeyValueStore};
+use super::{HasTimers, LEADER, LEASE_EXCLUSIVE, TIMEOUT, Timeouts};
 
 /// The ticks of two clocks since a follower's election timer was set, while the leader counts a lease.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -24,8 +23,8 @@ struct Ticks {
     clippy::struct_excessive_bools,
     reason = "each says that one thing has happened"
 )]
-pub(super) struct LeaseHistory {
-    pub(super) clients: ClientHistory,
+pub(in crate::raft) struct LeaseHistory<A: Application = KeyValues> {
+    pub(in crate::raft) clients: ClientHistory<A>,
     /// The ticks that the first leader's clock may lose in an election timeout.
     drift: u64,
     /// The timers of leases that the first leader counts.
@@ -39,12 +38,18 @@ pub(super) struct LeaseHistory {
     /// The first leader's clock has lost more than the permitted drift.
     pub(super) has_drifted: bool,
     /// A node with a lease answered a read.
-    pub(super) has_read: bool,
+    pub(in crate::raft) has_read: bool,
     /// Another node was elected after the end of a lease.
     pub(super) has_successor: bool,
 }
 
-impl fmt::Debug for LeaseHistory {
+impl<A: Application> AsRef<History<A>> for LeaseHistory<A> {
+    fn as_ref(&self) -> &History<A> {
+        &self.clients.cluster
+    }
+}
+
+impl<A: Application> fmt::Debug for LeaseHistory<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.clients)?;
         for holder in &self.holders {
@@ -69,8 +74,8 @@ impl fmt::Debug for LeaseHistory {
     }
 }
 
-impl LeaseHistory {
-    pub(super) fn new(drift: u64) -> Self {
+impl<A: Application> LeaseHistory<A> {
+    pub(in crate::raft) fn new(drift: u64) -> Self {
         Self {
             drift,
             ..Self::default()
@@ -122,7 +127,7 @@ impl LeaseHistory {
         }
     }
 
-    fn on_raft_event(&mut self, node: NodeId, event: &Event) {
+    fn on_raft_event(&mut self, node: NodeId, event: &Event<A>) {
         match event {
             Event::Leased { .. } => {
                 self.was_leased |= node == LEADER;
@@ -146,32 +151,46 @@ impl LeaseHistory {
             | Event::Abandoned { .. }
             | Event::Refused { .. } => {}
         }
-        Ghost::<Member>::on_event(&mut self.clients, node, event);
     }
 }
 
-impl Ghost<Timed<Member, Timeouts>> for LeaseHistory {
-    fn call_id(call: &Call) -> Option<CallId> {
-        <ClientHistory as Ghost<Member>>::call_id(call)
+impl<A, M> Ghost<Timed<M, Timeouts>> for LeaseHistory<A>
+where
+    A: KeyValueStore,
+    M: HasTimers + Machine<Call = Call<A>, Event = Event<A>>,
+{
+    fn call_id(call: &Call<A>) -> Option<CallId> {
+        <ClientHistory<A> as Ghost<M>>::call_id(call)
     }
 
-    fn finished(event: &TimedEvent<Event, Timer>) -> Option<CallId> {
+    fn finished(event: &TimedEvent<Event<A>, M::Timer>) -> Option<CallId> {
         match event {
-            TimedEvent::Event(event) => <ClientHistory as Ghost<Member>>::finished(event),
+            TimedEvent::Event(event) => <ClientHistory<A> as Ghost<M>>::finished(event),
             TimedEvent::Ticked | TimedEvent::Started(_) | TimedEvent::Stopped(_) => None,
         }
     }
 
-    fn on_call(&mut self, client: usize, node: NodeId, call: &Call) {
-        Ghost::<Member>::on_call(&mut self.clients, client, node, call);
+    fn on_call(&mut self, client: usize, node: NodeId, call: &Call<A>) {
+        Ghost::<M>::on_call(&mut self.clients, client, node, call);
     }
 
-    fn on_event(&mut self, node: NodeId, event: &TimedEvent<Event, Timer>) {
+    fn on_event(&mut self, node: NodeId, event: &TimedEvent<Event<A>, M::Timer>) {
         match event {
             TimedEvent::Ticked => self.on_tick(node),
-            TimedEvent::Started(timer) => self.on_start(node, *timer),
-            TimedEvent::Stopped(timer) => self.on_stop(node, *timer),
-            TimedEvent::Event(event) => self.on_raft_event(node, event),
+            TimedEvent::Started(timer) => {
+                if let Some(timer) = M::raft_timer(timer) {
+                    self.on_start(node, timer);
+                }
+            }
+            TimedEvent::Stopped(timer) => {
+                if let Some(timer) = M::raft_timer(timer) {
+                    self.on_stop(node, timer);
+                }
+            }
+            TimedEvent::Event(event) => {
+                self.on_raft_event(node, event);
+                Ghost::<M>::on_event(&mut self.clients, node, event);
+            }
         }
     }
 

@@ -31,8 +31,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Application, Command, Durable, Event, Index, MemberChanges, PENDING_MAX, Progress, Raft,
-    Refusal, Role,
+    Application, Command, Durable, Event, Index, MemberChanges, Progress, Raft, Refusal, Role,
 };
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 
@@ -185,7 +184,7 @@ impl<A: Application> Raft<A> {
         if leader.transfer.is_some() {
             return Err(Refusal::TransferUnderWay);
         }
-        if PENDING_MAX <= leader.waiting.len() {
+        if self.pending_max <= leader.waiting.len() {
             return Err(Refusal::Busy);
         }
         let CurrentMembership { index, membership } = state.volatile.members;

@@ -19,9 +19,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Application, Event, Index, KeyValues, Leader, PENDING_MAX, Raft, Reads, Refusal, Role, Timer,
-};
+use super::{Application, Event, Index, KeyValues, Leader, Raft, Reads, Refusal, Role, Timer};
 use quorate_machine::{CallId, NodeSet, Outbox, State};
 
 /// A read in progress.
@@ -103,7 +101,7 @@ impl<A: Application> Raft<A> {
         let Role::Leader(leader) = &mut state.volatile.role else {
             return out.emit(refuse(Refusal::NotLeader));
         };
-        if PENDING_MAX <= leader.reads.len() {
+        if self.pending_max <= leader.reads.len() {
             return out.emit(refuse(Refusal::Busy));
         }
         // Thesis §6.4, step 1: the leader knows all committed entries only once it has committed one of its

@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use super::{
-    Application, Command, Entry, Event, Flow, Index, Leader, Leadership, Message, PENDING_MAX,
-    Pace, Position, Raft, Receiving, Refusal, RequestId, Role, Term, Timer,
+    Application, Command, Entry, Event, Flow, Index, Leader, Leadership, Message, Pace, Position,
+    Raft, Receiving, Refusal, RequestId, Role, Term, Timer,
 };
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 
@@ -32,7 +32,9 @@ impl<A: Application> Raft<A> {
             }
             // Thesis §3.10: no new commands during a transfer.
             Role::Leader(leader) if leader.transfer.is_some() => Some(Refusal::TransferUnderWay),
-            Role::Leader(leader) => (PENDING_MAX <= leader.waiting.len()).then_some(Refusal::Busy),
+            Role::Leader(leader) => {
+                (self.pending_max <= leader.waiting.len()).then_some(Refusal::Busy)
+            }
         };
         if let Some(refusal) = refusal {
             return out.emit(Event::Refused { call_id, refusal });

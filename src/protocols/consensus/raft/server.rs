@@ -12,15 +12,12 @@ use core::mem::{replace, take};
 use core::ops::Range;
 use core::time::Duration;
 
-use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, Output, State};
+use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
-use super::{Command, Index, Log, PENDING_MAX, Refusal, Reply, Role, Snapshots};
+use super::{Command, Index, Log, Reads, Refusal, Reply, Role, Snapshots};
 use crate::values::keyspace::Keyspace;
 use crate::values::kv::Seen;
-
-/// The size of applied entries at which a snapshot is taken, however few they are, in bytes.
-pub const SNAPSHOT_BYTES: usize = 16 << 20;
 
 type Raft = super::Raft<Keyspace>;
 /// A call of a [`Server`]. Membership changes and transfers are not forwarded.
@@ -32,7 +29,12 @@ pub type Event = super::Event<Keyspace>;
 
 /// One member. Followers know their leader only with [pre-votes](super::Elections::PreVote).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Server(pub Raft);
+pub struct Server {
+    /// The settings of Raft.
+    pub raft: Raft,
+    /// The size of applied entries at which a snapshot is taken, however few they are, in bytes.
+    pub snapshot_bytes: usize,
+}
 
 /// The timers of a [`Server`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -73,7 +75,7 @@ impl Machine for Server {
     fn boot(&self, durable: &mut Self::Durable, out: &mut Outbox<Self>) -> Volatile {
         let mut inner = Outbox::default();
         let mut volatile = Volatile {
-            raft: self.0.boot(durable, &mut inner),
+            raft: self.raft.boot(durable, &mut inner),
             pending: Map::new(),
             origins: Map::new(),
             applied_bytes: 0,
@@ -85,9 +87,9 @@ impl Machine for Server {
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
         let (Call::Command { call_id, .. } | Call::Read { call_id, .. }) = call else {
-            return self.run(state, out, |state, out| self.0.on_call(state, call, out));
+            return self.run(state, out, |state, out| self.raft.on_call(state, call, out));
         };
-        if PENDING_MAX <= state.volatile.pending.len() {
+        if self.raft.pending_max <= state.volatile.pending.len() {
             let refusal = Refusal::Busy;
             return out.emit(Event::Refused { call_id, refusal });
         }
@@ -103,16 +105,16 @@ impl Machine for Server {
         message: Message,
         out: &mut Outbox<Self>,
     ) {
-        if !self.0.members.union(self.0.spares).contains(from) {
+        if !self.raft.members.union(self.raft.spares).contains(from) {
             return;
         }
         if let Message::Forward(call) = message {
             self.execute(state, from, call, out);
         } else if let Message::Answer(call_id, reply) = message {
-            self.answer(&mut state.volatile, self.0.me, call_id, reply, out);
+            self.answer(&mut state.volatile, self.raft.me, call_id, reply, out);
         } else {
             self.run(state, out, |state, out| {
-                self.0.on_message(state, from, message, out);
+                self.raft.on_message(state, from, message, out);
             });
         }
     }
@@ -120,7 +122,9 @@ impl Machine for Server {
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
         match timer {
             Timer::Raft(timer) => {
-                self.run(state, out, |state, out| self.0.on_timer(state, timer, out));
+                self.run(state, out, |state, out| {
+                    self.raft.on_timer(state, timer, out)
+                });
             }
             Timer::Write => self.run(state, out, |_, _| {}),
             Timer::Resend(call_id) => self.forward(state, call_id, out),
@@ -138,7 +142,7 @@ impl Machine for Server {
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         match timer {
-            Timer::Raft(timer) => self.0.delay(timer),
+            Timer::Raft(timer) => self.raft.delay(timer),
             Timer::Write => Duration::ZERO..Duration::from_nanos(1),
             Timer::Resend(_) => Duration::from_millis(100)..Duration::from_millis(120),
             Timer::GiveUp(_) => Duration::from_secs(3)..Duration::from_millis(3100),
@@ -147,14 +151,35 @@ impl Machine for Server {
 
     fn holds(&self, state: &State<Self>) -> bool {
         let (durable, volatile) = (state.durable.clone(), state.volatile.raft.clone());
-        self.0.holds(&State { durable, volatile })
+        self.raft.holds(&State { durable, volatile })
     }
 }
 
 impl Server {
+    /// A member as `quorate serve` runs it, which takes a snapshot after so many entries. With
+    /// `lease_drift_ms`, leaders read by a [lease](Reads::Lease).
+    ///
+    /// Every other node may be added later. The transport lets only configured nodes through.
+    pub fn new(
+        me: NodeId,
+        members: NodeSet,
+        snapshot_entries: u32,
+        lease_drift_ms: Option<u32>,
+    ) -> Self {
+        let lease = lease_drift_ms.map(|drift_ms| Reads::Lease { drift_ms });
+        Self {
+            raft: Raft {
+                spares: NodeSet::first(64).difference(members),
+                reads: lease.unwrap_or(Reads::ReadIndex),
+                ..Raft::new(me, members, snapshot_entries)
+            },
+            snapshot_bytes: 16 << 20,
+        }
+    }
+
     fn leader(&self, state: &State<Self>) -> Option<NodeId> {
         match state.volatile.raft.role {
-            Role::Leader(_) => Some(self.0.me),
+            Role::Leader(_) => Some(self.raft.me),
             Role::Follower { leader } => leader,
             Role::PreCandidate { .. } | Role::Candidate { .. } => None,
         }
@@ -168,7 +193,7 @@ impl Server {
             *is_sent = true;
             out.set_timer(Timer::Resend(call_id));
             let call = call.clone();
-            if leader == self.0.me {
+            if leader == self.raft.me {
                 self.execute(state, leader, call, out);
             } else {
                 out.send(leader, Message::Forward(call));
@@ -181,7 +206,8 @@ impl Server {
         let (Call::Command { call_id, .. } | Call::Read { call_id, .. }) = call else {
             return;
         };
-        if self.leader(state) != Some(self.0.me) || state.volatile.origins.contains_key(&call_id) {
+        if self.leader(state) != Some(self.raft.me) || state.volatile.origins.contains_key(&call_id)
+        {
             return;
         }
         if let Call::Command {
@@ -210,7 +236,7 @@ impl Server {
             return;
         }
         let (written, commit) = (state.durable.log.clone(), state.volatile.raft.commit);
-        self.run(state, out, |state, out| self.0.on_call(state, call, out));
+        self.run(state, out, |state, out| self.raft.on_call(state, call, out));
         let log = &mut state.durable.log;
         // A leader that is its own majority has counted the entry already.
         if written.last() != log.last()
@@ -257,7 +283,7 @@ impl Server {
         reply: Reply,
         out: &mut Outbox<Self>,
     ) {
-        if origin != self.0.me {
+        if origin != self.raft.me {
             out.send(origin, Message::Answer(call_id, reply));
         } else if volatile.pending.remove(&call_id).is_some() {
             out.cancel_timer(Timer::Resend(call_id));
@@ -288,7 +314,7 @@ impl Server {
         let (mut raft, mut inner) = (State { durable, volatile }, Outbox::default());
         handler(&mut raft, &mut inner);
         self.pass_on(&mut state.volatile, inner, out);
-        if SNAPSHOT_BYTES <= state.volatile.applied_bytes {
+        if self.snapshot_bytes <= state.volatile.applied_bytes {
             self.compact(&mut raft);
         }
         (state.durable, state.volatile.raft) = (raft.durable, raft.volatile);
@@ -304,7 +330,7 @@ impl Server {
 
     /// Takes a snapshot now, and keeps as much of the log as if that were the usual distance.
     fn compact(&self, state: &mut State<Raft>) {
-        let mut raft = self.0.clone();
+        let mut raft = self.raft.clone();
         if let Snapshots::Every {
             entries,
             kept,

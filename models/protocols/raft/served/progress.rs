@@ -1,0 +1,90 @@
+//! Progress that a served cluster makes sooner, or keeps up longer, than *a leader commits* asks.
+
+use std::time::Duration;
+
+use quorate_checker::state::Snapshot;
+use quorate_machine::NodeSet;
+use quorate_protocols::consensus::raft::Role;
+
+use super::super::properties::{is_leader, running};
+use super::history::ServerHistory;
+use super::properties::is_at_rest;
+use super::{Member, Model};
+
+/// In a recovery without a quorum, no member stays the leader for longer than two quorum checks.
+pub(super) const STEPS_DOWN: &str = "a leader without a quorum steps down";
+/// In a recovery with a quorum, some leader lasts through two quorum checks.
+pub(super) const STAYS: &str = "a leader with a quorum stays";
+/// If a cluster is at rest and nothing is lost any more, all further calls return and all members
+/// get the log without a heartbeat or a timeout.
+pub(super) const PROMPT: &str = "no call waits for a timer";
+/// While a leader lasts, a recovery brings the cluster to rest within a few heartbeats, and so
+/// before any election timer fires.
+pub(super) const CATCHES_UP: &str = "followers catch up within a few heartbeats";
+
+type State<'a> = Snapshot<'a, Member, ServerHistory>;
+
+/// Adds [`STEPS_DOWN`] and [`STAYS`] to a world of three members with leases.
+///
+/// A goal cannot see the time. But with leases each heartbeat begins a round, so the number of the
+/// round tells how long a leader has led: 25 heartbeats take at least 750 ms.
+pub(super) fn with_quorum_checks(world: Model) -> Model {
+    let all = NodeSet::first(3);
+    let has_stepped_down = |state: &State<'_>| {
+        2 <= state.running().count() || !running(state).any(|(.., memory)| is_leader(memory))
+    };
+    let has_stayed = |state: &State<'_>| {
+        running(state)
+            .any(|(.., it)| matches!(&it.role, Role::Leader(leader) if 25 <= leader.round))
+    };
+    world
+        .recovers_with(
+            STEPS_DOWN,
+            Duration::from_millis(650),
+            has_stepped_down,
+            |it| it.without_history().without_messages().despite(2, all),
+        )
+        .recovers_with(STAYS, Duration::from_secs(2), has_stayed, |it| {
+            it.without_history().without_messages().despite(1, all)
+        })
+}
+
+/// Adds [`PROMPT`]. A millisecond is enough for the timer after which a leader writes its log.
+pub(super) fn with_prompt_answers(world: Model) -> Model {
+    let is_done = |state: &State<'_>| {
+        running(state).any(|(_, disk, memory)| {
+            let Role::Leader(leader) = &memory.role else {
+                return false;
+            };
+            // A node that is no member has no leader to forward its calls to.
+            let members = memory.members.membership.everyone();
+            let mut waiting = state.clients.iter().filter_map(|client| client.waiting);
+            !waiting.any(|node| members.contains(node))
+                && (leader.progress.values()).all(|it| it.matching == disk.log.last().index)
+        })
+    };
+    let is_calm = |state: &State<'_>| {
+        let knows_leader =
+            |role: &Role<_>| matches!(role, Role::Leader(_) | Role::Follower { leader: Some(_) });
+        let mut members = running(state)
+            .filter(|(id, _, memory)| memory.members.membership.everyone().contains(*id));
+        is_at_rest(state)
+            && state.running().count() == state.nodes().count()
+            && members.all(|(.., memory)| knows_leader(&memory.role))
+    };
+    world.recovers_with(PROMPT, Duration::from_millis(1), is_done, |it| {
+        it.without_history().without_messages().when(is_calm)
+    })
+}
+
+/// Adds [`CATCHES_UP`], for the states in which the latest term has a leader.
+pub(super) fn with_catching_up(world: Model, within: Duration) -> Model {
+    let has_leader = |state: &State<'_>| {
+        let latest = state.disks().map(|(_, disk)| disk.term).max();
+        running(state).any(|(_, disk, memory)| is_leader(memory) && Some(disk.term) == latest)
+    };
+    world.recovers_with(CATCHES_UP, within, is_at_rest, |it| {
+        let it = it.without_history().without_calls().without_messages();
+        it.when(has_leader)
+    })
+}

@@ -1,0 +1,225 @@
+//! The properties that a served member has besides those of Raft.
+
+use std::collections::BTreeSet;
+
+use quorate_checker::ghost::Ghost;
+use quorate_checker::state::{Node, Snapshot};
+use quorate_checker::timed::{Timed, TimedTimer};
+use quorate_machine::{NodeSet, State};
+use quorate_protocols::consensus::raft::server::{self, Message, Server, Timer};
+use quorate_protocols::consensus::raft::{
+    self, Command, CurrentMembership, Entry, Flow, Index, Membership, Role, Snapshots,
+};
+use quorate_protocols::values::keyspace::Keyspace;
+use serde::Serialize;
+
+use super::super::leases::Timeouts;
+use super::super::properties::{HasHistory, HasRaft, a_leader_committed, is_leader, running};
+use super::Member;
+
+/// A snapshot has the store and the members as of its entry, and a node uses the members of the
+/// latest change in its snapshot and its log.
+pub(super) const SNAPSHOTS: &str = "snapshots and members match the log";
+/// A member keeps no more calls, entries, unanswered messages and chunks than its settings allow.
+pub(super) const BOUNDED: &str = "memory stays within its limits";
+/// The timers that are set are exactly those that the role and the calls in progress need.
+pub(super) const TIMERS: &str = "timers fit the role";
+/// A message has no more entries, pieces and bytes than the settings allow.
+pub(super) const MESSAGES: &str = "messages stay within their limits";
+
+/// A machine that has a [`Server`] inside.
+pub(super) trait HasServer: HasRaft<Application = Keyspace> {
+    /// The memory of the server.
+    fn server(volatile: &Self::Volatile) -> &server::Volatile;
+
+    /// The timer of the server that this is, if it is one.
+    fn server_timer(timer: &Self::Timer) -> Option<Timer>;
+
+    /// The timers of the server that are set.
+    fn timers(node: &Node<Self>) -> BTreeSet<Timer> {
+        node.timers()
+            .iter()
+            .filter_map(Self::server_timer)
+            .collect()
+    }
+}
+
+impl HasServer for Member {
+    fn server(volatile: &server::Volatile) -> &server::Volatile {
+        volatile
+    }
+
+    fn server_timer(timer: &Timer) -> Option<Timer> {
+        Some(*timer)
+    }
+}
+
+impl HasServer for Timed<Member, Timeouts> {
+    fn server(timed: &Self::Volatile) -> &server::Volatile {
+        &timed.volatile
+    }
+
+    fn server_timer(timer: &TimedTimer<Timer>) -> Option<Timer> {
+        match timer {
+            TimedTimer::Timer(timer) => Some(*timer),
+            TimedTimer::Tick => None,
+        }
+    }
+
+    /// A timer that counts ticks is set only when it may fire, so the others are added.
+    fn timers(node: &Node<Self>) -> BTreeSet<Timer> {
+        let counting = node.up().into_iter().flat_map(|it| it.volatile.left.keys());
+        let set = node.timers().iter().filter_map(Self::server_timer);
+        set.chain(counting.copied()).collect()
+    }
+}
+
+/// The latest change of the members among these entries, which begin at index 1.
+fn latest_change<'a>(
+    entries: impl Iterator<Item = &'a Entry<Keyspace>>,
+) -> Option<CurrentMembership> {
+    let changes = (1..).map(Index).zip(entries);
+    let changes = changes.filter_map(|(index, entry)| match entry.command {
+        Command::Members(membership) => Some(CurrentMembership { index, membership }),
+        Command::NoOp | Command::Apply { .. } => None,
+    });
+    changes.last()
+}
+
+pub(super) fn snapshots_match_the_log<M: HasServer, G: HasHistory<M>>(
+    snapshot: &Snapshot<'_, M, G>,
+    first: NodeSet,
+    clients_max: u32,
+) -> bool {
+    let history = snapshot.ghost.as_ref();
+    let committed = |last: Index| {
+        let entries = (1..=last.0).zip(&history.committed);
+        entries.map(|(_, (entry, _))| entry)
+    };
+    let initial = CurrentMembership {
+        index: Index(0),
+        membership: Membership::of(first),
+    };
+    running(snapshot).all(|(_, disk, memory)| {
+        let last = disk.snapshot.position.index;
+        let whole_log = committed(disk.log.base().index).chain(disk.log.entries());
+        history.store(last, clients_max).as_ref() == Some(&disk.snapshot.store)
+            && disk.snapshot.members == latest_change(committed(last))
+            && memory.members == latest_change(whole_log).unwrap_or(initial)
+    })
+}
+
+/// The size of these values in a datagram or a journal, in bytes.
+fn encoded<T: Serialize>(values: impl IntoIterator<Item = T>) -> usize {
+    let bytes = |value| postcard::to_allocvec(&value).map_or(usize::MAX, |bytes| bytes.len());
+    values.into_iter().map(bytes).sum()
+}
+
+pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> bool {
+    let (
+        Snapshots::Every {
+            entries, kept_max, ..
+        },
+        Flow::Pipelined { messages_max },
+    ) = (server.raft.snapshots, server.raft.flow)
+    else {
+        return false;
+    };
+    let (disk, memory) = (&state.durable, M::server(&state.volatile));
+    let (snapshot, commit) = (disk.snapshot.position.index.0, memory.raft.commit.0);
+    let applied = (snapshot + 1..=commit).filter_map(|index| disk.log.get(Index(index)));
+    let is_compacted = commit - snapshot < entries.into()
+        && encoded(applied) < server.snapshot_bytes
+        && snapshot - disk.log.base().index.0 <= kept_max.into();
+
+    let messages_max = messages_max as usize;
+    let is_paced = match &memory.raft.role {
+        Role::Leader(leader) => leader.progress.values().all(|progress| {
+            let chunks = progress.sending.iter().map(|it| it.ahead.len() + 1).sum();
+            progress.in_flight.len().max(chunks) <= messages_max
+        }),
+        Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {
+            memory.origins.is_empty()
+        }
+    };
+    let is_needed = |receiving: &raft::Receiving<Keyspace>| {
+        commit < receiving.snapshot.position.index.0 && receiving.early.len() < messages_max
+    };
+    is_compacted
+        && is_paced
+        && memory.raft.receiving.as_deref().is_none_or(is_needed)
+        && memory.pending.len() <= server.raft.pending_max
+}
+
+pub(super) fn timers_fit<M: HasServer>(node: &Node<M>) -> bool {
+    let Some(state) = node.up() else {
+        return true;
+    };
+    let memory = M::server(&state.volatile);
+    let mut of_raft = vec![raft::Timer::Election];
+    if let Role::Leader(leader) = &memory.raft.role {
+        of_raft = vec![raft::Timer::Heartbeat, raft::Timer::Quorum];
+        of_raft.extend(leader.transfer.map(|_| raft::Timer::Transfer));
+        let rounds = leader.lease.pending.into_iter().chain(leader.lease.held);
+        of_raft.extend(rounds.map(raft::Timer::Lease));
+    }
+    let mut needed: BTreeSet<Timer> = of_raft.into_iter().map(Timer::Raft).collect();
+    needed.extend(memory.unwritten.as_ref().map(|_| Timer::Write));
+    let mut set = M::timers(node);
+    let knows_leader =
+        is_leader(&memory.raft) || matches!(memory.raft.role, Role::Follower { leader: Some(_) });
+    for call_id in memory.pending.keys() {
+        needed.insert(Timer::GiveUp(*call_id));
+        // Without a leader, the timer that was set for the previous one may still run.
+        if knows_leader {
+            needed.insert(Timer::Resend(*call_id));
+        } else {
+            set.remove(&Timer::Resend(*call_id));
+        }
+    }
+    set == needed
+}
+
+/// True if a message is within the limits. One entry or piece is always allowed, whatever its size.
+pub(super) fn message_fits(server: &Server, message: &Message) -> bool {
+    let raft = &server.raft;
+    let fits = |count: usize, count_max: u32, bytes: usize| {
+        count <= 1 || count <= count_max as usize && bytes <= raft.batch_bytes_max as usize
+    };
+    if let Message::AppendEntries { entries, .. } = message {
+        fits(entries.len(), raft.batch_entries_max, encoded(entries))
+    } else if let Message::InstallSnapshot { chunk, .. } = message
+        && let Snapshots::Every { pieces_max, .. } = raft.snapshots
+    {
+        fits(chunk.pieces.len(), pieces_max, encoded(&chunk.pieces))
+    } else {
+        true
+    }
+}
+
+/// True if a leader has committed its log, and nothing is left of any call, message or snapshot
+/// that was under way. A node that is no member may still wait for a leader.
+pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
+    let mut leaders = running(snapshot).filter_map(|(_, disk, memory)| match &memory.role {
+        Role::Leader(leader) => Some((disk, memory.members.membership, leader)),
+        Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
+    });
+    let is_quiet = |(disk, members, leader): (&M::Durable, Membership, &raft::Leader<Keyspace>)| {
+        let mut nodes = (snapshot.running()).filter(|(id, _)| members.everyone().contains(*id));
+        leader.waiting.is_empty()
+            && nodes.all(|(id, state)| {
+                let memory = M::server(&state.volatile);
+                let is_known = |progress: &raft::Progress<Keyspace>| {
+                    progress.matching == disk.log.last().index
+                        && progress.in_flight.is_empty()
+                        && progress.sending.is_none()
+                };
+                memory.pending.is_empty()
+                    && memory.origins.is_empty()
+                    && memory.unwritten.is_none()
+                    && leader.progress.get(&id).is_none_or(is_known)
+                    && snapshot.clients.iter().all(|it| it.waiting != Some(id))
+            })
+    };
+    a_leader_committed(snapshot) && leaders.any(is_quiet)
+}

@@ -1,0 +1,176 @@
+//! The calls that a member must refuse, and those that it must not.
+//!
+//! A script with every possible call would multiply the states. So the property tries each call on
+//! a copy of each running member, and compares the result with the rules that are written here.
+
+use quorate_checker::state::Node;
+use quorate_machine::{Machine, NodeId, NodeSet, Outbox, Output, State};
+use quorate_protocols::consensus::raft::server::{Call, Event, Server};
+use quorate_protocols::consensus::raft::{
+    Leader, MemberChange, MemberChanges, Membership, Reads, Refusal, Role,
+};
+use quorate_protocols::values::keyspace::Keyspace;
+
+use super::super::NEW_CLIENT;
+use super::{Member, Model, calls, changes, transfer};
+
+/// A call is refused if and only if there is a documented reason, and then for that reason. A
+/// change of the members that is not refused has exactly the effect that was asked for.
+pub(super) const REFUSALS: &str = "calls are refused for their reasons only";
+
+/// Adds [`REFUSALS`]. The property tries some thirty calls in each state, so it is for small worlds.
+pub(super) fn with_refusals(world: Model) -> Model {
+    let members: Vec<Member> = world.machines().cloned().collect();
+    let mut tried = calls(NEW_CLIENT, "Zr");
+    // One node more than there are, which no member knows.
+    for node in NodeSet::first(members.len() + 1) {
+        let voters = NodeSet::first(usize::try_from(node.0).unwrap_or_default());
+        tried.push(transfer(node.0));
+        tried.extend(changes(&[
+            MemberChange::AddLearner(node),
+            MemberChange::Promote(node),
+            MemberChange::Remove(node),
+            MemberChange::Replace(voters),
+            MemberChange::Replace(NodeSet::from_iter([node])),
+        ]));
+    }
+    world.always_of_nodes(REFUSALS, move |nodes: &[&Node<Member>]| {
+        let mut running =
+            (members.iter().zip(nodes)).filter_map(|(it, node)| Some((it, node.up()?)));
+        running.all(|(member, state)| {
+            tried
+                .iter()
+                .all(|call| is_judged_right(member, state, call))
+        })
+    })
+}
+
+/// The state after a call, and its refusal if it is refused.
+fn try_call<M: Machine<Event = Event>>(
+    machine: &M,
+    mut state: State<M>,
+    call: M::Call,
+) -> (State<M>, Option<Refusal>) {
+    let mut out = Outbox::default();
+    machine.on_call(&mut state, call, &mut out);
+    let refusal = out.drain().find_map(|output| {
+        let Output::Event(Event::Refused { refusal, .. }) = output else {
+            return None;
+        };
+        Some(refusal)
+    });
+    (state, refusal)
+}
+
+fn is_judged_right(member: &Member, state: &State<Member>, call: &Call) -> bool {
+    let server = member.machine();
+    let expected = expected(server, state, call);
+    let (after, refusal) = try_call(member, state.clone(), call.clone());
+    match call {
+        // A server keeps a call that Raft refuses for the next leader, so Raft is asked directly.
+        Call::Command { .. } | Call::Read { .. } => {
+            let is_full = server.raft.pending_max <= state.volatile.pending.len();
+            let inner = State {
+                durable: state.durable.clone(),
+                volatile: state.volatile.raft.clone(),
+            };
+            refusal == is_full.then_some(Refusal::Busy)
+                && try_call(&server.raft, inner, call.clone()).1 == expected.err()
+        }
+        Call::Members { .. } | Call::Transfer { .. } => {
+            let mut members = after.volatile.raft.members.membership;
+            // A joint membership whose quorum is the leader alone ends within the same step.
+            if expected.is_ok_and(|it| it.is_joint()) && !members.is_joint() {
+                members.outgoing = state.volatile.raft.members.membership.voters;
+            }
+            refusal.map_or(Ok(members), Err) == expected
+        }
+    }
+}
+
+/// The members after Raft has accepted a call, or the reason why it must refuse the call.
+fn expected(server: &Server, state: &State<Member>, call: &Call) -> Result<Membership, Refusal> {
+    let (raft, memory) = (&server.raft, &state.volatile.raft);
+    let members = memory.members.membership;
+    let refuse_if = |is_refused: bool, refusal| if is_refused { Err(refusal) } else { Ok(()) };
+    let is_read = matches!(call, Call::Read { .. });
+    refuse_if(is_read && raft.reads == Reads::Log, Refusal::NoReads)?;
+    let Role::Leader(leader) = &memory.role else {
+        return Err(Refusal::NotLeader);
+    };
+    let is_full = raft.pending_max <= leader.waiting.len();
+    match call {
+        Call::Read { .. } => refuse_if(raft.pending_max <= leader.reads.len(), Refusal::Busy)?,
+        Call::Command { .. } => {
+            refuse_if(leader.transfer.is_some(), Refusal::TransferUnderWay)?;
+            refuse_if(is_full, Refusal::Busy)?;
+        }
+        Call::Transfer { to, .. } => {
+            refuse_if(leader.transfer.is_some(), Refusal::TransferUnderWay)?;
+            let is_other_voter = *to != raft.me && members.voters.contains(*to);
+            refuse_if(!is_other_voter, Refusal::Invalid)?;
+        }
+        Call::Members { change, .. } => {
+            refuse_if(raft.changes == MemberChanges::Never, Refusal::FixedMembers)?;
+            refuse_if(leader.transfer.is_some(), Refusal::TransferUnderWay)?;
+            refuse_if(is_full, Refusal::Busy)?;
+            let is_committed = memory.members.index <= memory.commit;
+            refuse_if(!is_committed || members.is_joint(), Refusal::ChangeUnderWay)?;
+            let committed = state.durable.log.position(memory.commit);
+            let is_own = committed.is_some_and(|entry| entry.term == state.durable.term);
+            refuse_if(!is_own, Refusal::NoCommitInTerm)?;
+            return changed(server, state, leader, *change).ok_or(Refusal::Invalid);
+        }
+    }
+    Ok(members)
+}
+
+/// The members after a change, if the change fits them.
+fn changed(
+    server: &Server,
+    state: &State<Member>,
+    leader: &Leader<Keyspace>,
+    change: MemberChange,
+) -> Option<Membership> {
+    let (raft, memory) = (&server.raft, &state.volatile.raft);
+    let Membership {
+        voters, learners, ..
+    } = memory.members.membership;
+    let known = raft.members.union(raft.spares);
+    let is_single = raft.changes == MemberChanges::OneByOne;
+    let one = |node: NodeId| NodeSet::from_iter([node]);
+    let (is_valid, new_voters, new_learners) = match change {
+        MemberChange::AddLearner(node) => {
+            let free = known.difference(voters).difference(learners);
+            (free.contains(node), voters, learners.union(one(node)))
+        }
+        MemberChange::Promote(node) => {
+            let has_all =
+                (leader.progress.get(&node)).is_some_and(|it| memory.commit <= it.matching);
+            let is_valid = is_single && learners.contains(node) && has_all;
+            (
+                is_valid,
+                voters.union(one(node)),
+                learners.difference(one(node)),
+            )
+        }
+        MemberChange::Remove(node) => {
+            let is_valid = learners.contains(node) || is_single && voters.contains(node);
+            (
+                is_valid,
+                voters.difference(one(node)),
+                learners.difference(one(node)),
+            )
+        }
+        MemberChange::Replace(new) => {
+            let is_valid = !is_single && new.is_subset(known) && new != voters;
+            (is_valid, new, learners.difference(new))
+        }
+    };
+    let is_joint = matches!(change, MemberChange::Replace(_));
+    (is_valid && !new_voters.is_empty()).then_some(Membership {
+        voters: new_voters,
+        outgoing: if is_joint { voters } else { NodeSet::EMPTY },
+        learners: new_learners,
+    })
+}

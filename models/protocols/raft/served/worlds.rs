@@ -1,0 +1,580 @@
+//! The worlds of served Raft.
+
+use std::time::Duration;
+
+use quorate_checker::check::Check;
+use quorate_checker::ghost::Ghost;
+use quorate_checker::mutant::{Make, Variant};
+use quorate_checker::world::{AnyWorld, World};
+use quorate_machine::{Machine, NodeId, NodeSet};
+use quorate_protocols::consensus::raft::MemberChange::{AddLearner, Promote, Remove, Replace};
+use quorate_protocols::consensus::raft::server::{Call, Server};
+use quorate_protocols::consensus::raft::{Leadership, MemberChanges, Operation, Reads, Snapshots};
+
+use super::super::TWO_LEADERS;
+use super::super::leases::TICK_MS;
+use super::super::members::CHANGED;
+use super::super::properties::two_leaders;
+use super::super::snapshots::INSTALLED;
+use super::super::transfer::TRANSFERRED;
+use super::impossible::with_impossible_messages;
+use super::progress::{with_catching_up, with_prompt_answers, with_quorum_checks};
+use super::properties::{MESSAGES, TIMERS, message_fits};
+use super::refusals::with_refusals;
+use super::{
+    Model, RESTARTED, Scenario, THREE, TimedModel, calls, changes, reading, showing, snapshots,
+    transfer,
+};
+
+use crate::kv::{CONFLICT, FORGOTTEN, RETRIED};
+
+// The kinds of steps that never change anything in some worlds: see `World::never`.
+const ELECTIONS: &str = "fire Raft Election";
+const HEARTBEATS: &str = "fire Raft Heartbeat";
+const QUORUM_CHECKS: &str = "fire Raft Quorum";
+const RETRIES: &str = "fire Resend";
+const GIVING_UP: &str = "fire GiveUp";
+const PRE_VOTES: &str = "deliver PreVote";
+const VOTES: &str = "deliver Vote";
+const VOTE_REQUESTS: &str = "deliver RequestVote";
+const STALE: &str = "deliver Stale";
+
+const CORRECT: Make<'static, Server> = &Variant::correct;
+
+/// Less than an election or a transfer waits, and more than a lost call takes to be forwarded again.
+const BEFORE_ANY_TIMEOUT: Duration = Duration::from_millis(149);
+
+const N0: NodeId = NodeId(0);
+const N1: NodeId = NodeId(1);
+const N2: NodeId = NodeId(2);
+
+/// The election of node 0 by node 1, and the commit of its no-op.
+const FIRST_COMMIT: [&str; 7] = [
+    "n0's timer fires: Raft(Election)",
+    "n1 receives from n0: RequestPreVote",
+    "n0 receives from n1: PreVote",
+    "n1 receives from n0: RequestVote",
+    "n0 receives from n1: Vote",
+    "n1 receives from n0: AppendEntries",
+    "n0 receives from n1: Appended",
+];
+
+/// The election of node 1 by node 2, after [`FIRST_COMMIT`]. Node 0 does not know of it.
+const SECOND_ELECTION: [&str; 5] = [
+    "n1's timer fires: Raft(Election)",
+    "n2 receives from n1: RequestPreVote",
+    "n1 receives from n2: PreVote",
+    "n2 receives from n1: RequestVote",
+    "n1 receives from n2: Vote",
+];
+
+/// Node 0 leads the only term.
+const ONE_LEADER: Scenario = Scenario {
+    candidates: &[&[0]],
+    ..THREE
+};
+
+/// Node 0 leads the first term, and node 1 may depose it.
+const TWO_TERMS: Scenario = Scenario {
+    candidates: &[&[0], &[1]],
+    ..THREE
+};
+
+/// Node 0 and node 2 reach each other only with forwarded calls and their answers.
+const APART: &[(u64, u64)] = &[(0, 2), (2, 0)];
+
+/// One member and a spare. The log is so short that the spare needs a snapshot to join.
+const GROWING: Scenario = Scenario {
+    members: 1,
+    spares: 1,
+    voters_min: 1,
+    snapshots: snapshots(1, 1),
+    pending_max: 1,
+    ..ONE_LEADER
+};
+
+/// Declares the kinds of steps that never change anything in a world.
+fn without<M: Machine, G: Ghost<M>>(kinds: &[&'static str], world: World<M, G>) -> World<M, G> {
+    kinds.iter().copied().fold(world, World::never)
+}
+
+/// The timers that only fire in the recoveries of a [`QUIET`] world.
+const QUIET_TIMERS: &[&str] = &[HEARTBEATS, QUORUM_CHECKS, RETRIES, GIVING_UP];
+
+/// A client puts and reads at any members, while the second leader may depose the first.
+fn two_terms(name: &str, scenario: Scenario) -> Model {
+    without(QUIET_TIMERS, reading(scenario.world(name, CORRECT)))
+        .client(calls(0, "Ar"))
+        .sometimes(TWO_LEADERS, two_leaders)
+}
+
+/// Node 2 has missed the no-op and two commands, of which the log keeps one. A third may follow.
+pub(super) fn lagging(name: &str, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        snapshots: snapshots(1, 1),
+        ..ONE_LEADER
+    };
+    let commits = [
+        "client 0 calls n0",
+        "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
+        "n0 receives from n1: Appended { term: t1, matching: 2",
+        "client 1 calls n0",
+        "n1 receives from n0: AppendEntries { term: t1, previous: 2@t1",
+        "n0 receives from n1: Appended { term: t1, matching: 3",
+    ];
+    let world = (scenario.world(name, make))
+        .client_at(N0, calls(0, "A"))
+        .client_at(N0, calls(1, "B+"))
+        .crashes(N2, 1)
+        .begins_after(&[&FIRST_COMMIT[..], &commits].concat());
+    // Three heartbeats: for the snapshot, for the entries after it, and for the commit index.
+    let world = with_catching_up(world, Duration::from_millis(100));
+    showing(world, &[INSTALLED, RESTARTED])
+}
+
+/// The operator's calls that make node 1 a voter, and then the leader.
+fn handing_over() -> Vec<Call> {
+    let mut calls = changes(&[AddLearner(N1), Promote(N1)]);
+    calls.push(transfer(1));
+    calls
+}
+
+/// Every feature but leases: a cluster of one grows by a snapshot, and changes its leader.
+fn growing(name: &str, scenario: Scenario, operator: Vec<Call>, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        checks_quorum: true,
+        ..scenario
+    };
+    let world = reading(scenario.world(name, make))
+        .client_at(N0, [calls(0, "A"), operator].concat())
+        .client(calls(1, "r"))
+        .crashes(0..2, 1);
+    let world = with_prompt_answers(with_impossible_messages(with_refusals(world)));
+    let world = with_catching_up(world, BEFORE_ANY_TIMEOUT);
+    showing(world, &[INSTALLED, CHANGED, TRANSFERRED, RESTARTED])
+}
+
+pub(super) fn growing_one_by_one(name: &str, make: Make<'_, Server>) -> Model {
+    growing(name, GROWING, handing_over(), make)
+}
+
+/// Three members shrink to one, which the operator then tries to remove, too.
+pub(super) fn shrinking(name: &str, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        voters_min: 1,
+        checks_quorum: true,
+        snapshots: snapshots(1, 2),
+        ..ONE_LEADER
+    };
+    let world = (scenario.world(name, make))
+        .client_at(N0, changes(&[Remove(N2), Remove(N1), Remove(N0)]))
+        .begins_after(&FIRST_COMMIT);
+    showing(with_refusals(world), &[CHANGED])
+}
+
+/// Three members have added node 3 as a learner. Either leader may promote it.
+pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        spares: 1,
+        repeats: false,
+        lossy_links: APART,
+        ..TWO_TERMS
+    };
+    let addition = [
+        "client 0 calls n0",
+        "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
+        "n0 receives from n1: Appended { term: t1, matching: 2",
+        "n3 receives from n0: AppendEntries { term: t1, previous: 1@t1",
+        "n0 receives from n3: Conflict",
+        "n3 receives from n0: AppendEntries { term: t1, previous: 0@t0",
+        "n0 receives from n3: Appended",
+    ];
+    let learner = NodeId(3);
+    let world = (scenario.world(name, make))
+        .client_at(0..2, changes(&[AddLearner(learner), Promote(learner)]))
+        .begins_after(&[&FIRST_COMMIT[..], &addition].concat());
+    showing(world, &[CHANGED])
+}
+
+/// A lone member takes commands of several sizes, and then a spare catches up. Sizes in bytes decide
+/// when a snapshot is taken, and how many entries and pieces a message has.
+pub(super) fn by_size(name: &str, make: Make<'_, Server>) -> Model {
+    showing(sized(name, 120, make), &[INSTALLED])
+}
+
+fn sized(name: &str, snapshot_bytes: usize, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        snapshots: Snapshots::Every {
+            entries: 100,
+            kept: 200,
+            kept_max: 400,
+            pieces_max: 2,
+        },
+        snapshot_bytes,
+        batch_bytes_max: 130,
+        clients_max: 2,
+        repeats: false,
+        ..GROWING
+    };
+    let put = |(client, length): (u64, usize)| {
+        let mut call = calls(client, "A").remove(0);
+        if let Call::Command {
+            operation,
+            request_id,
+            ..
+        } = &mut call
+        {
+            request_id.since = client;
+            *operation = Operation::Put {
+                key: format!("key {client}"),
+                value: "v".repeat(length),
+            };
+        }
+        call
+    };
+    let puts = (0..).zip([1, 1, 1, 120, 120, 120, 70]).map(put);
+    let script: Vec<Call> = puts.chain(changes(&[AddLearner(N1)])).collect();
+    let server = scenario.server(N0);
+    let world = (scenario.world(name, make))
+        .client_at(N0, script)
+        .always(MESSAGES, move |state| {
+            state.messages().all(|it| message_fits(&server, it.message))
+        });
+    let world = showing(with_prompt_answers(world), &[CHANGED]);
+    without(&[HEARTBEATS, QUORUM_CHECKS, GIVING_UP], world)
+}
+
+/// A lone member that remembers one client. Clients retry, and one uses a request id twice.
+fn sessions(name: &str) -> Model {
+    let scenario = Scenario {
+        spares: 0,
+        clients_max: 1,
+        pending_max: 2,
+        ..GROWING
+    };
+    let world = with_refusals(scenario.world(name, CORRECT))
+        .client(calls(0, "+*^A"))
+        .client(calls(1, "1+*"))
+        .client(calls(2, "2+r"))
+        .crashes(N0, 1)
+        .sometimes_observed(RETRIED, |seen| seen.ghost.clients.calls.has_retried())
+        .sometimes_observed(CONFLICT, |seen| seen.ghost.clients.calls.has_conflict())
+        .sometimes_observed(FORGOTTEN, |seen| seen.ghost.clients.calls.forgotten);
+    without(&[HEARTBEATS, QUORUM_CHECKS, GIVING_UP], reading(world))
+}
+
+/// Two members. A client retries an increment at the follower, and another one reads twice at any
+/// member. Either member may give up a call at any time.
+fn forwarding(name: &str, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        members: 2,
+        voters_min: 2,
+        rounds: 2,
+        gives_up: true,
+        repeats: false,
+        ..ONE_LEADER
+    };
+    let world = reading(scenario.world(name, make))
+        .client_at(N1, calls(0, "+*"))
+        .client(calls(1, "rr"))
+        .begins_after(&FIRST_COMMIT);
+    with_catching_up(with_prompt_answers(world), BEFORE_ANY_TIMEOUT)
+}
+
+/// Three members with leases and without clients or clocks, for [`with_quorum_checks`].
+pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        rounds: 3,
+        checks_quorum: true,
+        lease_drift_ms: Some(TICK_MS),
+        lossy_links: &[(0, 2), (2, 0), (1, 2), (2, 1)],
+        ..ONE_LEADER
+    };
+    let prefix = [&["n1's timer fires: Raft(Election)"], &FIRST_COMMIT[..]].concat();
+    with_quorum_checks(scenario.world(name, make)).begins_after(&prefix)
+}
+
+/// Node 0 is deposed without knowing it, and removes a follower of the new leader.
+pub(super) fn without_quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        voters_min: 2,
+        repeats: false,
+        unserved: |raft| raft.leadership = Leadership::UntilDeposed,
+        ..TWO_TERMS
+    };
+    (scenario.world(name, make))
+        .client_at(N0, changes(&[Remove(N2)]))
+        .begins_after(&[&FIRST_COMMIT[..], &SECOND_ELECTION].concat())
+        // The property expects the timer of the quorum check.
+        .except(TIMERS)
+}
+
+const TICKS_OF_N0: [&str; 3] = ["n0's timer fires: Tick"; 3];
+
+/// Node 0 has a lease by the promise of node 1, which may then be elected by node 2.
+fn leases(name: &str) -> TimedModel {
+    let scenario = Scenario {
+        repeats: false,
+        lossy_links: APART,
+        ..TWO_TERMS
+    };
+    let prefix = [
+        &TICKS_OF_N0[..],
+        &["n1's timer fires: Tick"; 3],
+        &[
+            "n1's timer fires: Raft(Election)",
+            "n2's timer fires: Raft(Election)",
+        ],
+        &FIRST_COMMIT,
+        &[
+            "n0's timer fires: Raft(Heartbeat)",
+            "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
+            "n0 receives from n1: Appended { term: t1, matching: 1, round: 1",
+        ],
+    ];
+    (scenario.timed_world(name, CORRECT))
+        .client_at(N2, calls(0, "A"))
+        .client_at(N0, calls(1, "r"))
+        .begins_after(&prefix.concat())
+}
+
+/// Every feature: as [`growing`], with leases and clocks.
+fn growing_with_leases(name: &str) -> TimedModel {
+    let script = [calls(0, "A"), handing_over(), calls(1, "r")];
+    let prefix = [
+        &TICKS_OF_N0[..],
+        &[
+            "n0's timer fires: Raft(Election)",
+            "client 0 calls n0",
+            "client 0 calls n0",
+        ],
+    ];
+    let scenario = Scenario {
+        rounds: 2,
+        ..GROWING
+    };
+    let world = (scenario.timed_world(name, CORRECT))
+        .client_at(N0, script.concat())
+        .crashes(N1, 1)
+        .begins_after(&prefix.concat());
+    showing(world, &[INSTALLED, CHANGED, TRANSFERRED, RESTARTED])
+}
+
+pub(in crate::raft) fn worlds() -> Vec<Check> {
+    let deep = deep_worlds().into_iter().map(Check::deep);
+    let worlds = three_members().into_iter().chain(fewer_members());
+    worlds.chain(deep).collect()
+}
+
+/// As [`TWO_TERMS`], with heartbeats and retries in recoveries only.
+const QUIET: Scenario = Scenario {
+    repeats: false,
+    ..TWO_TERMS
+};
+
+fn three_members() -> Vec<Check> {
+    vec![
+        Check::holds_by_subsumption(7_606, 58_843, || {
+            let world = reading(THREE.world("served-one-term", CORRECT));
+            without(&[QUORUM_CHECKS, RETRIES, GIVING_UP], world)
+                .client(calls(0, "Ar"))
+                .symmetric(NodeSet::first(3))
+                .describe("as served: three members, one term; a put and a read at any members")
+        }),
+        Check::holds_by_subsumption(29_057, 147_498, || {
+            two_terms("served-two-terms", QUIET).describe(
+                "as served: three members, two terms with one candidate each; a put and a read at \
+                 any members; no heartbeats",
+            )
+        }),
+        Check::holds_by_subsumption(27_684, 40_830, || {
+            let world = without(QUIET_TIMERS, QUIET.world("served-crash", CORRECT))
+                .client(calls(0, "A"))
+                .crashes(0..3, 1)
+                .begins_after(&FIRST_COMMIT);
+            showing(world, &[RESTARTED]).describe(
+                "the same from the first commit, without the read; any member crashes once",
+            )
+        }),
+        Check::holds_by_subsumption(6_692, 6_724, || {
+            let world = lagging("served-snapshot", CORRECT);
+            without(&[ELECTIONS, QUORUM_CHECKS, RETRIES, GIVING_UP], world).describe(
+                "as served: three members, one term; one needs a snapshot of three pieces and may \
+                 crash, while the others commit",
+            )
+        }),
+        Check::holds_by_subsumption(3_910, 3_988, || {
+            let world = promoting("served-promotion", CORRECT);
+            without(&[HEARTBEATS, QUORUM_CHECKS], world).describe(
+                "as served: three members and a learner, which is promoted while one follower may \
+                 depose the leader; no heartbeats",
+            )
+        }),
+        Check::holds(30_604, 130_789, || {
+            let world = shrinking("served-shrinking", CORRECT);
+            without(&[ELECTIONS, PRE_VOTES, VOTES, STALE], world).describe(
+                "as served: three members, one term; two are removed, and the last one cannot be",
+            )
+        }),
+        Check::holds_by_subsumption(66_980, 134_636, || {
+            let world = leases("served-leases");
+            without(QUIET_TIMERS, world).describe(
+                "as served with leases: three members with clocks; a leader with a lease reads a \
+                 key that is put through its successor",
+            )
+        }),
+        Check::holds(1_128, 6_253, || {
+            let world = quorum_checks("served-quorum-checks", CORRECT);
+            without(&[PRE_VOTES, VOTE_REQUESTS, VOTES, STALE], world)
+                .describe("as served with leases: a leader of three checks its quorum at any time")
+        }),
+        Check::holds(1_880, 11_233, || {
+            let world = without_quorum_checks("pre-vote-without-check-quorum", CORRECT);
+            without(&[ELECTIONS, PRE_VOTES, VOTES, HEARTBEATS], world).describe(
+                "three servers with pre-votes and no quorum checks; a deposed leader removes a \
+                 follower of its successor",
+            )
+        }),
+    ]
+}
+
+fn fewer_members() -> Vec<Check> {
+    vec![
+        Check::holds_by_subsumption(7_812, 13_622, || {
+            let world = growing_one_by_one("served-growing", CORRECT);
+            without(&[GIVING_UP], world).describe(
+                "as served: a spare joins one member by a snapshot, is promoted and takes over; a \
+                 put, a read at either, and one crash",
+            )
+        }),
+        Check::holds_by_subsumption(18_223, 76_185, || {
+            let world = growing_with_leases("served-growing-with-leases");
+            without(&[QUORUM_CHECKS, GIVING_UP, "call Command"], world).describe(
+                "the same with leases and clocks; the read is last, and the spare crashes",
+            )
+        }),
+        Check::holds_by_subsumption(9_459, 17_540, || {
+            let scenario = Scenario {
+                unserved: |raft| raft.changes = MemberChanges::Joint,
+                ..GROWING
+            };
+            let mut operator = changes(&[AddLearner(N1), Replace(NodeSet::first(2))]);
+            operator.push(transfer(1));
+            let world = growing("growing-jointly", scenario, operator, CORRECT);
+            without(&[GIVING_UP], world)
+                .describe("as served-growing, but the spare becomes a voter by joint consensus")
+        }),
+        Check::holds(6_529, 22_017, || {
+            sized("served-by-size-from-the-log", 10_000, CORRECT).describe(
+                "as served: one member takes seven puts of several sizes, and a spare joins by \
+                 the log; bytes limit the messages",
+            )
+        }),
+        Check::holds(3_325, 4_351, || {
+            sessions("served-sessions").describe(
+                "as served: one member with one crash remembers one of three clients, which \
+                 retry, and use a request id twice",
+            )
+        }),
+        Check::holds(4, 5, || {
+            let scenario = Scenario {
+                unserved: |raft| (raft.reads, raft.changes) = (Reads::Log, MemberChanges::Never),
+                ..GROWING
+            };
+            let world = with_refusals(scenario.world("fixed-members", CORRECT));
+            without(&[HEARTBEATS, QUORUM_CHECKS, GIVING_UP], world)
+                .client_at(N0, calls(0, "A"))
+                .describe("one server that must refuse all reads and all changes of its members")
+        }),
+        Check::holds(3_774, 9_936, || {
+            let scenario = Scenario {
+                members: 2,
+                voters_min: 2,
+                rounds: 3,
+                repeats: false,
+                pending_max: 2,
+                ..ONE_LEADER
+            };
+            let world = reading(scenario.world("served-concurrent-reads", CORRECT))
+                .client_at(N0, calls(0, "Ar"))
+                .client_at(N0, calls(1, "r"))
+                .client_at(N0, calls(2, "r"))
+                .begins_after(&FIRST_COMMIT);
+            let world = with_catching_up(
+                with_refusals(with_prompt_answers(world)),
+                BEFORE_ANY_TIMEOUT,
+            );
+            without(QUIET_TIMERS, without(&[ELECTIONS, VOTE_REQUESTS], world)).describe(
+                "as served: two members; a put and three reads at the leader, which share rounds, \
+                 and of which it takes two at a time",
+            )
+        }),
+        Check::holds(103, 128, || {
+            by_size("served-by-size", CORRECT).describe(
+                "as served: one member takes seven puts of several sizes from as many clients, \
+                 and a spare joins; bytes limit the log and the messages",
+            )
+        }),
+        Check::holds_by_subsumption(22_228, 90_623, || {
+            let world = forwarding("served-forwarding", CORRECT);
+            without(
+                &[ELECTIONS, VOTE_REQUESTS, HEARTBEATS, QUORUM_CHECKS, RETRIES],
+                world,
+            )
+            .describe(
+                "as served: two members; an increment is retried at the follower, two reads are \
+                 made at either, and any call may be given up",
+            )
+        }),
+    ]
+}
+
+fn deep_worlds() -> Vec<Check> {
+    vec![
+        Check::holds_by_subsumption(44_686, 585_443, || {
+            let scenario = Scenario {
+                candidates: &[&[0, 1, 2], &[0, 1, 2]],
+                ..QUIET
+            };
+            two_terms("served-any-candidates", scenario)
+                .symmetric(NodeSet::first(3))
+                .describe("as served-two-terms, and any member may campaign for either term")
+        }),
+        Check::holds_by_subsumption(227_984, 1_220_349, || {
+            let world = two_terms("served-crash-and-read", QUIET).crashes(0..3, 1);
+            showing(world.begins_after(&FIRST_COMMIT), &[RESTARTED]).describe(
+                "as served-two-terms, from the first commit, with one crash of any member",
+            )
+        }),
+    ]
+}
+
+/// A world for random walks, which no search can exhaust: five members and a spare, with every
+/// feature and any schedule.
+///
+/// Leases are left out, because their history measures the clock of the first leader only.
+pub fn large() -> AnyWorld {
+    const ANYONE: &[u64] = &[0, 1, 2, 3, 4, 5];
+    let served = Scenario {
+        members: 5,
+        spares: 1,
+        voters_min: 3,
+        candidates: &[ANYONE; 8],
+        rounds: u64::MAX,
+        checks_quorum: true,
+        gives_up: true,
+        snapshots: snapshots(1, 1),
+        ..THREE
+    };
+    let spare = NodeId(5);
+    // Only the leader takes these calls, and the walk chooses any node, so each is made three times.
+    let steps = [AddLearner(spare), Promote(spare), Remove(N0), Remove(N1)];
+    let mut operator = changes(steps.map(|change| [change; 3]).as_flattened());
+    operator.splice(6..6, [2, 3, 4].map(transfer));
+    let world = reading(served.world("served-five-members", CORRECT))
+        .client(calls(0, "A+*r+"))
+        .client(calls(1, "+r+*r"))
+        .client(operator)
+        .crashes(served.nodes(), 3);
+    showing(world, &[INSTALLED, CHANGED, TRANSFERRED, RESTARTED]).into()
+}
