@@ -40,6 +40,8 @@ pub(crate) fn ignore_conflict(reply: &mut Reply, records: &Records<u64>) {
 }
 
 /// The sequential specification: one store without faults.
+///
+/// It must not call [`Operation::apply`]: the stores do, so a mistake there would go unnoticed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OneStore;
 
@@ -58,7 +60,25 @@ impl Specification for OneStore {
     }
 
     fn apply(part: &Option<String>, call: &Operation) -> (Option<String>, Reply) {
-        call.apply(part.as_ref())
+        let unchanged = |reply| (part.clone(), reply);
+        match call {
+            Operation::Get { .. } => unchanged(Reply::Value(part.clone())),
+            Operation::Put { value, .. } => (Some(value.clone()), Reply::Done),
+            Operation::Delete { .. } => (None, Reply::Done),
+            Operation::CompareAndSwap { expected, new, .. } if expected == part => {
+                (Some(new.clone()), Reply::Done)
+            }
+            Operation::CompareAndSwap { .. } | Operation::Batch(_) => unchanged(Reply::Mismatched),
+            Operation::Increment { by, .. } => {
+                let Ok(number) = part.as_deref().unwrap_or("0").parse::<i64>() else {
+                    return unchanged(Reply::NotANumber);
+                };
+                let Ok(sum) = i64::try_from(i128::from(number) + i128::from(*by)) else {
+                    return unchanged(Reply::NotANumber);
+                };
+                (Some(sum.to_string()), Reply::Value(Some(sum.to_string())))
+            }
+        }
     }
 
     /// A command that was refused, because another one has its request id, changes nothing.

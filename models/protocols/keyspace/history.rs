@@ -1,6 +1,6 @@
 //! The calls of clients and their replies, judged without the keyspace's own code.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use quorate_checker::ghost::{Ghost, Violations};
@@ -9,10 +9,11 @@ use quorate_checker::mutant::Variant;
 use quorate_machine::{CallId, NodeId};
 use quorate_protocols::consensus::pbft::{self, Pbft};
 use quorate_protocols::consensus::raft::server::{Call, Event, Server};
-use quorate_protocols::values::bytes::Bytes;
+use quorate_protocols::values::keyspace;
 use quorate_protocols::values::kv::{Operation, Reply};
-use quorate_protocols::values::transaction::{Abort, Action, Outcome, Transaction, Verdict};
+use quorate_protocols::values::transaction::{Action, Outcome};
 
+use super::specification::Keys;
 use crate::pbft::Symbolic;
 
 /// Each transaction takes effect at one instant between its call and its reply, unless it is refused, or a key that it
@@ -33,7 +34,7 @@ pub(super) const TICK: CallId = 100;
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
-    calls: histories::History<Transaction, Option<Verdict>>,
+    calls: histories::History<Operation, Option<Reply>>,
     /// True if the world is about one key that was written at time 0, with a deadline.
     is_timed: bool,
     /// The real time: that of the latest call.
@@ -54,32 +55,6 @@ impl fmt::Debug for History {
     }
 }
 
-/// The sequential specification: counters, and the keys that are unchanged since the only watch.
-fn apply(
-    (counters, watched): &mut (BTreeMap<Bytes, i64>, BTreeSet<Bytes>),
-    steps: &Transaction,
-) -> Verdict {
-    if steps
-        .iter()
-        .any(|(key, action)| matches!(action, Action::Unchanged(_)) && !watched.contains(key))
-    {
-        return Err(Abort::Changed);
-    }
-    let outcomes = steps
-        .iter()
-        .map(|(key, action)| match (action, counters.get(key).copied()) {
-            (Action::Get, Some(count)) => Outcome::Value(count.to_string().into()),
-            (Action::Increment(by), count) => {
-                watched.remove(key);
-                counters.insert(key.clone(), count.unwrap_or(0) + by);
-                Outcome::Number(counters[key])
-            }
-            (Action::Watch, _) => Outcome::Number(watched.insert(key.clone()).into()),
-            _ => Outcome::Nil,
-        });
-    Ok(outcomes.collect())
-}
-
 fn id(call_id: CallId) -> OperationId {
     OperationId(call_id.try_into().expect("a small id"))
 }
@@ -94,36 +69,37 @@ impl History {
 
     /// True if a transaction with a watch has committed, or else has aborted.
     pub(super) fn has_watched(&self, commits: bool) -> bool {
-        self.calls.operations().iter().any(|it| matches!((&it.call[0].1, it.reply), (Action::Unchanged(_), Some(Some(verdict))) if verdict.is_ok() == commits))
+        self.calls.operations().iter().any(|one| {
+            let (Operation::Batch(batch), Some(Some(Reply::Batch(verdicts)))) =
+                (one.call, one.reply)
+            else {
+                return false;
+            };
+            matches!(batch.transactions[0][0], (_, Action::Unchanged(_)))
+                && verdicts.iter().any(|verdict| verdict.is_ok() == commits)
+        })
     }
 
     fn called(&mut self, call_id: CallId, operation: &Operation) {
         self.time = self.time.max(call_id / TICK);
         self.after_expiry
             .extend(self.has_expired.then_some(call_id));
-        if !self.is_timed
-            && let Operation::Batch(batch) = operation
-        {
+        if !self.is_timed {
             self.calls
-                .called(id(call_id), batch.transactions[0].clone())
+                .called(id(call_id), operation.clone())
                 .expect("a new id");
         }
     }
 
     /// Notes a reply, or a refusal.
     fn returned(&mut self, call_id: CallId, reply: Option<&Reply>) {
-        let verdict = if let Some(Reply::Batch(verdicts)) = reply {
-            verdicts.first().cloned()
-        } else {
-            None
-        };
         if !self.is_timed {
-            let is_repeated = self.calls.returned(id(call_id), verdict).is_err();
+            let is_repeated = self.calls.returned(id(call_id), reply.cloned()).is_err();
             let mut calls = self.calls.operations();
             calls.retain(|call| call.reply != Some(&None));
             let report = check_function(
-                <_>::default(),
-                |state, steps| Some(apply(state, steps)),
+                Keys::default(),
+                |keys, operation| Some(keys.execute(operation, &keyspace::Limits::DEPLOYED)),
                 |_| (),
                 &calls,
                 Limits::default(),
@@ -134,6 +110,11 @@ impl History {
             );
         }
         let is_after_expiry = self.after_expiry.remove(&call_id);
+        let verdict = if let Some(Reply::Batch(verdicts)) = reply {
+            verdicts.first().cloned()
+        } else {
+            None
+        };
         match verdict.and_then(Result::ok).as_deref() {
             Some([Outcome::Nil]) => {
                 self.has_expired = true;

@@ -1,10 +1,17 @@
 //! The model of [`quorate_protocols::values::keyspace`], on the machines that `quorate serve` runs.
 //!
 //! Raft and PBFT themselves have larger worlds of their own. These begin after the first election, and heartbeats,
-//! retries by timers and view changes happen only in their recoveries.
+//! retries by timers and view changes happen only in their recoveries. The commands themselves are
+//! tried on one replica without consensus, in `commands.rs`. Both kinds of world are judged by
+//! `specification.rs`.
 
+mod commands;
+mod glob;
 mod history;
 mod mutants;
+mod replica;
+mod scripts;
+mod specification;
 
 use std::time::Duration;
 
@@ -80,7 +87,7 @@ where
     History: Ghost<Variant<M>>,
 {
     let all = NodeSet::first(machines.len());
-    let (history, properties) = if clients[0].2.starts_with('S') {
+    let (history, properties) = if clients.first().is_some_and(|it| it.2.starts_with('S')) {
         (History::timed(), &[NOT_EARLY, NOT_LATE, STAYS_EXPIRED][..])
     } else {
         (History::default(), &[LINEARIZABLE][..])
@@ -172,6 +179,22 @@ const PREFIX: [&str; 10] = [
     "client 0 calls n0", "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1", "n0 receives from n1: Appended { term: t1, matching: 2",
 ];
 
+/// The call of Raft that does what a call of PBFT does.
+fn raft_call(call: pbft::Call) -> Call {
+    if call.operation.is_read() {
+        Call::Read {
+            call_id: call.call_id,
+            key: call.operation,
+        }
+    } else {
+        Call::Command {
+            call_id: call.call_id,
+            request_id: call.request_id,
+            operation: call.operation,
+        }
+    }
+}
+
 fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
     let all = NodeSet::first(members);
     let reads = clients
@@ -188,29 +211,11 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         };
         server(node).within(bounds).bounded(bounds)
     });
-    let call = |pbft::Call {
-                    call_id,
-                    request_id,
-                    operation,
-                }| {
-        if operation.is_read() {
-            Call::Read {
-                call_id,
-                key: operation,
-            }
-        } else {
-            Call::Command {
-                call_id,
-                request_id,
-                operation,
-            }
-        }
-    };
     // Within two seconds no call is given up.
     let world = world(
         bounded.collect(),
         clients,
-        call,
+        raft_call,
         (members - all.majority(), 2),
     );
     // Old votes still do something: like any message, they make the leader write.
@@ -301,7 +306,7 @@ pub fn protocol() -> Protocol {
     let watching = || raft(2, WATCHING, false);
     let failover = || raft(3, &[(2, 0, "T")], false);
     let impatient = || raft(2, &[(1, 0, "T r")], true);
-    Protocol {
+    let mut protocol = Protocol {
         name: "keyspace",
         summary: "the store behind Redis's commands: transactions, watches and expiry, at any member",
         worlds: vec![
@@ -321,6 +326,12 @@ pub fn protocol() -> Protocol {
                 .describe("two members; four reads around a deadline, with the follower's clock as far ahead as allowed")),
             Check::holds(3_012, 13_091, || expiry(-AHEAD).named("expiry-clock-behind")
                 .describe("the same with that clock as far behind")),
+            Check::holds(1_188, 4_235, || scripts::lock().named("lock")
+                .describe("two members; a client takes a lock and releases it, and one with a \
+                           later clock takes it")),
+            Check::holds(350, 402, || scripts::snapshots().named("snapshots")
+                .describe("one member that takes snapshots and may crash; six commands of one \
+                           client, and a delete")),
         ],
         mutants: vec![
             Check::violates(LINEARIZABLE, 6, move || watching().with_bug(Bug::HalfApplied).named("half-applied")
@@ -353,5 +364,8 @@ pub fn protocol() -> Protocol {
                 .describe("a read hides a key that has expired by its clock, without a log entry")),
         ],
         obligations: Vec::new(),
-    }
+    };
+    protocol.worlds.extend(commands::worlds());
+    protocol.mutants.extend(commands::mutants());
+    protocol
 }

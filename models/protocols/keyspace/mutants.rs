@@ -6,8 +6,11 @@ use quorate_protocols::consensus::pbft::{self, Pbft};
 use quorate_protocols::consensus::raft::Refusal;
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_protocols::values::keyspace::Keyspace;
-use quorate_protocols::values::kv::{Operation, Records};
+use quorate_protocols::values::kv::{Operation, Records, Reply};
+use quorate_protocols::values::transaction::Outcome;
 
+use super::replica;
+use crate::kv::without_expiry;
 use crate::pbft::Symbolic;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +132,44 @@ impl Mutation<Replica> for Bug {
                     .iter()
                     .for_each(|request| drop(keyspace.execute(&request.value.operation)));
             }
+        }
+        outputs
+    }
+}
+
+/// A seeded bug of one replica without consensus.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReplicaBug {
+    FailedConditionHolds,
+    ExpiredSessionAccepted,
+    RowsNeverRemoved,
+    RepliesCountAsEmpty,
+}
+
+impl Mutation<replica::Replica> for ReplicaBug {
+    fn mutate_output(
+        &self,
+        _: &replica::Replica,
+        before: &State<replica::Replica>,
+        state: &mut State<replica::Replica>,
+        mut outputs: Vec<Output<replica::Replica>>,
+    ) -> Vec<Output<replica::Replica>> {
+        let Some(Output::Event(executed)) = outputs.first_mut() else {
+            return outputs;
+        };
+        let store = &mut state.volatile.store;
+        let flag = |holds| Reply::Batch([Ok(vec![Outcome::Flag(holds)])].into());
+        match self {
+            Self::FailedConditionHolds if executed.reply == flag(false) => {
+                executed.reply = flag(true);
+            }
+            Self::FailedConditionHolds => {}
+            Self::ExpiredSessionAccepted => store.sessions = without_expiry(&store.sessions),
+            Self::RowsNeverRemoved => {
+                let old = &before.volatile.store.values;
+                store.values.rows.merge_left(&old.rows);
+            }
+            Self::RepliesCountAsEmpty => executed.reply_bytes = 0,
         }
         outputs
     }

@@ -10,14 +10,21 @@
 //!   With clocks that differ by at most ε, and a time to live T: *no key expires early*, before T − ε after its
 //!   write was sent; and *no key outlives its deadline*, for a command sent more than T + ε after the write was
 //!   answered. *expired keys stay expired*, whatever the clocks.
+//!   Each replica behaves as a plain ordered map with the semantics of Redis, within its
+//!   [`Limits`]: *replies are as specified*, also to retries, and *contents are as specified*, with
+//!   no row left over. *sizes bound encodings*: no operation or reply is longer than its reported
+//!   size allows.
 //! - **Assumes.** That bound, for all members that take commands, and no clock that steps by more.
 //!   A Byzantine member of PBFT can make keys expire, just as it can delete them. Members do not
 //!   compare their clocks: one command at one member whose clock is ahead removes every key that
 //!   has expired by that clock.
 //! - **Leaves out.** Other types than strings. Eviction. Expired keys take memory until the next command.
-//! - **Limits of the check.** The worlds get, set with a deadline, increment and watch. Deleting,
-//!   appending, scanning, reading or changing a deadline, and conditional writes are in no world.
-//!   `tests/clients/run.sh` compares most of them with a real Redis server.
+//! - **Limits of the check.** Every action, condition and expiry runs on one replica without
+//!   consensus, in all short sequences from a fixed list of commands. The [`Limits`] are reached
+//!   only there, scaled down. Through Raft run a few scripts, and through PBFT only gets,
+//!   increments and watches. The work of matching a pattern is checked only roughly. The
+//!   specification is our reading of Redis; `tests/clients/run.sh` compares most commands with a
+//!   real Redis server.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -33,15 +40,43 @@ use super::transaction::{
     writes,
 };
 
-/// The number of expired keys that one batch removes, besides those that it names. While more are left, it
-/// neither lists nor counts keys.
+/// The deployed [`Limits::expired_max`].
 pub const EXPIRED_MAX: usize = 1024;
-/// The number of later stamps at which a key loses its own, as if it had been written.
+/// The deployed [`Limits::watches_max`].
 pub const WATCHES_MAX: u64 = 65_536;
-/// The cost from which a batch begins no further transaction. A byte of a reply costs 1.
-const BATCH_COST_MAX: usize = 256 << 10;
 /// The first byte of the rows of a [`Table`]. No UTF-8 text has it.
 const ESCAPE: u8 = 0xff;
+
+/// The bounds on the work and the memory of a keyspace. Replicas with different limits diverge, so
+/// every deployment has [`Limits::DEPLOYED`]. The model scales them down.
+///
+/// A transaction *costs* 2, and the [size](Outcome::bytes) of each outcome, and 1 for every 64
+/// bytes of the result of an append, and the work of matching patterns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Limits {
+    /// The number of expired keys that one batch removes, besides those that it names. A batch that
+    /// removes so many neither lists nor counts keys, because more may be left.
+    pub expired_max: usize,
+    /// The number of later stamps at which a key loses its own, as if it had been written; not 0.
+    pub watches_max: u64,
+    /// The longest value, in bytes.
+    pub value_bytes_max: usize,
+    /// The cost above which a transaction is aborted. Any single write must cost less.
+    pub transaction_cost_max: usize,
+    /// The cost from which a batch begins no further transaction.
+    pub batch_cost_max: usize,
+}
+
+impl Limits {
+    /// The limits of every deployment.
+    pub const DEPLOYED: Self = Self {
+        expired_max: EXPIRED_MAX,
+        watches_max: WATCHES_MAX,
+        value_bytes_max: VALUE_BYTES_MAX,
+        transaction_cost_max: BYTES_MAX,
+        batch_cost_max: 256 << 10,
+    };
+}
 
 /// Keys and values, followed by the rows of some tables. Journals, snapshots and pages need to know only one
 /// map, and a map of strings, as earlier versions wrote it, is a keyspace.
@@ -128,10 +163,16 @@ impl Keyspace {
         self.clone().execute(operation)
     }
 
-    /// Executes an operation. Only batches know of time.
+    /// Executes an operation. Only batches know of time: any other write removes the key's
+    /// deadline.
     pub fn execute(&mut self, operation: &Operation) -> Reply {
+        self.execute_within(operation, &Limits::DEPLOYED)
+    }
+
+    /// As [`Keyspace::execute`], with other limits.
+    pub fn execute_within(&mut self, operation: &Operation, limits: &Limits) -> Reply {
         if let Operation::Batch(batch) = operation {
-            return Reply::Batch(self.run(batch).into());
+            return Reply::Batch(self.run(batch, limits).into());
         }
         let key = operation.key().into();
         let old = self
@@ -144,22 +185,22 @@ impl Keyspace {
         reply
     }
 
-    fn run(&mut self, batch: &Batch) -> Vec<Verdict> {
+    fn run(&mut self, batch: &Batch, limits: &Limits) -> Vec<Verdict> {
         let (mut verdicts, mut removed, mut cost) = (Vec::new(), 0, 0);
         while let Some(key) = self.first_below(DEADLINE, batch.now) {
             if !batch.is_logged {
                 return verdicts;
-            } else if removed == EXPIRED_MAX {
+            } else if removed == limits.expired_max {
                 break;
             }
             self.write(&key, None, None);
             removed += 1;
         }
         for steps in batch.transactions.iter() {
-            if BATCH_COST_MAX <= cost || !batch.is_logged && writes(steps) {
+            if limits.batch_cost_max <= cost || !batch.is_logged && writes(steps) {
                 break;
             }
-            for (key, action) in steps.iter().take_while(|_| removed == EXPIRED_MAX) {
+            for (key, action) in steps.iter().take_while(|_| removed == limits.expired_max) {
                 if matches!(action, Action::Scan(..) | Action::Count) {
                     return verdicts;
                 } else if self.deadline(key).is_some_and(|it| it < batch.now) {
@@ -168,10 +209,10 @@ impl Keyspace {
             }
             // A copy makes the next write slow, and no single step both writes and aborts.
             let before = (1 < steps.len()).then(|| self.clone());
-            let limit = cost + BYTES_MAX;
+            let limit = cost + limits.transaction_cost_max;
             cost += 2;
             let outcomes = steps.iter().map(|step| {
-                let outcome = self.step(step, batch.now, &mut cost)?;
+                let outcome = self.step(step, batch.now, &mut cost, limits)?;
                 cost += outcome.bytes();
                 if cost <= limit {
                     Ok(outcome)
@@ -188,7 +229,13 @@ impl Keyspace {
         verdicts
     }
 
-    fn step(&mut self, (key, action): &Step, now: u64, cost: &mut usize) -> Result<Outcome, Abort> {
+    fn step(
+        &mut self,
+        (key, action): &Step,
+        now: u64,
+        cost: &mut usize,
+        limits: &Limits,
+    ) -> Result<Outcome, Abort> {
         let old = self.get(key).cloned();
         let until = |start| match (&old, self.deadline(key)) {
             (None, _) => number(-2),
@@ -201,7 +248,7 @@ impl Keyspace {
             Action::TimeToLive => until(now),
             Action::Deadline => until(0),
             Action::Count => number(self.count()),
-            Action::Set(new, ..) if VALUE_BYTES_MAX < new.len() => Outcome::TooLong,
+            Action::Set(new, ..) if limits.value_bytes_max < new.len() => Outcome::TooLong,
             Action::Set(new, condition, expiry) => {
                 self.write_if(key, [old, Some(new.clone())], condition, *expiry, now)
             }
@@ -222,13 +269,16 @@ impl Keyspace {
             Action::Append(more) => {
                 let new = [&*old.unwrap_or_default(), more].concat();
                 *cost += new.len() / 64;
-                if VALUE_BYTES_MAX < new.len() {
+                if limits.value_bytes_max < new.len() {
                     return Ok(Outcome::TooLong);
                 }
                 self.write(key, Some(Bytes::from(&new)), self.deadline(key));
                 number(new.len())
             }
-            Action::Watch => number(self.mark(STAMP, key).unwrap_or_else(|| self.stamp(key))),
+            Action::Watch => {
+                let stamp = self.mark(STAMP, key);
+                number(stamp.unwrap_or_else(|| self.stamp(key, limits.watches_max)))
+            }
             Action::Unchanged(stamp) if self.mark(STAMP, key) == Some(stamp.cast_unsigned()) => {
                 Outcome::Nil
             }
@@ -236,7 +286,7 @@ impl Keyspace {
             Action::Scan(count, pattern) => {
                 let (mut keys, mut found) = (self.entries(key).map(|(key, _)| key), Vec::new());
                 for (_, key) in (0..*count).zip(&mut keys) {
-                    found.extend(is_match(pattern, &key, cost)?.then_some(key));
+                    found.extend(is_match(pattern, &key, cost, limits)?.then_some(key));
                 }
                 Outcome::Keys(found, keys.next())
             }
@@ -289,12 +339,12 @@ impl Keyspace {
     }
 
     /// Gives a key a new stamp.
-    fn stamp(&mut self, key: &Bytes) -> u64 {
+    fn stamp(&mut self, key: &Bytes, watches_max: u64) -> u64 {
         let (marks, last) = self.counters().unwrap_or_default();
         let stamp = last.wrapping_add(1);
         self.set_counters(marks, stamp);
         self.set_mark(STAMP, key, Some(stamp));
-        if let Some(oldest) = self.first_below(STAMP, stamp.saturating_sub(WATCHES_MAX - 1)) {
+        if let Some(oldest) = self.first_below(STAMP, stamp.saturating_sub(watches_max - 1)) {
             self.set_mark(STAMP, &oldest, None);
         }
         stamp
@@ -359,7 +409,12 @@ impl fmt::Debug for Keyspace {
 }
 
 /// Matches a glob pattern with `*`, `?`, `[^a-z]` and `\`. Only the last star is ever tried again.
-fn is_match(mut pattern: &[u8], mut key: &[u8], cost: &mut usize) -> Result<bool, Abort> {
+fn is_match(
+    mut pattern: &[u8],
+    mut key: &[u8],
+    cost: &mut usize,
+    limits: &Limits,
+) -> Result<bool, Abort> {
     let mut star = None;
     loop {
         *cost += 1 + if pattern.starts_with(b"[") {
@@ -367,7 +422,7 @@ fn is_match(mut pattern: &[u8], mut key: &[u8], cost: &mut usize) -> Result<bool
         } else {
             0
         };
-        if BYTES_MAX + BATCH_COST_MAX < *cost {
+        if limits.transaction_cost_max + limits.batch_cost_max < *cost {
             return Err(Abort::TooLarge);
         } else if pattern == b"*" {
             return Ok(true);

@@ -1,0 +1,344 @@
+//! One replica without consensus, and the ghost that compares each step with the specification.
+//!
+//! Behind Raft every order of commands is a state of its own, because the log remembers it. Here
+//! orders that lead to equal keys meet, so that a world can try all short sequences of many
+//! commands.
+
+use std::sync::Arc;
+
+use quorate_checker::histories::Specification as _;
+use quorate_checker::state::WithoutMessages;
+use quorate_machine::Never;
+use quorate_protocols::consensus::raft::{self, Application, Index, KeyValues, Store};
+use quorate_protocols::values::bytes::Bytes;
+use quorate_protocols::values::keyspace::{Keyspace, Limits};
+use quorate_protocols::values::kv::{Operation, Record, Reply, RequestId};
+use quorate_protocols::values::transaction::{Batch, Transaction};
+
+use super::specification::{Keys, Session, Sessions, is_write};
+use crate::kv::OneStore;
+use crate::prelude::*;
+
+/// Each reply is that of the specification.
+pub(super) const REPLIES: &str = "replies are as specified";
+/// The replica has the values, deadlines and sessions of the specification, and no further rows.
+pub(super) const CONTENTS: &str = "contents are as specified";
+/// The sizes by which messages are cut are upper bounds of the encodings.
+pub(super) const SIZES: &str = "sizes bound encodings";
+
+/// The bytes of an encoded reply that [`Reply::bytes`] leaves out: variants, and one length.
+const REPLY_HEAD_BYTES: usize = 6;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Replica {
+    /// The limits of commands without a request id. The others have the deployed limits.
+    pub(super) limits: Limits,
+    /// The number of sessions that are kept.
+    pub(super) clients_max: u32,
+    /// The number of commands that share a moment: one in Raft, and a whole batch in PBFT.
+    pub(super) commands_per_moment: u64,
+    /// The number of commands after which only reads are taken, unless the world is finite anyway.
+    pub(super) commands_max: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) enum Command {
+    /// Transactions that the replica puts into a batch, which is logged if they write.
+    Transactions {
+        now: u64,
+        transactions: Arc<[Transaction]>,
+    },
+    /// An operation on the keyspace.
+    Execute(Operation),
+    /// An operation on the keyspace that takes effect once, as Raft applies it.
+    Once(RequestId, Operation),
+    /// An operation on a map of strings, which is the state of the other stores.
+    OnStrings(Operation),
+    /// Replaces keys and sessions by their decoded encoding, as a restart from a snapshot does.
+    Reload,
+    /// Inserts the session of a client, as a state transfer or a journal does.
+    Install(u64, Record),
+    /// Expires the sessions up to a moment, as a state transfer or a journal does.
+    Forget(u64),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Memory {
+    pub(super) store: Store<Keyspace>,
+    strings: KeyValues,
+    /// The number of commands that count towards [`Replica::commands_max`].
+    commands: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Executed {
+    command: Command,
+    moment: u64,
+    pub(super) reply: Reply,
+    /// The size that the protocols reckon with for the operation.
+    operation_bytes: usize,
+    /// The size that they reckon with for the reply.
+    pub(super) reply_bytes: usize,
+}
+
+impl Executed {
+    fn without_operation(command: Command) -> Self {
+        Self {
+            command,
+            moment: 0,
+            reply: Reply::Done,
+            operation_bytes: 0,
+            reply_bytes: 0,
+        }
+    }
+}
+
+impl Replica {
+    fn take(&self, memory: &mut Memory, command: Command, out: &mut Outbox<Self>) {
+        let operation = match &command {
+            Command::Transactions { now, transactions } => {
+                Operation::Batch(Batch::new(*now, transactions.clone()))
+            }
+            Command::Execute(operation)
+            | Command::Once(_, operation)
+            | Command::OnStrings(operation) => operation.clone(),
+            Command::Reload => {
+                let bytes = postcard::to_stdvec(&memory.store).expect("a store is encodable");
+                memory.store = postcard::from_bytes(&bytes).expect("a store is decodable");
+                return;
+            }
+            Command::Install(client, record) => {
+                memory.store.sessions.insert(*client, record.clone());
+                return out.emit(Executed::without_operation(command));
+            }
+            Command::Forget(moment) => {
+                memory.store.sessions.forget(*moment);
+                return out.emit(Executed::without_operation(command));
+            }
+        };
+        let moment = 1 + memory.commands / self.commands_per_moment;
+        let is_counted = matches!(command, Command::Once(..)) || !operation.is_read();
+        if is_counted && let Some(commands_max) = self.commands_max {
+            if commands_max <= memory.commands {
+                return;
+            }
+            memory.commands += 1;
+        }
+        let operation_bytes = Keyspace::operation_bytes(&operation);
+        let store = &mut memory.store;
+        let reply = if let Command::Once(request_id, _) = command {
+            let entry = raft::Command::Apply {
+                request_id,
+                operation,
+            };
+            let reply = store.apply(Index(moment), &entry, self.clients_max);
+            reply.expect("an operation has a reply")
+        } else if let Command::OnStrings(_) = command {
+            operation.execute(&mut memory.strings)
+        } else {
+            store.values.execute_within(&operation, &self.limits)
+        };
+        out.emit(Executed {
+            command,
+            moment,
+            operation_bytes,
+            reply_bytes: reply.bytes(),
+            reply,
+        });
+    }
+}
+
+impl Machine for Replica {
+    type Call = Command;
+    type Message = Command;
+    type Timer = Never;
+    type Event = Executed;
+    type Durable = ();
+    type Volatile = Memory;
+
+    fn boot(&self, (): &mut (), _: &mut Outbox<Self>) -> Memory {
+        Memory::default()
+    }
+
+    /// Takes a command in JSON, as the members of a Maelstrom cluster exchange them. The event
+    /// names the command as it was sent, so that the ghost notices if the encoding changes it.
+    fn on_call(&self, state: &mut State<Self>, command: Command, out: &mut Outbox<Self>) {
+        let text = serde_json::to_string(&command).expect("a command is encodable");
+        let decoded = serde_json::from_str(&text).expect("a command is decodable");
+        let mut inner = Outbox::default();
+        self.take(&mut state.volatile, decoded, &mut inner);
+        for mut output in inner.drain() {
+            if let Output::Event(executed) = &mut output {
+                executed.command = command.clone();
+            }
+            out.push(output);
+        }
+    }
+
+    fn on_message(
+        &self,
+        state: &mut State<Self>,
+        _: NodeId,
+        command: Command,
+        out: &mut Outbox<Self>,
+    ) {
+        self.take(&mut state.volatile, command, out);
+    }
+
+    fn on_timer(&self, _: &mut State<Self>, timer: Never, _: &mut Outbox<Self>) {
+        match timer {}
+    }
+
+    fn delay(&self, timer: &Never) -> Range<Duration> {
+        match *timer {}
+    }
+}
+
+/// The ghost: the specification, which executes every command beside the replica.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Twin {
+    settings: Replica,
+    pub(super) keys: Keys,
+    pub(super) sessions: Sessions,
+    strings: BTreeMap<String, String>,
+    /// The reply of the specification, if the replica gave another.
+    missed_reply: Option<Reply>,
+    has_exceeded_size: bool,
+}
+
+impl fmt::Debug for Twin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the specification has {:?}", self.keys)?;
+        if let Some(reply) = &self.missed_reply {
+            write!(f, ", and replies {reply:?}")?;
+        }
+        if self.has_exceeded_size {
+            write!(f, "; an encoding exceeds its size")?;
+        }
+        Ok(())
+    }
+}
+
+fn encoded_bytes(value: &impl Serialize) -> usize {
+    postcard::to_stdvec(value).map_or(usize::MAX, |bytes| bytes.len())
+}
+
+impl Twin {
+    fn once(&mut self, id: RequestId, operation: &Operation, moment: u64) -> Reply {
+        if let Some(reply) = self.sessions.known(id, operation, moment) {
+            return reply;
+        }
+        let reply = self.keys.execute(operation, &Limits::DEPLOYED);
+        let session = Session {
+            serial: id.serial,
+            operation: Some(operation.clone()),
+            reply: reply.clone(),
+            moment,
+        };
+        let clients_max = self.settings.clients_max as usize;
+        self.sessions.note(id.client, session, clients_max);
+        reply
+    }
+
+    fn on_strings(&mut self, operation: &Operation) -> Reply {
+        let key = OneStore::key_of(operation);
+        let (new, reply) = OneStore::apply(&self.strings.remove(key), operation);
+        self.strings.extend(new.map(|value| (key.clone(), value)));
+        reply
+    }
+
+    fn has_keys_of(&self, keyspace: &Keyspace) -> bool {
+        let keys = &self.keys;
+        let first = Bytes::default();
+        let entries = keyspace.entries(&first);
+        let has_deadline = |key| keyspace.deadline(key) == keys.deadlines.get(key).copied();
+        // A deadline or a stamp takes two rows, and one more row may hold counters.
+        let rows = keys.values.len() + 2 * (keys.deadlines.len() + keys.stamps.len());
+        entries.eq(keys.values.iter().map(|(key, value)| (key.clone(), value)))
+            && keys.values.keys().all(has_deadline)
+            && (rows..=rows + 1).contains(&keyspace.rows.len())
+    }
+
+    fn has_contents_of(&self, memory: &Memory) -> bool {
+        let records = &memory.store.sessions;
+        let is_recorded = |(client, session): (&u64, &Session)| {
+            records.get(client).is_some_and(|record| {
+                record.serial == session.serial
+                    && record.reply == session.reply
+                    && record.moment == session.moment
+            })
+        };
+        self.has_keys_of(&memory.store.values)
+            && memory.strings.iter().eq(&self.strings)
+            && self.sessions.of.iter().all(is_recorded)
+            && records.range(..).count() == self.sessions.of.len()
+            && records.forgotten() == self.sessions.forgotten
+    }
+}
+
+impl Ghost<Variant<Replica>> for Twin {
+    fn call_id(_: &Command) -> Option<CallId> {
+        None
+    }
+
+    fn finished(_: &Executed) -> Option<CallId> {
+        None
+    }
+
+    fn on_event(&mut self, _: NodeId, executed: &Executed) {
+        let operation = match &executed.command {
+            Command::Transactions { now, transactions } => {
+                let mut steps = transactions.iter().flat_map(|steps| steps.iter());
+                Operation::Batch(Batch {
+                    now: *now,
+                    is_logged: steps.any(|(_, action)| is_write(action)),
+                    transactions: transactions.clone(),
+                })
+            }
+            Command::Execute(operation)
+            | Command::Once(_, operation)
+            | Command::OnStrings(operation) => operation.clone(),
+            Command::Reload => return,
+            Command::Install(client, record) => return self.sessions.install(*client, record),
+            Command::Forget(moment) => return self.sessions.forget(*moment),
+        };
+        let reply = if let Command::Once(request_id, _) = executed.command {
+            self.once(request_id, &operation, executed.moment)
+        } else if let Command::OnStrings(_) = executed.command {
+            self.on_strings(&operation)
+        } else {
+            self.keys.execute(&operation, &self.settings.limits)
+        };
+        if reply != executed.reply {
+            self.missed_reply = Some(reply);
+        }
+        self.has_exceeded_size |= executed.operation_bytes < encoded_bytes(&operation)
+            || executed.reply_bytes + REPLY_HEAD_BYTES < encoded_bytes(&executed.reply);
+    }
+}
+
+pub(super) type Model = World<Variant<Replica>, Twin>;
+
+fn has_contents(world: &WithoutMessages<'_, Variant<Replica>, Twin>) -> bool {
+    let mut replicas = world.running();
+    replicas.all(|(_, state)| world.ghost.has_contents_of(&state.volatile))
+}
+
+/// A world in which a client sends any of these commands to the replica, in any order and as often
+/// as it likes. The client is a Byzantine node, because those have exactly this freedom.
+pub(super) fn world(replica: Replica, commands: Vec<Command>) -> Model {
+    let twin = Twin {
+        settings: replica,
+        keys: Keys::default(),
+        sessions: Sessions::default(),
+        strings: BTreeMap::new(),
+        missed_reply: None,
+        has_exceeded_size: false,
+    };
+    World::new("", vec![Variant::correct(replica); 2], twin)
+        .byzantine_any_of(NodeId(1), commands)
+        .contacts(NodeSet::first(1))
+        .always_observed(REPLIES, |it| it.ghost.missed_reply.is_none())
+        .always_without_messages(CONTENTS, has_contents)
+        .always_observed(SIZES, |it| !it.ghost.has_exceeded_size)
+}

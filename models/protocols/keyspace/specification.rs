@@ -1,0 +1,388 @@
+//! The sequential specification of the keyspace: ordered maps with the semantics of Redis.
+//!
+//! Nothing here calls the keyspace's own code, so that a mistake there is not repeated here.
+
+use std::collections::BTreeMap;
+
+use quorate_checker::histories::Specification as _;
+use quorate_protocols::values::bytes::Bytes;
+use quorate_protocols::values::keyspace::Limits;
+use quorate_protocols::values::kv::{Operation, Record, Reply, RequestId};
+use quorate_protocols::values::transaction::{
+    Abort, Action, Batch, Condition, Expiry, Outcome, Step, Verdict,
+};
+
+use super::glob;
+use crate::kv::OneStore;
+
+/// The keys of a keyspace.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Keys {
+    pub(super) values: BTreeMap<Bytes, Bytes>,
+    pub(super) deadlines: BTreeMap<Bytes, u64>,
+    /// The stamps of the watched keys that were not written since. An absent key may have one.
+    pub(super) stamps: BTreeMap<Bytes, u64>,
+    last_stamp: u64,
+}
+
+/// True if the action may change a key, its deadline or its stamp.
+pub(super) fn is_write(action: &Action) -> bool {
+    match action {
+        Action::Set(..)
+        | Action::Delete(_)
+        | Action::Expire(..)
+        | Action::Increment(_)
+        | Action::Append(_)
+        | Action::Watch => true,
+        Action::Get
+        | Action::Length
+        | Action::TimeToLive
+        | Action::Deadline
+        | Action::Unchanged(_)
+        | Action::Scan(..)
+        | Action::Count => false,
+    }
+}
+
+fn number(number: impl TryInto<i64>) -> Outcome {
+    Outcome::Number(number.try_into().unwrap_or(i64::MAX))
+}
+
+/// The integer that a value spells. As in Redis, it must be spelled as the server would print it.
+fn integer(value: &[u8]) -> Option<i64> {
+    let integer: i64 = str::from_utf8(value).ok()?.parse().ok()?;
+    (integer.to_string().as_bytes() == value).then_some(integer)
+}
+
+/// The cost of returning an outcome.
+fn cost_of(outcome: &Outcome) -> usize {
+    let content = match outcome {
+        Outcome::Value(value) => value.len(),
+        Outcome::Keys(keys, next) => keys.iter().chain(next).map(|key| 4 + key.len()).sum(),
+        Outcome::Nil
+        | Outcome::Flag(_)
+        | Outcome::Number(_)
+        | Outcome::NotANumber
+        | Outcome::TooLong => 0,
+    };
+    11 + content
+}
+
+impl Keys {
+    pub(super) fn execute(&mut self, operation: &Operation, limits: &Limits) -> Reply {
+        if let Operation::Batch(batch) = operation {
+            return Reply::Batch(self.run(batch, limits).into());
+        }
+        let key = Bytes::from(OneStore::key_of(operation));
+        let old = self.values.get(&key);
+        let old = old.map(|value| String::from_utf8_lossy(value).into_owned());
+        let (new, reply) = OneStore::apply(&old, operation);
+        // Putting the value that a key has already is a write, too: it ends a watch.
+        if reply == Reply::Done || new != old {
+            self.remove(&key);
+            self.values.extend(new.map(|value| (key, value.into())));
+        }
+        reply
+    }
+
+    fn run(&mut self, batch: &Batch, limits: &Limits) -> Vec<Verdict> {
+        let mut verdicts = Vec::new();
+        let expired = self.expired(batch.now);
+        if !batch.is_logged && !expired.is_empty() {
+            return verdicts;
+        }
+        for key in expired.iter().take(limits.expired_max) {
+            self.remove(key);
+        }
+        let may_have_backlog = limits.expired_max <= expired.len();
+        let mut batch_cost = 0;
+        for steps in batch.transactions.iter() {
+            let needs_log = steps.iter().any(|(_, action)| is_write(action));
+            if limits.batch_cost_max <= batch_cost || needs_log && !batch.is_logged {
+                break;
+            }
+            // No transaction may see an expired key that still waits for its removal.
+            for (key, action) in steps.iter() {
+                if may_have_backlog && matches!(action, Action::Scan(..) | Action::Count) {
+                    return verdicts;
+                }
+                if self.expired(batch.now).contains(key) {
+                    self.remove(key);
+                }
+            }
+            let mut transaction = Transaction {
+                keys: self.clone(),
+                now: batch.now,
+                limits,
+                cost: 2,
+            };
+            let verdict: Verdict = steps.iter().map(|step| transaction.take(step)).collect();
+            batch_cost += transaction.cost;
+            if verdict.is_ok() {
+                *self = transaction.keys;
+            }
+            verdicts.push(verdict);
+        }
+        verdicts
+    }
+
+    /// The keys whose deadline has passed, the earliest first.
+    fn expired(&self, now: u64) -> Vec<Bytes> {
+        let mut keys: Vec<Bytes> = self.deadlines.keys().cloned().collect();
+        keys.retain(|key| self.deadlines[key] < now);
+        keys.sort_by_key(|key| self.deadlines[key]);
+        keys
+    }
+
+    fn remove(&mut self, key: &Bytes) {
+        self.values.remove(key);
+        self.deadlines.remove(key);
+        self.stamps.remove(key);
+    }
+
+    /// Changes a value, and keeps its deadline.
+    fn replace(&mut self, key: &Bytes, value: Bytes) {
+        self.values.insert(key.clone(), value);
+        self.stamps.remove(key);
+    }
+
+    fn watch(&mut self, key: &Bytes, watches_max: u64) -> u64 {
+        if !self.stamps.contains_key(key) {
+            self.last_stamp += 1;
+            let last = self.last_stamp;
+            self.stamps.insert(key.clone(), last);
+            self.stamps.retain(|_, stamp| last - *stamp < watches_max);
+        }
+        self.stamps[key]
+    }
+}
+
+/// A transaction in progress, on a copy of the keys.
+struct Transaction<'a> {
+    keys: Keys,
+    now: u64,
+    limits: &'a Limits,
+    cost: usize,
+}
+
+impl Transaction<'_> {
+    fn take(&mut self, (key, action): &Step) -> Result<Outcome, Abort> {
+        let value = self.keys.values.get(key).cloned();
+        let deadline = self.keys.deadlines.get(key).copied();
+        let outcome = match (action, value) {
+            (Action::Get | Action::Length, None) => Outcome::Nil,
+            (Action::Get, Some(value)) => Outcome::Value(value),
+            (Action::Length, Some(value)) => number(value.len()),
+            (Action::TimeToLive | Action::Deadline, None) => number(-2),
+            (Action::TimeToLive, Some(_)) => {
+                deadline.map_or(number(-1), |deadline| number(deadline - self.now))
+            }
+            (Action::Deadline, Some(_)) => deadline.map_or(number(-1), number),
+            (Action::Count, _) => number(self.keys.values.len()),
+            (Action::Set(new, ..), _) if self.limits.value_bytes_max < new.len() => {
+                Outcome::TooLong
+            }
+            (Action::Set(new, condition, expiry), _) => self.set(key, new, condition, *expiry),
+            (Action::Delete(_) | Action::Expire(..), None) => Outcome::Flag(false),
+            (Action::Expire(condition, expiry), Some(value)) => {
+                self.set(key, &value, condition, *expiry)
+            }
+            (Action::Delete(condition), Some(_)) => {
+                let is_met = self.is_met(condition, key, None);
+                if is_met {
+                    self.keys.remove(key);
+                }
+                Outcome::Flag(is_met)
+            }
+            (Action::Increment(by), value) => {
+                self.increment(key, &value.unwrap_or_else(|| "0".into()), *by)
+            }
+            (Action::Append(more), value) => self.append(key, &value.unwrap_or_default(), more),
+            (Action::Watch, _) => number(self.keys.watch(key, self.limits.watches_max)),
+            (Action::Unchanged(stamp), _) => {
+                let present = self.keys.stamps.get(key).ok_or(Abort::Changed)?;
+                if i128::from(*present) != i128::from(*stamp) {
+                    return Err(Abort::Changed);
+                }
+                Outcome::Nil
+            }
+            (Action::Scan(count, pattern), _) => self.scan(key, *count, pattern),
+        };
+        self.cost += cost_of(&outcome);
+        if self.limits.transaction_cost_max < self.cost {
+            return Err(Abort::TooLarge);
+        }
+        Ok(outcome)
+    }
+
+    /// True if a write that would give the key this deadline meets the condition.
+    fn is_met(&self, condition: &Condition, key: &Bytes, new: Option<u64>) -> bool {
+        let value = self.keys.values.get(key);
+        let old = self.keys.deadlines.get(key).copied();
+        match condition {
+            Condition::Always => true,
+            Condition::Absent => value.is_none(),
+            Condition::Present => value.is_some(),
+            Condition::Equals(expected) => value == Some(expected),
+            Condition::Persistent => old.is_none(),
+            Condition::Expiring => old.is_some(),
+            // For GT and LT, Redis takes a key without a deadline for one with an infinite
+            // deadline.
+            Condition::Later => old.is_some_and(|old| new.is_none_or(|new| old < new)),
+            Condition::Earlier => new.is_some_and(|new| old.is_none_or(|old| new < old)),
+        }
+    }
+
+    fn set(
+        &mut self,
+        key: &Bytes,
+        value: &Bytes,
+        condition: &Condition,
+        expiry: Expiry,
+    ) -> Outcome {
+        let old = self.keys.deadlines.get(key).copied();
+        if old.is_none() && matches!(expiry, Expiry::Extend(_) | Expiry::Renew(_)) {
+            return Outcome::Flag(false);
+        }
+        let new = match expiry {
+            Expiry::Never => None,
+            Expiry::Keep => old,
+            Expiry::In(time) | Expiry::Renew(time) => Some(self.now + time),
+            Expiry::At(time) => Some(time),
+            Expiry::Extend(time) => old.map(|old| old + time),
+        };
+        if !self.is_met(condition, key, new) {
+            return Outcome::Flag(false);
+        }
+        self.keys.remove(key);
+        // A key lives through the millisecond of its deadline, unless it gets that deadline only
+        // then.
+        let is_over = expiry != Expiry::Keep && new.is_some_and(|new| new <= self.now);
+        if !is_over {
+            self.keys.values.insert(key.clone(), value.clone());
+            self.keys
+                .deadlines
+                .extend(new.map(|new| (key.clone(), new)));
+        }
+        Outcome::Flag(true)
+    }
+
+    fn increment(&mut self, key: &Bytes, value: &Bytes, by: i64) -> Outcome {
+        let Some(sum) = integer(value).and_then(|old| old.checked_add(by)) else {
+            return Outcome::NotANumber;
+        };
+        self.keys.replace(key, sum.to_string().into());
+        Outcome::Number(sum)
+    }
+
+    fn append(&mut self, key: &Bytes, value: &[u8], more: &[u8]) -> Outcome {
+        let joined = [value, more].concat();
+        self.cost += joined.len() / 64;
+        if self.limits.value_bytes_max < joined.len() {
+            return Outcome::TooLong;
+        }
+        self.keys.replace(key, Bytes::from(&joined));
+        number(joined.len())
+    }
+
+    fn scan(&mut self, first: &Bytes, count: u64, pattern: &[u8]) -> Outcome {
+        let mut keys = self.keys.values.range(first.clone()..).map(|(key, _)| key);
+        let page = keys.by_ref().take(count.try_into().unwrap_or(usize::MAX));
+        let found = page.filter(|key| glob::matches(pattern, key));
+        let found: Vec<Bytes> = found.cloned().collect();
+        // The work of matching depends on the algorithm. This is the least that any needs, so a
+        // world may only have scans that are clearly within the limits, or clearly beyond them.
+        if !pattern.contains(&b'*') {
+            self.cost += found.iter().map(|key| key.len()).sum::<usize>();
+        }
+        Outcome::Keys(found, keys.next().cloned())
+    }
+}
+
+/// The sessions of clients, by which a retried command takes effect once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Sessions {
+    pub(super) of: BTreeMap<u64, Session>,
+    /// The moment up to which sessions have expired.
+    pub(super) forgotten: u64,
+}
+
+/// The last command of a client.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Session {
+    pub(super) serial: u64,
+    /// Unknown for an installed session, whose record has only a digest.
+    pub(super) operation: Option<Operation>,
+    pub(super) reply: Reply,
+    pub(super) moment: u64,
+}
+
+impl Sessions {
+    /// The reply to a command that must not be executed.
+    pub(super) fn known(&self, id: RequestId, operation: &Operation, now: u64) -> Option<Reply> {
+        if let Some(last) = self.of.get(&id.client) {
+            if id.serial < last.serial {
+                return Some(Reply::Forgotten);
+            }
+            if id.serial == last.serial {
+                let is_retry = last.operation.as_ref().map(as_batch) == Some(as_batch(operation));
+                return Some(if is_retry {
+                    last.reply.clone()
+                } else {
+                    Reply::Conflict
+                });
+            }
+        }
+        // An older id may have had a session that has expired, and a later one cannot exist yet.
+        let is_new = (self.forgotten..now).contains(&id.since);
+        (!is_new).then_some(Reply::Forgotten)
+    }
+
+    /// Notes an executed command. Sessions of one moment expire together, the oldest first.
+    pub(super) fn note(&mut self, client: u64, session: Session, clients_max: usize) {
+        self.of.insert(client, session);
+        if clients_max < self.of.len() {
+            let oldest = self.of.values().map(|session| session.moment).min();
+            self.forget(oldest.unwrap_or_default());
+        }
+    }
+
+    pub(super) fn install(&mut self, client: u64, record: &Record) {
+        if self.forgotten < record.moment {
+            let session = Session {
+                serial: record.serial,
+                operation: None,
+                reply: record.reply.clone(),
+                moment: record.moment,
+            };
+            self.of.insert(client, session);
+        }
+    }
+
+    pub(super) fn forget(&mut self, moment: u64) {
+        self.forgotten = self.forgotten.max(moment);
+        self.of.retain(|_, session| moment < session.moment);
+    }
+}
+
+/// One form for all spellings of a command: a write becomes a batch, and a batch loses its time.
+fn as_batch(operation: &Operation) -> Operation {
+    let set = |value: &String, condition| Action::Set(value.into(), condition, Expiry::Never);
+    let alone = |key: &String, action| [[(Bytes::from(key), action)].into()].into();
+    let transactions = match operation {
+        Operation::Get { .. } => return operation.clone(),
+        Operation::Batch(batch) => batch.transactions.clone(),
+        Operation::Put { key, value } => alone(key, set(value, Condition::Always)),
+        Operation::Delete { key } => alone(key, Action::Delete(Condition::Always)),
+        Operation::Increment { key, by } => alone(key, Action::Increment(*by)),
+        Operation::CompareAndSwap { key, expected, new } => {
+            let equals = expected.as_ref().map(|old| Condition::Equals(old.into()));
+            alone(key, set(new, equals.unwrap_or(Condition::Absent)))
+        }
+    };
+    Operation::Batch(Batch {
+        now: 0,
+        is_logged: true,
+        transactions,
+    })
+}
