@@ -10,12 +10,10 @@ use crate::prelude::*;
 /// The store is node 0.
 fn node(me: u64) -> Cache {
     Cache {
-        me: NodeId(me),
-        store: NodeId(0),
-        caches: [NodeId(1), NodeId(2)].into_iter().collect::<NodeSet>(),
         lifetime_ticks: 1,
         kept_ticks: 3,
         tick_ms: 100,
+        ..Cache::new(NodeId(me), NodeSet::first(3))
     }
 }
 

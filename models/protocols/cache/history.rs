@@ -3,17 +3,22 @@
 use std::collections::VecDeque;
 
 use quorate_protocols::clients::cache::{
-    Age, Call, Event, Fallback, Need, Reach, RequestId, Version,
+    Age, Cache, Call, Event, Fallback, Need, Reach, RequestId, Version,
 };
 
 use super::{
-    AGE, BOUND, CURRENT, DONE_ONCE, EVERYWHERE, KEPT_TICKS, LIFETIME_TICKS, NEVER_BACK,
-    WHAT_WAS_PUT, value_of,
+    AGE, ANSWERS_FIT, BOUND, CURRENT, DONE_ONCE, EVERYWHERE, KEY, NEVER_BACK, WHAT_WAS_PUT,
+    value_of,
 };
 use crate::prelude::*;
 
-#[derive(Clone, PartialEq, Eq, Hash, Default)]
+/// The history of [`KEY`]. Other keys are never put, so a get of them must return no value.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History {
+    /// The settings, as the store has them.
+    pub(super) settings: Cache,
+    /// The calls without an answer, at nodes that have not crashed since.
+    open: Map<CallId, Open>,
     /// The store's value under each version.
     stored: Map<Version, String>,
     done: BTreeSet<(NodeId, RequestId)>,
@@ -30,9 +35,25 @@ pub(super) struct History {
     pub(super) reached: BTreeSet<Reached>,
 }
 
+/// A call without an answer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Open {
+    node: NodeId,
+    answer: Answer,
+}
+
+/// The kind of answer that a call must get.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Answer {
+    OfGet,
+    OfPut,
+    Refusal,
+}
+
 /// A get in progress, and the versions at the time of the call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Get {
+    is_of_other_key: bool,
     need: Need,
     fallback: Fallback,
     current: Version,
@@ -48,6 +69,8 @@ pub(super) enum Reached {
     Unanswered,
     Everywhere,
     NotEverywhere,
+    /// A cache refused a call.
+    Busy,
 }
 
 impl fmt::Debug for History {
@@ -86,15 +109,28 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
         }
     }
 
-    fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
+    fn on_call(&mut self, _: usize, node: NodeId, call: &Call) {
+        let in_progress = self.open.values().filter(|open| open.node == node).count();
+        let is_refused =
+            !self.settings.caches.contains(node) || self.settings.waiting_max <= in_progress;
+        let (call_id, answer) = match call {
+            Call::Get { call_id, .. } | Call::Put { call_id, .. } if is_refused => {
+                (*call_id, Answer::Refusal)
+            }
+            Call::Get { call_id, .. } => (*call_id, Answer::OfGet),
+            Call::Put { call_id, .. } => (*call_id, Answer::OfPut),
+        };
+        self.open.insert(call_id, Open { node, answer });
         if let Call::Get {
             call_id,
+            key,
             need,
             fallback,
-            ..
         } = call
+            && !is_refused
         {
             let get = Get {
+                is_of_other_key: key != KEY,
                 need: *need,
                 fallback: *fallback,
                 current: self.current(),
@@ -105,12 +141,13 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     }
 
     fn on_event(&mut self, node: NodeId, event: &Event) {
+        self.close(node, event);
         match event {
             Event::Ticked => {
                 let current = self.current();
                 let ticks = self.ticks.entry_or_insert_with(node, VecDeque::new);
                 ticks.push_front(current);
-                ticks.truncate(KEPT_TICKS as usize + 1);
+                ticks.truncate(self.settings.kept_ticks as usize + 1);
             }
             Event::Stored {
                 from,
@@ -123,7 +160,8 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 self.violated.note(again, DONE_ONCE);
                 let before = self.stored.insert(*version, value.clone());
                 let differs = before.is_some_and(|before| before != *value);
-                self.violated.note(differs, WHAT_WAS_PUT);
+                let is_foreign = !self.settings.caches.contains(*from);
+                self.violated.note(differs || is_foreign, WHAT_WAS_PUT);
             }
             Event::Got {
                 call_id,
@@ -136,6 +174,9 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 self.reached.insert(Reached::Unanswered);
                 self.gets.remove(call_id);
             }
+            Event::Refused { .. } if self.settings.caches.contains(node) => {
+                self.reached.insert(Reached::Busy);
+            }
             Event::Unknown { .. } | Event::Refused { .. } => {}
         }
     }
@@ -143,10 +184,49 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     fn on_crash(&mut self, node: NodeId) {
         // Its cached values are gone, so none has an age in these ticks.
         self.ticks.remove(&node);
+        self.open.retain(|_, open| open.node != node);
     }
 }
 
 impl History {
+    pub(super) fn new(settings: Cache) -> Self {
+        Self {
+            settings,
+            open: Map::new(),
+            stored: Map::new(),
+            done: BTreeSet::new(),
+            ticks: Map::new(),
+            gets: Map::new(),
+            everywhere: Version::default(),
+            puts: Map::new(),
+            returned: Map::new(),
+            violated: Violations::default(),
+            reached: BTreeSet::new(),
+        }
+    }
+
+    /// True if this call is a get in progress that accepts a cached value.
+    pub(super) fn accepts_cached(&self, call_id: CallId) -> bool {
+        (self.gets.get(&call_id)).is_some_and(|get| get.need == Need::Cached)
+    }
+
+    /// True if the ticks of a cache are on record, without which ages cannot be judged.
+    pub(super) fn has_ticks(&self) -> bool {
+        !self.ticks.is_empty()
+    }
+
+    /// Ends the call that an event answers, if it answers one.
+    fn close(&mut self, node: NodeId, event: &Event) {
+        let (call_id, answer) = match *event {
+            Event::Got { call_id, .. } | Event::Unanswered { call_id } => (call_id, Answer::OfGet),
+            Event::Put { call_id, .. } | Event::Unknown { call_id } => (call_id, Answer::OfPut),
+            Event::Refused { call_id } => (call_id, Answer::Refusal),
+            Event::Ticked | Event::Stored { .. } => return,
+        };
+        let fits = self.open.remove(&call_id) == Some(Open { node, answer });
+        self.violated.note(!fits, ANSWERS_FIT);
+    }
+
     fn current(&self) -> Version {
         (self.stored.last()).map_or_else(Version::default, |(version, _)| *version)
     }
@@ -157,6 +237,9 @@ impl History {
             return;
         };
         let violated = &mut self.violated;
+        if get.is_of_other_key {
+            return violated.note(value.is_some(), WHAT_WAS_PUT);
+        }
         violated.note(self.stored.get(&version) != value, WHAT_WAS_PUT);
         violated.note(version < get.everywhere, EVERYWHERE);
         let last = self.returned.insert(node, version);
@@ -169,7 +252,7 @@ impl History {
             Fallback::Never => false,
             Fallback::Within(at_most) => ticks <= at_most,
         };
-        let is_fresh = get.need == Need::Cached && ticks == LIFETIME_TICKS;
+        let is_fresh = get.need == Need::Cached && ticks <= self.settings.lifetime_ticks;
         violated.note(!is_fresh && !is_allowed, BOUND);
         let then = self.ticks.get(&node);
         let then = then.and_then(|then| then.get(ticks as usize));
@@ -185,6 +268,7 @@ impl History {
     fn on_put(&mut self, call_id: CallId, reach: Reach) {
         let value = value_of(call_id);
         let version = self.stored.iter().find(|(_, stored)| **stored == value);
+        self.violated.note(version.is_none(), ANSWERS_FIT);
         let version = version.map_or_else(Version::default, |(version, _)| *version);
         match reach {
             Reach::Everywhere => {

@@ -1,11 +1,13 @@
 //! The model of [`quorate_protocols::clients::cache`].
 
+use quorate_checker::state::WithoutMessages;
 use quorate_protocols::clients::cache::{
-    Cache, Call, Event, Fallback, Message, Need, RequestId, Waiting,
+    Cache, Call, Event, Fallback, Message, Need, RequestId, Timer, Waiting,
 };
 
 mod history;
 mod mutants;
+mod served;
 
 use history::{History, Reached};
 use mutants::Mutant;
@@ -26,13 +28,21 @@ const NEVER_BACK: &str = "a cache never goes back";
 const WHAT_WAS_PUT: &str = "gets return written values";
 /// No put is executed twice.
 const DONE_ONCE: &str = "puts are executed at most once";
+/// A call gets at most one answer, of its own kind and at its own node. A put succeeds only if it
+/// was stored. A call is refused exactly if its node is no cache, or has too many calls in
+/// progress.
+const ANSWERS_FIT: &str = "answers fit their calls";
+/// No get waits for the store while its cache has a value that would serve it.
+const HITS: &str = "hits do not wait";
+/// A cache that holds a value or a fetch counts ticks, or its ages would be false. Each call and
+/// each invalidation in progress has a timer, no other has, and each fetch has a call that waits
+/// for it. Each timer has a delay that can be drawn.
+const TIMERS: &str = "timers match the work";
 /// In a recovery every call at a live cache returns.
 const CALLS_RETURN: &str = "calls return";
 
 const STORE: NodeId = NodeId(0);
 const KEY: &str = "k";
-const LIFETIME_TICKS: u32 = 0;
-const KEPT_TICKS: u32 = 1;
 
 /// The most timers of a recovery: the ticks while a call is in progress, and the time-out of each call.
 const ROUNDS: u32 = 40;
@@ -43,6 +53,8 @@ type Model = World<Variant<Cache>, History>;
 enum Operation {
     Put,
     Get(Need, Fallback),
+    /// A get of a key that is never put.
+    GetOther,
 }
 
 const PUT: Operation = Operation::Put;
@@ -72,20 +84,26 @@ fn value_of(call_id: CallId) -> String {
     format!("put{call_id}")
 }
 
+/// A store and so many caches. Cached values are returned until the next tick, and kept for one
+/// more.
 fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> Model {
-    let nodes = NodeSet::first(1 + caches);
-    let caches: NodeSet = nodes.iter().filter(|node| *node != STORE).collect();
-    let machines = nodes.iter().map(|me| {
+    let members = NodeSet::first(1 + caches);
+    let machines = members.iter().map(|me| {
         make(Cache {
-            me,
-            store: STORE,
-            caches,
-            lifetime_ticks: LIFETIME_TICKS,
-            kept_ticks: KEPT_TICKS,
+            lifetime_ticks: 0,
+            kept_ticks: 1,
             tick_ms: 50,
+            ..Cache::new(me, members)
         })
     });
-    let mut world = World::new(name, machines.collect(), History::default()).contacts(caches);
+    world_of(name, machines.collect(), scripts)
+}
+
+/// A world of these machines, with all properties.
+fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Model {
+    let settings = machines[0].machine().clone();
+    let caches = settings.caches;
+    let mut world = World::new(name, machines, History::new(settings)).contacts(caches);
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script.iter().zip(&mut call_ids);
@@ -103,6 +121,12 @@ fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> 
                     need,
                     fallback,
                 },
+                Operation::GetOther => Call::Get {
+                    call_id,
+                    key: "other".into(),
+                    need: Need::Cached,
+                    fallback: Fallback::Never,
+                },
             }
         }));
     }
@@ -114,10 +138,17 @@ fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> 
         NEVER_BACK,
         WHAT_WAS_PUT,
         DONE_ONCE,
+        ANSWERS_FIT,
     ];
     for property in properties {
         world = world.always_observed(property, move |seen| !seen.ghost.violated.of(property));
     }
+    let world = world
+        .always_without_messages(HITS, no_hit_waits)
+        .always_without_messages(TIMERS, |it| {
+            it.nodes()
+                .all(|node| timers_match(node, &it.ghost.settings))
+        });
     world.recovers_with(
         CALLS_RETURN,
         ROUNDS,
@@ -138,6 +169,43 @@ fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> 
                 )
         },
     )
+}
+
+fn no_hit_waits(world: &WithoutMessages<'_, Variant<Cache>, History>) -> bool {
+    let lifetime = world.ghost.settings.lifetime_ticks;
+    world.running().all(|(_, state)| {
+        let is_hit = |(call_id, waiting): (&CallId, &Waiting)| {
+            let Waiting::Get { key, .. } = waiting else {
+                return false;
+            };
+            let entry = state.volatile.entries.get(key);
+            world.ghost.accepts_cached(*call_id) && entry.is_some_and(|it| it.ticks <= lifetime)
+        };
+        !state.volatile.waiting.iter().any(is_hit)
+    })
+}
+
+fn timers_match(node: &Node<Variant<Cache>>, settings: &Cache) -> bool {
+    let Some(State { volatile, .. }) = node.up() else {
+        return true;
+    };
+    let timeouts = volatile.waiting.keys().map(|id| Timer::Timeout(*id));
+    let invalidations = volatile.invalidations.keys();
+    let settles = invalidations.map(|(key, version)| Timer::Settle(key.clone(), *version));
+    // A last tick may find nothing to age.
+    let others = node.timers().iter().filter(|timer| **timer != Timer::Tick);
+    let is_empty = volatile.entries.is_empty() && volatile.fetches.is_empty();
+    let is_awaited = |fetched: &String| {
+        let mut calls = volatile.waiting.values();
+        calls.any(|call| matches!(call, Waiting::Get { key, .. } if key == fetched))
+    };
+    others.cloned().eq(timeouts.chain(settles))
+        && (is_empty || node.timers().contains(&Timer::Tick))
+        && volatile.fetches.keys().all(is_awaited)
+        && node
+            .timers()
+            .iter()
+            .all(|timer| !settings.delay(timer).is_empty())
 }
 
 fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
@@ -200,8 +268,11 @@ pub fn protocol() -> Protocol {
     Protocol {
         name: "cache",
         summary: "a read-through cache: values of known age, and stale ones only if allowed",
-        worlds: worlds(),
-        mutants: [mutants(), weakened()].into_iter().flatten().collect(),
+        worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
+        mutants: [mutants(), served::mutants(), weakened()]
+            .into_iter()
+            .flatten()
+            .collect(),
         obligations: vec![
             Obligation::obsolete("obsolete put and get", || correct("", 1, PUT_AND_GET)),
             Obligation::obsolete("obsolete with a crash", || {

@@ -40,6 +40,12 @@ pub(super) enum Mutant {
     NoDeduplication,
     /// A cache waits for the store without a time-out.
     NoTimeout,
+    /// A cache reports a put that has timed out as stored.
+    TimeoutCountsAsStored,
+    /// A cache asks the store although it has a value within its lifetime.
+    NeverHits,
+    /// A cache does not set its timer again after a tick.
+    TicksOnce,
 }
 
 impl Mutation<Cache> for Mutant {
@@ -66,6 +72,9 @@ impl Mutation<Cache> for Mutant {
             Input::Call(call) if *self == Self::JoinsEarlierFetch => {
                 join_any(correct, state, call, out);
                 return None;
+            }
+            Input::Call(Call::Get { need, .. }) if *self == Self::NeverHits => {
+                *need = Need::Current;
             }
             Input::Message { from, message } => self.mutate_message(state, *from, message, out),
             Input::Timer(Timer::Timeout(call_id)) => {
@@ -103,6 +112,17 @@ impl Mutation<Cache> for Mutant {
         match self {
             Self::NoTimeout => {
                 outputs.retain(|output| !matches!(output, Output::SetTimer(Timer::Timeout(_))));
+            }
+            Self::TicksOnce if outputs.contains(&Output::Event(Event::Ticked)) => {
+                outputs.retain(|output| *output != Output::SetTimer(Timer::Tick));
+            }
+            Self::TimeoutCountsAsStored => {
+                for output in &mut outputs {
+                    if let Output::Event(Event::Unknown { call_id }) = *output {
+                        let reach = Reach::Store;
+                        *output = Output::Event(Event::Put { call_id, reach });
+                    }
+                }
             }
             Self::TimeoutCountsAsAck => {
                 for output in &mut outputs {

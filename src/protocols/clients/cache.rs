@@ -20,10 +20,19 @@
 //!   reported to be everywhere, no later get returns anything older. *a cache never goes back*: no get at a
 //!   cache returns an older value than an earlier get there. *gets return written values*: a value is the one
 //!   that was put under its version. *puts are executed at most once*. *calls return*.
+//!   *answers fit their calls*: a call is answered at most once, a put succeeds only if it was
+//!   stored, and a call is refused exactly if its node is no cache or has too many in progress.
+//!   *hits do not wait*: no get waits for the store while a value within its lifetime would serve
+//!   it. *timers match the work*: a cache counts ticks while it holds anything, and no timer or
+//!   fetch outlasts the calls that need it.
 //! - **Assumes.** The store's disk keeps what it acknowledged, and a cache's disk its incarnation. Ticks are
 //!   counted on the cache's clock alone, so clocks need not agree.
 //! - **Leaves out.** Eviction: a dropped value is fetched again, which is always correct. Retries of puts and
 //!   gets (see [`crate::clients::service`]). A store of several nodes.
+//! - **Limits of the check.** The `served-*` worlds have the settings of [`Cache::new`], with a
+//!   lifetime of one tick, values kept for two, and at most two calls in progress. Only one key is
+//!   ever put, and no call has the id of one in progress. No property counts fetches, so a needless
+//!   one goes unnoticed.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -43,8 +52,12 @@ mod reader;
 pub use origin::Invalidation;
 pub use reader::{Entry, Fetch, Waiting};
 
-/// The most calls in progress at a cache. Further ones are refused.
-pub const WAITING_MAX: usize = 4096;
+/// The deployed length of a tick, in milliseconds. A paused cache does not count ticks.
+pub const TICK_MS: u64 = 250;
+/// The deployed lifetime of cached values: one second.
+pub const LIFETIME_TICKS: u32 = 4;
+/// The deployed age at which values are discarded: one minute.
+pub const KEPT_TICKS: u32 = 240;
 
 /// One node: the store, or a cache.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -61,6 +74,26 @@ pub struct Cache {
     pub kept_ticks: u32,
     /// The length of a tick, in milliseconds.
     pub tick_ms: u64,
+    /// The most calls in progress at a cache. Further ones are refused.
+    pub waiting_max: usize,
+}
+
+impl Cache {
+    /// A node with the settings of a deployment: the first member stores, and the others cache.
+    pub fn new(me: NodeId, members: NodeSet) -> Self {
+        let store = members.iter().next().unwrap_or(me);
+        let mut caches = members;
+        caches.remove(store);
+        Self {
+            me,
+            store,
+            caches,
+            lifetime_ticks: LIFETIME_TICKS,
+            kept_ticks: KEPT_TICKS,
+            tick_ms: TICK_MS,
+            waiting_max: 4096,
+        }
+    }
 }
 
 /// The version of a key's value at the store. Later values have larger ones; 0 means that there is none.
@@ -337,7 +370,7 @@ impl Machine for Cache {
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
         let (Call::Get { call_id, .. } | Call::Put { call_id, .. }) = call;
         let waiting = &state.volatile.waiting;
-        let has_room = waiting.len() < WAITING_MAX && !waiting.contains_key(&call_id);
+        let has_room = waiting.len() < self.waiting_max && !waiting.contains_key(&call_id);
         if !self.caches.contains(self.me) || !has_room {
             return out.emit(Event::Refused { call_id });
         }
@@ -423,7 +456,7 @@ impl Machine for Cache {
             Waiting::Put { .. } => true,
         };
         volatile.waiting.values().all(is_asked)
-            && volatile.waiting.len() <= WAITING_MAX
+            && volatile.waiting.len() <= self.waiting_max
             && (volatile.entries.values()).all(|entry| entry.ticks <= self.kept_ticks)
     }
 }

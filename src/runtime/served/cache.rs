@@ -10,14 +10,10 @@ use serde::{Deserialize, Serialize};
 use super::{Answer, Command, Served, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
-use quorate_protocols::clients::cache::{Age, Cache, Call, Event, Fallback, Need, Reach};
+use quorate_protocols::clients::cache::{
+    Age, Cache, Call, Event, Fallback, KEPT_TICKS, LIFETIME_TICKS, Need, Reach, TICK_MS,
+};
 
-/// The length of a tick. A paused cache does not count ticks.
-const TICK_MS: u64 = 250;
-/// The lifetime of cached values: one second.
-const LIFETIME_TICKS: u32 = 4;
-/// The age at which values are discarded: one minute.
-const KEPT_TICKS: u32 = 240;
 const KEY_BYTES_MAX: usize = 128;
 const VALUE_BYTES_MAX: usize = 768;
 
@@ -95,17 +91,7 @@ impl Served for Cache {
     }
 
     fn machine(cluster: &Cluster, me: NodeId) -> Self {
-        let mut caches = cluster.quorums.members();
-        let store = caches.iter().next().unwrap_or(me);
-        caches.remove(store);
-        Self {
-            me,
-            store,
-            caches,
-            lifetime_ticks: LIFETIME_TICKS,
-            kept_ticks: KEPT_TICKS,
-            tick_ms: TICK_MS,
-        }
+        Self::new(me, cluster.quorums.members())
     }
 
     fn boots<'a>(&self, disk: &'a mut Self::Durable) -> Option<&'a mut u64> {

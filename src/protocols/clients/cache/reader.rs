@@ -159,7 +159,6 @@ impl Cache {
         if (request.incarnation, request.number) != present {
             return; // Replaced by a later request, after an invalidation for example.
         }
-        volatile.fetches.remove(&key);
         let entry = Entry {
             version,
             value,
@@ -193,7 +192,7 @@ impl Cache {
         self.fetch_again(state, &key, fetch.floor, out);
     }
 
-    /// Sends another fetch, if calls wait for the key.
+    /// Ends the fetch of a key, and sends another if calls wait for the key.
     fn fetch_again(
         &self,
         state: &mut State<Self>,

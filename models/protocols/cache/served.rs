@@ -1,0 +1,153 @@
+//! The worlds of the cache as `quorate serve` runs it: [`Cache::new`], with smaller sizes.
+
+use quorate_protocols::clients::cache::{
+    Cache, Call, Fallback, Message, Need, Reach, RequestId, Timer, Version,
+};
+
+use super::history::Reached;
+use super::mutants::Mutant;
+use super::{
+    ANSWERS_FIT, GET, GET_AND_FRESH, GET_CURRENT, HITS, KEY, Model, Operation, PUT, PUT_ALONE,
+    PUT_AND_GETS, STORE, Scripts, TIMERS, mutant, obsolete_at_receiver, obsolete_at_sender,
+    reaches, value_of, world_of,
+};
+use crate::prelude::*;
+
+const KEPT_TICKS: u32 = 2;
+/// Falls back to any value that is kept, as `@STALE` does.
+const GET_STALE: Operation = Operation::Get(Need::Current, Fallback::Within(KEPT_TICKS));
+
+fn machine(me: NodeId, members: NodeSet) -> Variant<Cache> {
+    Variant::correct(Cache {
+        lifetime_ticks: 1,
+        kept_ticks: KEPT_TICKS,
+        waiting_max: 2,
+        ..Cache::new(me, members)
+    })
+}
+
+fn served(name: &str, caches: usize, scripts: Scripts) -> Model {
+    let members = NodeSet::first(1 + caches);
+    let machines = members.iter().map(|me| machine(me, members));
+    world_of(name, machines.collect(), scripts)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+}
+
+fn ages() -> Model {
+    let world = served("served-ages", 1, &[&[PUT], &[GET, GET, GET_STALE]]);
+    let world = reaches(world, "a get falls back", Reached::FellBack);
+    reaches(
+        world,
+        "a get is behind, and within its bound",
+        Reached::Behind,
+    )
+}
+
+/// No tick passes during a fetch, so a value can only grow old in the cache.
+fn fallback() -> Model {
+    let world = served("served-fallback", 1, GET_AND_FRESH)
+        .timers_fire_if(|state, timer| *timer != Timer::Tick || state.volatile.fetches.is_empty())
+        .sometimes_without_messages("a value is kept as long as allowed", |world| {
+            let mut entries = world
+                .running()
+                .flat_map(|(_, it)| it.volatile.entries.values());
+            world.ghost.has_ticks() && entries.any(|entry| entry.ticks == KEPT_TICKS)
+        });
+    reaches(world, "a get falls back", Reached::FellBack)
+}
+
+/// The other worlds drop obsolete messages, so they never run the code that must ignore those.
+fn repeats() -> Model {
+    let members = NodeSet::first(2);
+    let machines = members.iter().map(|me| machine(me, members));
+    world_of("served-repeats", machines.collect(), &[&[PUT, PUT]]).crashes(members, 1)
+}
+
+fn busy() -> Model {
+    let at_store = Call::Put {
+        call_id: 50,
+        key: KEY.into(),
+        value: value_of(50),
+    };
+    let scripts: Scripts = &[&[PUT], &[GET_CURRENT], &[Operation::GetOther]];
+    let world = served("served-busy", 1, scripts).client_at(STORE, [at_store]);
+    reaches(world, "a cache is busy", Reached::Busy)
+}
+
+/// A node that is no member sends requests and answers that would fit the calls of the client.
+fn stranger() -> Model {
+    let members = NodeSet::first(3);
+    let machines = NodeSet::first(4).iter().map(|me| machine(me, members));
+    let request = |number| RequestId {
+        incarnation: 1,
+        number,
+    };
+    let forged = [
+        Message::Write {
+            request: request(1),
+            key: KEY.into(),
+            value: "forged".into(),
+        },
+        Message::Written {
+            request: request(1),
+            reach: Reach::Everywhere,
+        },
+        Message::Fetched {
+            request: request(2),
+            key: KEY.into(),
+            version: Version(9),
+            value: Some("forged".into()),
+        },
+    ];
+    world_of("stranger", machines.collect(), &[&[PUT, GET]])
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        .contacts(NodeId(1).into())
+        .byzantine_any_of(NodeId(3), forged)
+        .never("forge")
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(70_631, 284_912, || {
+            ages().describe("one cache; one client puts; another gets twice, then accepts any age")
+        }),
+        Check::holds(47, 61, || {
+            fallback().describe("one cache; a client gets, then accepts a value that has not aged")
+        }),
+        Check::holds(990, 2_311, || {
+            repeats().describe("one cache; a client puts twice; one crash; no message is dropped")
+        }),
+        Check::holds(35_391, 153_517, || {
+            let world = served("served-crash", 2, &[&[PUT, GET]])
+                .describe("two caches; a client puts and then gets; one crash of any node")
+                .crashes(NodeSet::first(3), 1);
+            reaches(world, "a put is everywhere", Reached::Everywhere)
+        }),
+        Check::holds(89_506, 430_644, || {
+            busy().describe(
+                "one cache that takes two calls; three clients call it about two keys, and a \
+                 fourth calls the store",
+            )
+        }),
+        Check::holds(1_412, 5_355, || {
+            stranger().describe("two caches; a client puts and gets; a node that is no member lies")
+        }),
+    ]
+}
+
+pub(super) fn mutants() -> Vec<Check> {
+    vec![
+        Check::violates(ANSWERS_FIT, 2, || {
+            mutant(Mutant::TimeoutCountsAsStored, PUT_ALONE)
+                .describe("a put that has timed out is reported as stored")
+        }),
+        Check::violates(HITS, 4, || {
+            mutant(Mutant::NeverHits, PUT_AND_GETS)
+                .describe("a cache asks the store although it has a value within its lifetime")
+        }),
+        Check::violates(TIMERS, 2, || {
+            mutant(Mutant::TicksOnce, PUT_AND_GETS)
+                .describe("a cache stops counting ticks after the first, so nothing ages any more")
+        }),
+    ]
+}
