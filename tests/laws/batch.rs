@@ -1,6 +1,6 @@
 //! Batching: the laws of every machine, and when a batch is sent.
 
-use quorate_machine::{CallId, Input, Machine as _, NodeId, Output};
+use quorate_machine::{CallId, Input, Machine as _, NodeId, NodeSet, Output};
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Outcome, Refusal, Timer};
 
 use crate::prelude::*;
@@ -8,14 +8,12 @@ use crate::prelude::*;
 /// The server is node 0.
 fn node(me: u64) -> Batch {
     Batch {
-        me: NodeId(me),
-        server: NodeId(0),
-        batchers: [NodeId(1), NodeId(2)].into_iter().collect(),
         items_max: 3,
         bytes_max: 10,
         item_bytes_max: 8,
         room: 2,
         linger_ms: 7,
+        ..Batch::new(NodeId(me), NodeSet::first(3))
     }
 }
 

@@ -1,9 +1,11 @@
 //! The model of [`quorate_protocols::clients::batch`].
 
-use quorate_protocols::clients::batch::{Batch, Call, Event, Message};
+use quorate_checker::state::WithoutMessages;
+use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Timer};
 
 mod history;
 mod mutants;
+mod served;
 
 use history::{History, Reached};
 use mutants::Mutant;
@@ -22,13 +24,20 @@ const ITS_OWN: &str = "each item gets its own outcome";
 const BOUNDS: &str = "bounds are kept";
 /// A page is a part of the log, at its index and without gaps.
 const READ: &str = "reads return appended items";
+/// A page has as many items as the log, the call and the limits of a page allow.
+const FULL_PAGES: &str = "pages are full";
+/// A call is refused if one of the documented reasons applies, and with that reason.
+const REFUSALS: &str = "refusals have their reason";
+/// A batcher with a full batch has one in flight. Asked only where the server has capacity for all
+/// items.
+const PROMPT: &str = "full batches do not linger";
+/// A node has exactly the timers that its work needs, each with a delay that can be drawn. The
+/// server keeps the outcomes of one batch for each batcher.
+const TIDY: &str = "nothing is left over";
 /// In a recovery every call at a live batcher returns.
 const CALLS_RETURN: &str = "calls return";
 
 const SERVER: NodeId = NodeId(0);
-const ITEM_BYTES_MAX: u32 = 1;
-const ITEMS_MAX: u32 = 2;
-const BYTES_MAX: u32 = 3;
 
 /// The most timers of a recovery: for each item one that sends it, and one that restores the capacity.
 const ROUNDS: u32 = 12;
@@ -45,22 +54,34 @@ const ONE_TOO_LONG: Scripts = &[&["a"], &["bb"], &["c"]];
 const TWO: Scripts = &[&["a"], &["b"]];
 const ONE: Scripts = &[&["a", "b"]];
 
+/// A node with batches of two items or three bytes, whose server appends items of one byte.
+fn small(me: NodeId, members: NodeSet, room: u32) -> Batch {
+    Batch {
+        items_max: 2,
+        bytes_max: 3,
+        item_bytes_max: 1,
+        room,
+        linger_ms: 5,
+        ..Batch::new(me, members)
+    }
+}
+
 fn world(name: &str, batchers: usize, room: u32, scripts: Scripts, make: Make<'_, Batch>) -> Model {
-    let nodes = NodeSet::first(1 + batchers);
-    let batchers: NodeSet = nodes.iter().filter(|node| *node != SERVER).collect();
-    let machines = nodes.iter().map(|me| {
-        make(Batch {
-            me,
-            server: SERVER,
-            batchers,
-            items_max: ITEMS_MAX,
-            bytes_max: BYTES_MAX,
-            item_bytes_max: ITEM_BYTES_MAX,
-            room,
-            linger_ms: 5,
-        })
-    });
-    let mut world = World::new(name, machines.collect(), History::default()).contacts(batchers);
+    let members = NodeSet::first(1 + batchers);
+    let machines = members.iter().map(|me| make(small(me, members, room)));
+    world_of(name, machines.collect(), batchers, scripts)
+}
+
+/// A world of these machines, with all properties. Clients call the first so many batchers.
+fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts: Scripts) -> Model {
+    let settings = machines[0].machine().clone();
+    let batchers: NodeSet = settings.batchers.iter().take(batchers).collect();
+    let items = scripts.iter().copied().flatten();
+    let fitting = items
+        .filter(|item| item.len() <= settings.bytes_max as usize)
+        .count();
+    let has_capacity = fitting <= settings.room as usize;
+    let mut world = World::new(name, machines, History::new(settings)).contacts(batchers);
     let mut call_ids = 0..;
     for values in scripts {
         let calls = values.iter().zip(&mut call_ids);
@@ -69,10 +90,23 @@ fn world(name: &str, batchers: usize, room: u32, scripts: Scripts, make: Make<'_
             value: (*value).to_owned(),
         }));
     }
-    for property in [DONE_ONCE, ORDER, ANSWERED_ONCE, ITS_OWN, BOUNDS, READ] {
+    for property in [
+        DONE_ONCE,
+        ORDER,
+        ANSWERED_ONCE,
+        ITS_OWN,
+        BOUNDS,
+        READ,
+        FULL_PAGES,
+        REFUSALS,
+    ] {
         world = world.always_observed(property, move |seen| !seen.ghost.violated.of(property));
     }
+    if has_capacity {
+        world = world.always_without_messages(PROMPT, no_full_batch_lingers);
+    }
     world
+        .always_without_messages(TIDY, nothing_is_left_over)
         .recovers_with(
             CALLS_RETURN,
             ROUNDS,
@@ -87,10 +121,42 @@ fn world(name: &str, batchers: usize, room: u32, scripts: Scripts, make: Make<'_
                     })
             },
         )
-        .sometimes_observed("all calls return", |seen| {
-            let calls: usize = scripts.iter().map(|script| script.len()).sum();
-            seen.ghost.returned.len() == calls
+        .sometimes_observed("all calls return", move |seen| {
+            seen.ghost.returned.len() == fitting
         })
+}
+
+fn no_full_batch_lingers(world: &WithoutMessages<'_, Variant<Batch>, History>) -> bool {
+    let settings = &world.ghost.settings;
+    world.running().all(|(_, state)| {
+        let queue = &state.volatile.queue;
+        let bytes: usize = queue.iter().map(|(_, item)| item.len()).sum();
+        state.volatile.in_flight > 0
+            || queue.len() < settings.items_max as usize && bytes < settings.bytes_max as usize
+    })
+}
+
+fn nothing_is_left_over(world: &WithoutMessages<'_, Variant<Batch>, History>) -> bool {
+    let settings = &world.ghost.settings;
+    let items_max = settings.items_max as usize;
+    world.nodes().all(|node| {
+        let Some(State { durable, volatile }) = node.up() else {
+            return true;
+        };
+        let needed: &[Timer] = if volatile.taken > 0 {
+            &[Timer::Drain]
+        } else if volatile.in_flight > 0 {
+            &[Timer::Retry]
+        } else if volatile.queue.is_empty() {
+            &[]
+        } else {
+            &[Timer::Linger]
+        };
+        let mut records = durable.batchers.values();
+        node.timers() == needed
+            && needed.iter().all(|timer| !settings.delay(timer).is_empty())
+            && records.all(|record| record.outcomes.len() <= items_max)
+    })
 }
 
 /// Adds a client that reads at the server, from each of these places on.
@@ -142,8 +208,11 @@ pub fn protocol() -> Protocol {
     Protocol {
         name: "batch",
         summary: "batching: each item is appended once, in order, and answered once",
-        worlds: worlds(),
-        mutants: [mutants(), weakened()].into_iter().flatten().collect(),
+        worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
+        mutants: [mutants(), served::mutants(), weakened()]
+            .into_iter()
+            .flatten()
+            .collect(),
         obligations: vec![
             Obligation::obsolete("obsolete partial batches", || correct("", 1, 1, TWO)),
             Obligation::obsolete("obsolete with a crash", || {

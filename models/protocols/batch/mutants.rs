@@ -8,7 +8,7 @@
 use quorate_checker::mutant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::clients::batch::{
-    Batch, Batcher, Durable, Event, Message, Outcome, Timer, Volatile,
+    Batch, Batcher, Call, Durable, Event, Message, Outcome, Refusal, Timer, Volatile,
 };
 
 /// A seeded bug.
@@ -40,6 +40,14 @@ pub(super) enum Mutant {
     NeverLingers,
     /// A batcher does not send a lost batch again.
     NoRetry,
+    /// The server returns at most one item for each read.
+    ShortPages,
+    /// A batcher refuses items while a batch is in flight.
+    RefusesWhileInFlight,
+    /// A batcher lets a full batch linger as any other.
+    FullBatchLingers,
+    /// A batcher keeps its retry timer after the answer.
+    RetryNeverCancelled,
 }
 
 impl Mutation<Batch> for Mutant {
@@ -64,6 +72,20 @@ impl Mutation<Batch> for Mutant {
         input: Input<Batch>,
         out: &mut Outbox<Batch>,
     ) -> Option<Input<Batch>> {
+        if let Input::Call(Call::Append { call_id, value }) = &input {
+            let call_id = *call_id;
+            let volatile = &mut state.volatile;
+            if *self == Self::RefusesWhileInFlight && volatile.in_flight > 0 {
+                let refusal = Refusal::Full;
+                out.emit(Event::Refused { call_id, refusal });
+                return None;
+            }
+            if *self == Self::FullBatchLingers && !volatile.queue.is_empty() {
+                volatile.queue.push((call_id, value.clone()));
+                out.emit(Event::Queued { call_id });
+                return None;
+            }
+        }
         let Input::Message { from, mut message } = input else {
             return Some(input);
         };
@@ -95,6 +117,16 @@ impl Mutation<Batch> for Mutant {
                 outputs.retain(|output| *output != Output::SetTimer(Timer::Linger));
             }
             Self::NoRetry => outputs.retain(|output| *output != Output::SetTimer(Timer::Retry)),
+            Self::RetryNeverCancelled => {
+                outputs.retain(|output| *output != Output::CancelTimer(Timer::Retry));
+            }
+            Self::ShortPages => {
+                for output in &mut outputs {
+                    if let Output::Event(Event::Read { values, .. }) = output {
+                        values.truncate(1);
+                    }
+                }
+            }
             Self::NewestFirst
                 if any(|output| matches!(output, Output::Event(Event::Queued { .. }))) =>
             {

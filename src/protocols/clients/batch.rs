@@ -20,12 +20,19 @@
 //!   call's own item, and only an item that is too long is refused as such. *bounds are kept*: no batch
 //!   exceeds its limits of items and bytes. *reads return appended items*: at its index, without gaps, and
 //!   for ever. *calls return*: once faults end, every call at a live batcher does.
+//!   *pages are full*: a page has as many items as the log, the call and the limits allow.
+//!   *refusals have their reason*: a call is refused exactly as [`Refusal`] says. *full batches do
+//!   not linger* while the server has capacity. *nothing is left over*: a node has only the timers
+//!   that its work needs, and the server keeps the outcomes of one batch for each batcher.
 //! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its incarnation. A
 //!   batcher that crashes forgets its calls, whose outcome is then unknown. An application that repeats such
 //!   a call needs request ids ([`crate::clients::service::Sessions`]).
 //! - **Leaves out.** Several batches in flight, for which the server has to refuse those out of order; giving
 //!   up, after which a batcher needs a new incarnation; forgetting batchers that are gone. Compression is a
 //!   matter of the transport.
+//! - **Limits of the check.** The `served-*` worlds have the settings of [`Batch::new`], with
+//!   batches, queues and pages of two or three items of a few bytes. No world has more than five
+//!   items.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -36,12 +43,12 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
 
-/// The most items that wait at a batcher. Further ones are refused and not appended.
-pub const QUEUE_MAX: usize = 4096;
-/// The most items of one page.
-pub const PAGE_MAX: usize = 1000;
-/// The most bytes of one page, unless its first item alone has more.
-pub const PAGE_BYTES_MAX: usize = 32 << 10;
+/// The deployed number of items in a full batch.
+pub const ITEMS_MAX: u32 = 64;
+/// The deployed size of a full batch's items, in bytes: with their lengths they fit a datagram.
+pub const BYTES_MAX: u32 = 960;
+/// The deployed size of the longest item, in bytes.
+pub const ITEM_BYTES_MAX: u32 = 768;
 
 /// One node: the server, or a batcher.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -62,6 +69,12 @@ pub struct Batch {
     pub room: u32,
     /// The time that a batch waits for more items, in milliseconds.
     pub linger_ms: u64,
+    /// The most items that wait at a batcher. Further ones are refused and not appended.
+    pub queue_max: usize,
+    /// The most items of one page.
+    pub page_items_max: usize,
+    /// The most bytes of one page, unless its first item alone has more.
+    pub page_bytes_max: usize,
 }
 
 /// Requests of the local application.
@@ -80,7 +93,7 @@ pub enum Call {
         call_id: CallId,
         /// The index of the first item.
         first: u64,
-        /// The most items to read; no more than [`PAGE_MAX`] are.
+        /// The most items to read; no more than [`Batch::page_items_max`] are.
         count: u32,
     },
 }
@@ -184,7 +197,7 @@ pub enum Event {
 pub enum Refusal {
     /// The item has more bytes than a batch may have.
     TooLong,
-    /// [`QUEUE_MAX`] items wait.
+    /// [`Batch::queue_max`] items wait.
     Full,
     /// This node is the server, which appends for batchers only.
     NoBatcher,
@@ -298,7 +311,7 @@ impl Machine for Batch {
             Some(Refusal::NoBatcher)
         } else if bytes(&value) > u64::from(self.bytes_max) {
             Some(Refusal::TooLong)
-        } else if queue.len() >= QUEUE_MAX {
+        } else if queue.len() >= self.queue_max {
             Some(Refusal::Full)
         } else {
             None
@@ -371,7 +384,7 @@ impl Machine for Batch {
         let batch = queue.iter().take(count(*in_flight));
         let batch_bytes: u64 = batch.map(|(_, value)| bytes(value)).sum();
         count(*in_flight) <= queue.len()
-            && queue.len() <= QUEUE_MAX
+            && queue.len() <= self.queue_max
             && *in_flight <= self.items_max
             && batch_bytes <= u64::from(self.bytes_max)
             && state.volatile.taken <= self.room
@@ -387,6 +400,27 @@ fn count(number: u32) -> usize {
 }
 
 impl Batch {
+    /// A node with the settings of a deployment: the first member is the server, and the others
+    /// batch.
+    pub fn new(me: NodeId, members: NodeSet) -> Self {
+        let server = members.iter().next().unwrap_or(me);
+        let mut batchers = members;
+        batchers.remove(server);
+        Self {
+            me,
+            server,
+            batchers,
+            items_max: ITEMS_MAX,
+            bytes_max: BYTES_MAX,
+            item_bytes_max: ITEM_BYTES_MAX,
+            room: 4096,
+            linger_ms: 1,
+            queue_max: 4096,
+            page_items_max: 1000,
+            page_bytes_max: 32 << 10,
+        }
+    }
+
     /// Replies with a page of the log. The reply leaves only once its items are durable.
     fn read(
         &self,
@@ -403,13 +437,15 @@ impl Batch {
         let log = &state.durable.log;
         let from = usize::try_from(first).unwrap_or(usize::MAX).min(log.len());
         let mut total = 0;
-        let page = log.suffix(from).take(count(wanted).min(PAGE_MAX));
-        let page = page.take_while(|value| {
-            let is_first = total == 0;
+        let page = log
+            .suffix(from)
+            .take(count(wanted).min(self.page_items_max));
+        let page = page.enumerate().take_while(|(place, value)| {
             total += value.len();
-            is_first || total <= PAGE_BYTES_MAX
+            // The first item is returned whatever its size, or no reader would ever get past it.
+            *place == 0 || total <= self.page_bytes_max
         });
-        let values = page.cloned().collect();
+        let values = page.map(|(_, value)| value.clone()).collect();
         out.emit(Event::Read {
             call_id,
             first,

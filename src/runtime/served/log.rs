@@ -7,19 +7,12 @@
 use super::{Answer, Command, Served, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
-use quorate_protocols::clients::batch::{Batch, Call, Event, Outcome, Refusal};
+use quorate_protocols::clients::batch::{
+    BYTES_MAX, Batch, Call, Event, ITEM_BYTES_MAX, ITEMS_MAX, Outcome, Refusal,
+};
 
 /// The only log.
 const LOG: &str = "log";
-/// The maximum number of items in a batch.
-const ITEMS_MAX: u32 = 64;
-/// The maximum size of a batch's items in bytes: with their lengths they fit a datagram.
-const BYTES_MAX: u32 = 960;
-const ITEM_BYTES_MAX: u32 = 768;
-/// The number of items that the log accepts before it must drain.
-const ROOM: u32 = 4096;
-/// The time that a batch waits for more items.
-const LINGER_MS: u64 = 1;
 
 impl Served for Batch {
     const NAME: &'static str = "log";
@@ -34,18 +27,7 @@ impl Served for Batch {
     }
 
     fn machine(cluster: &Cluster, me: NodeId) -> Self {
-        let members = cluster.quorums.members();
-        let server = members.iter().next().unwrap_or(me);
-        Self {
-            me,
-            server,
-            batchers: members.iter().filter(|node| *node != server).collect(),
-            items_max: ITEMS_MAX,
-            bytes_max: BYTES_MAX,
-            item_bytes_max: ITEM_BYTES_MAX,
-            room: ROOM,
-            linger_ms: LINGER_MS,
-        }
+        Self::new(me, cluster.quorums.members())
     }
 
     fn boots<'a>(&self, disk: &'a mut Self::Durable) -> Option<&'a mut u64> {
