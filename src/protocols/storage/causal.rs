@@ -32,11 +32,20 @@
 //!   *monotonic reads*, *monotonic writes* and *writes follow reads*, for a client that carries its token.
 //!   *causal convergence*: the histories of such clients are causally consistent, with one order of
 //!   concurrent puts. *calls return*, once faults have ended.
+//!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
+//!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: those of
+//!   nodes that are no members, those beyond a limit, and stamps that no member can have made.
+//!   *timers match the pending work*. *a healthy cluster needs no timer* to deliver an update
+//!   everywhere.
 //! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not Byzantine;
 //!   clients do not forge tokens. No assumption on the network or on time.
 //! - **Leaves out.** Changing the members: one that never returns keeps every log from shrinking. Keeping
 //!   both of two concurrent versions, as [`Siblings`](crate::values::clock::Siblings) do; deletes, other than
 //!   by an empty value; exactly-once puts under client retries; transactions.
+//! - **Limits of the check.** No world has more than three nodes or three updates, so none resends
+//!   more than [`PUSHED_MAX`]. The worlds `causal/served-*` run [`Causal::new`] with one crash; a
+//!   full hold-back queue is checked with a limit of one. Limits and invalid messages are tried on
+//!   a copy of each state of a node in the served worlds: the run does not continue after them.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -62,6 +71,8 @@ pub use update::{COUNT_MAX, KEY_BYTES_MAX, Update, VALUE_BYTES_MAX, Version};
 pub const WAITING_MAX: usize = 1024;
 /// Limit on the updates resent to one member at a time.
 pub const PUSHED_MAX: usize = 32;
+/// Limit on the updates that wait for their causes, in a deployment.
+pub const HELD_MAX: usize = 1024;
 
 /// One node of the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -290,6 +301,15 @@ impl Machine for Causal {
 }
 
 impl Causal {
+    /// A node with the settings of a deployment.
+    pub fn new(me: NodeId, members: NodeSet) -> Self {
+        Self {
+            me,
+            members,
+            held_max: HELD_MAX,
+        }
+    }
+
     /// Checks the invariant, with `looked_at` for the updates in the log.
     fn is_sound<'a>(
         &self,

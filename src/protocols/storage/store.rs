@@ -39,6 +39,13 @@
 //!   writes are committed*, on any disk. *serves again*: once a majority is up and no message is lost, every
 //!   call at a live member returns and a new write is acknowledged; with three members, after at most seven
 //!   timer firings. At a [`server`], which forwards calls to its leader, *every call returns* once faults end.
+//!   Also of a server: *a member holds exactly its unanswered calls*. *only a write that was sent
+//!   has an unknown outcome*. *a member with expired request ids catches up*. *a leader recovers
+//!   a key before it writes it*.
+//!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
+//!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: those of
+//!   nodes that are no members, those beyond a limit, and replies that nothing waits for.
+//!   *timers match the pending work*. *a healthy cluster needs no timer* to serve a call.
 //! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not Byzantine. No
 //!   assumption on the network or on time: no clock is read, and no lease is held.
 //! - **Leaves out.** Leases, which save a get its round of messages and depend on clocks; writes of
@@ -48,6 +55,12 @@
 //!   missed both phases of a write, which the next write of the key or the next term does. Quorum
 //!   checks: a leader that can send but receives nothing does not step down, so no member serves
 //!   until that fault ends.
+//! - **Limits of the check.** The worlds `store/served-*` run [`server::Server::new`] with all
+//!   properties, on up to three members, in two terms with a fixed order of leaders, and with one
+//!   crash. Free elections, cuts, three terms, two keys, and four or five members are checked for
+//!   a [`Store`] without its server. Request ids expire only with a limit of one client. Limits and
+//!   invalid messages are tried on a copy of each state of a member in the served worlds: the run
+//!   does not continue after them.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -78,6 +91,9 @@ pub const VALUE_BYTES_MAX: usize = 768;
 pub const KEYS_MAX: usize = 256;
 /// Limit on the pending requests per key.
 pub const REQUESTS_MAX: usize = 64;
+/// The number of clients whose request ids a deployment remembers per key. Each takes about 60
+/// bytes of every message that writes the key.
+pub const CLIENTS_MAX: u32 = 16;
 
 /// One member of the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -11,9 +11,6 @@ use quorate_protocols::storage::causal::{
 };
 use quorate_protocols::values::clock::Vector;
 
-/// The maximum number of updates that wait for their causes.
-const HELD_MAX: usize = 1024;
-
 impl Served for Causal {
     const NAME: &'static str = "causal";
     const VERSION: &'static str = "causal/1";
@@ -25,11 +22,7 @@ impl Served for Causal {
     }
 
     fn machine(cluster: &Cluster, node: NodeId) -> Self {
-        Self {
-            me: node,
-            members: cluster.quorums.members(),
-            held_max: HELD_MAX,
-        }
+        Self::new(node, cluster.quorums.members())
     }
 
     fn session(_: u64) -> Vector {

@@ -6,14 +6,8 @@ use super::request_ids::{self, KeyedSession};
 use super::{Answer, Command, Served, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
-use quorate_protocols::storage::store::{
-    Call, Event, Refusal, Role, Status, Store, server::Server,
-};
+use quorate_protocols::storage::store::{Call, Event, Refusal, Role, Status, server::Server};
 use quorate_protocols::values::kv::Operation;
-
-/// The number of clients whose request ids are remembered per key. Each takes about 60 bytes of every message
-/// that writes the key.
-const CLIENTS_MAX: u32 = 16;
 
 /// A client, and the kind of its pending command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,11 +46,7 @@ impl Served for Server {
     }
 
     fn machine(cluster: &Cluster, node: NodeId) -> Self {
-        Self(Store {
-            me: node,
-            members: cluster.quorums.members(),
-            clients_max: CLIENTS_MAX,
-        })
+        Self::new(node, cluster.quorums.members())
     }
 
     fn session(unique: u64) -> Client {

@@ -13,11 +13,13 @@ use core::mem::{replace, take};
 use core::ops::Range;
 use core::time::Duration;
 
-use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, Output, State};
+use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
 use super::record::is_forged;
-use super::{Call, Durable, Event, Message, Record, Refusal, Role, Status, Store, Timer};
+use super::{
+    CLIENTS_MAX, Call, Durable, Event, Message, Record, Refusal, Role, Status, Store, Timer,
+};
 
 /// The number of slots of a member. A call that finds none free is refused.
 pub const SLOTS: u16 = 1024;
@@ -132,6 +134,15 @@ impl Machine for Server {
 }
 
 impl Server {
+    /// A member with the settings of a deployment.
+    pub fn new(me: NodeId, members: NodeSet) -> Self {
+        Self(Store {
+            me,
+            members,
+            clients_max: CLIENTS_MAX,
+        })
+    }
+
     fn leader(&self, state: &State<Self>) -> Option<NodeId> {
         match state.volatile.role {
             Role::Leader(_) => Some(self.0.me),
