@@ -32,6 +32,7 @@ pub mod split_brain;
 pub mod store;
 pub mod swim;
 pub mod sync;
+mod trials;
 pub mod two_phase_commit;
 pub mod vsr;
 

@@ -11,7 +11,9 @@ mod mutants;
 mod obsolete;
 mod properties;
 mod request_ids;
+mod rules;
 mod sequential;
+mod served;
 
 use during_faults::{Required, answers};
 use history::Detail;
@@ -177,8 +179,13 @@ fn ap(nodes: usize, scripts: Scripts, faults: Faults) -> Model {
 
 /// No leader, and each operation needs a majority.
 fn majorities(scripts: Scripts) -> Model {
+    leaderless(Level::Quorum, scripts)
+}
+
+/// No leader; a put needs a majority, and a get at least that.
+fn leaderless(reads: Level, scripts: Scripts) -> Model {
     let setting = Setting::Leaderless {
-        reads: Level::Quorum,
+        reads,
         writes: Level::Quorum,
     };
     recovering(world(3, setting, scripts, Detail::Calls, &Variant::correct))
@@ -261,11 +268,15 @@ fn ap_mutant(mutant: Mutant, scripts: Scripts, faults: Faults) -> Model {
 
 /// The CAP store.
 pub fn protocol() -> Protocol {
-    let worlds = worlds().into_iter().chain(request_ids::worlds());
+    let worlds = worlds()
+        .into_iter()
+        .chain(request_ids::worlds())
+        .chain(served::worlds());
     let mutants = (cp_mutants().into_iter())
         .chain(request_ids::mutants())
         .chain(ap_mutants())
-        .chain(weakened());
+        .chain(weakened())
+        .chain(served::mutants());
     Protocol {
         name: "cap",
         summary: "the CAP store: consistent or available, and never both during a partition",
@@ -319,6 +330,15 @@ fn worlds() -> Vec<Check> {
             majorities(&["A", "??"])
                 .named("majorities")
                 .describe("no leader, quorum reads and writes; one client puts, another gets twice")
+        }),
+        Check::holds(9_361, 34_904, || {
+            leaderless(Level::All, &["AB?"])
+                .contacts(NodeSet::first(2))
+                .named("reads-of-all")
+                .describe(
+                    "no leader, reads of all and quorum writes; a client of n0 and n1 puts twice \
+                     and gets",
+                )
         }),
         Check::holds(1_351, 4_009, || {
             ap(3, &["A", "B"], NONE)

@@ -107,6 +107,8 @@ fn a_majority_has_the_latest(state: &State<'_>) -> bool {
 fn acknowledged_writes_stay(state: &State<'_>) -> bool {
     state.ghost.returned.iter().all(|(node, tag)| {
         let disk = state.node(*node).and_then(|node| node.durable());
-        disk.is_some_and(|disk| *tag <= disk.version(KEY).tag)
+        // The ghost keeps one tag for each node, whatever the key.
+        let mut versions = disk.into_iter().flat_map(|disk| disk.versions.values());
+        tag.stamp.is_none() || versions.any(|version| *tag <= version.tag)
     })
 }

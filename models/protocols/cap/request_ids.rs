@@ -15,7 +15,7 @@ use crate::prelude::*;
 
 /// The commands of clients, and their replies.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
-struct History(ClientHistory);
+pub(super) struct History(pub(super) ClientHistory);
 
 impl fmt::Debug for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -114,12 +114,17 @@ fn world(
         claims_max: 1,
         clients_max,
     };
-    let mut world = World::new("", machines(nodes, setting, make), History::default());
+    let mut world = without_clients(machines(nodes, setting, make));
     let mut call_ids = 0;
     for (client, letters) in (0..).zip(scripts) {
         world = world.client(script(client, letters, &mut call_ids));
     }
-    recovering(world)
+    world
+}
+
+/// A world of these nodes with its properties.
+pub(super) fn without_clients(machines: Vec<Variant<Cap>>) -> World<Variant<Cap>, History> {
+    recovering(World::new("", machines, History::default()))
         .always_observed(LINEARIZABLE, |seen| seen.ghost.0.linearizable)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }

@@ -10,8 +10,9 @@ use quorate_protocols::values::clock::Vector;
 use crate::prelude::*;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Member {
-    pub(super) store: Variant<Causal>,
+pub struct Member {
+    /// The node itself.
+    pub store: Variant<Causal>,
     /// False if a node that crashes stops for good, once its disk holds anything.
     pub(super) can_restart: bool,
     /// The calls of each session with a token, in order.
@@ -19,7 +20,7 @@ pub(super) struct Member {
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) enum Message {
+pub enum Message {
     Store(causal::Message),
     /// The token that the answer to this call returned.
     Token(CallId, Vector),
@@ -35,7 +36,7 @@ impl fmt::Debug for Message {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Volatile {
+pub struct Volatile {
     /// Nothing if the node has stopped for good.
     pub(super) store: Option<causal::Volatile>,
     /// Calls whose token has not arrived.
@@ -116,14 +117,24 @@ impl Machine for Member {
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        state.volatile.store.clone().is_none_or(|volatile| {
-            let durable = state.durable.clone();
-            self.store.holds(&State { durable, volatile })
-        })
+        Self::store_state(state).is_none_or(|state| self.store.holds(&state))
+    }
+
+    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
+        let states = Self::store_state(before).zip(Self::store_state(after));
+        states.is_none_or(|(before, after)| self.store.still_holds(&before, &after))
     }
 }
 
 impl Member {
+    /// The state of the store, unless the node has stopped for good.
+    pub(super) fn store_state(state: &State<Self>) -> Option<State<Variant<Causal>>> {
+        Some(State {
+            volatile: state.volatile.store.clone()?,
+            durable: state.durable.clone(),
+        })
+    }
+
     /// The previous call of the session, if it has a token.
     fn call_before(&self, call_id: CallId) -> Option<CallId> {
         let mut sessions = self.sessions.iter().flat_map(|calls| calls.windows(2));

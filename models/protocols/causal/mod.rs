@@ -12,9 +12,11 @@ mod member;
 mod mutants;
 mod obsolete;
 mod properties;
+mod rules;
+mod served;
 
 use history::History;
-use member::Member;
+pub use member::Member;
 use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
@@ -172,8 +174,13 @@ fn survivors(name: &str, clients: &[&str], make: Make<'_, Causal>) -> Model {
 
 /// The model, for the registry.
 pub fn protocol() -> Protocol {
-    let worlds = [broadcast_worlds(), session_worlds()];
-    let mutants = [broadcast_mutants(), session_mutants(), weakened()];
+    let worlds = [broadcast_worlds(), session_worlds(), served::worlds()];
+    let mutants = [
+        broadcast_mutants(),
+        session_mutants(),
+        weakened(),
+        served::mutants(),
+    ];
     Protocol {
         name: "causal",
         summary: "the causal store: no effect is seen before its cause, and no node blocks another",

@@ -97,7 +97,11 @@ pub(super) fn with_survivors(world: Model) -> Model {
             let clocks: Vec<&Vector> = survivors.map(|(state, _)| &state.durable.clock).collect();
             clocks.windows(2).all(|pair| pair[0] == pair[1])
         },
-        |recovery| recovery.without_history().despite(all.len() - 2, all),
+        |recovery| {
+            recovery
+                .without_history()
+                .despite(all.len().saturating_sub(2), all)
+        },
     )
 }
 
@@ -181,7 +185,7 @@ fn equal_clocks_have_equal_stores(nodes: &[&Node<Member>]) -> bool {
 }
 
 /// True if all nodes have all updates, hold none back, and have none left to send.
-fn everything_is_everywhere(snapshot: &Snapshot<'_, Member, History>) -> bool {
+pub(super) fn everything_is_everywhere(snapshot: &Snapshot<'_, Member, History>) -> bool {
     (0..).map(NodeId).zip(snapshot.nodes()).all(|(id, node)| {
         node.up().and_then(running).is_some_and(|(state, store)| {
             state.durable.log.is_empty()

@@ -7,6 +7,7 @@ use quorate_protocols::storage::register::{Call, Event, Message, Reads, Register
 mod history;
 mod mutants;
 mod obsolete;
+mod served;
 
 pub use history::History;
 use mutants::Mutant;
@@ -186,8 +187,11 @@ pub fn protocol() -> Protocol {
     Protocol {
         name: "register",
         summary: "A quorum register: linearizable reads and writes while a majority is up",
-        worlds: worlds(),
-        mutants: [mutants(), weakened()].into_iter().flatten().collect(),
+        worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
+        mutants: [mutants(), weakened(), served::mutants()]
+            .into_iter()
+            .flatten()
+            .collect(),
         obligations: obligations(),
     }
 }

@@ -3,6 +3,7 @@
 use quorate_protocols::storage::store::{Call, Event, Term};
 use quorate_protocols::values::kv::{Operation, Reply};
 
+use super::Member;
 use super::properties::{FENCED, ONE_LEADER, ONE_VALUE};
 use crate::kv::{ClientHistory, operation_id};
 use crate::prelude::*;
@@ -71,7 +72,7 @@ fn place(node: NodeId) -> usize {
     usize::try_from(node.0).expect("a member of this world")
 }
 
-impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
+impl<M: Member> Ghost<M> for History {
     fn call_id(call: &Call) -> Option<CallId> {
         Some(call.id())
     }
@@ -107,6 +108,11 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     fn on_event(&mut self, node: NodeId, event: &Event) {
         match event {
             Event::Promised { term } => {
+                if M::FORWARDS && self.is_fenced(node) {
+                    // The member may now hand its calls to a later leader. Of three members only
+                    // one is fenced at a time, so these calls are its own.
+                    self.fenced.clear();
+                }
                 let promised = &mut self.promised[place(node)];
                 *promised = (*promised).max(*term);
             }

@@ -6,7 +6,10 @@
 
 use std::ops::RangeFrom;
 
-use quorate_protocols::storage::store::{Call, Event, Operation, RequestId, Store, Term};
+use quorate_protocols::storage::store::server::Server;
+use quorate_protocols::storage::store::{
+    Call, Durable, Event, Operation, RequestId, Role, Store, Term,
+};
 
 mod bounds;
 mod forwarding;
@@ -15,6 +18,8 @@ mod mutants;
 mod obsolete;
 mod properties;
 mod request_ids;
+mod rules;
+mod served;
 
 use crate::kv::RETRY;
 use crate::prelude::*;
@@ -85,7 +90,30 @@ impl Cluster {
 }
 
 type Model = World<Variant<Store>, History>;
-type State<'a> = Snapshot<'a, Variant<Store>, History>;
+
+/// A member of the store, as the properties see it: a [`Store`] by itself, or in a [`Server`].
+trait Member: Machine<Call = Call, Event = Event, Durable = Durable> {
+    /// True if a member that does not lead keeps a call for the leader, instead of refusing it.
+    const FORWARDS: bool;
+
+    fn role(volatile: &Self::Volatile) -> &Role;
+}
+
+impl Member for Variant<Store> {
+    const FORWARDS: bool = false;
+
+    fn role(volatile: &Self::Volatile) -> &Role {
+        &volatile.role
+    }
+}
+
+impl Member for Variant<Server> {
+    const FORWARDS: bool = true;
+
+    fn role(volatile: &Self::Volatile) -> &Role {
+        &volatile.role
+    }
+}
 
 /// The calls of one client. `r` gets; a capital letter puts itself; a small one swaps its predecessor for
 /// itself, as capitals, and `a` an absent value. `+` increments under a new request id, `*` retries that, `-`
@@ -213,11 +241,13 @@ pub fn protocol() -> Protocol {
         .chain(safe_worlds())
         .chain(request_ids::worlds())
         .chain(forwarding::worlds())
+        .chain(served::worlds())
         .chain(large_worlds());
     let mutants = (mutants_of_leaders().into_iter())
         .chain(mutants_of_members())
         .chain(request_ids::mutants())
-        .chain(forwarding::mutants());
+        .chain(forwarding::mutants())
+        .chain(served::mutants());
     Protocol {
         name: "store",
         summary: "the strong store: two phases, a majority, and terms that fence off old leaders",

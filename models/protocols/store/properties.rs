@@ -1,9 +1,9 @@
 //! Properties of the strong store.
 
-use quorate_protocols::storage::store::{Durable, Phase, Purpose, Role, Status, Store, Term};
+use quorate_protocols::storage::store::{Durable, Phase, Purpose, Role, Status, Term};
 
 use super::bounds::CrashStop;
-use super::{Model, State};
+use super::{History, Member, Model};
 use crate::prelude::*;
 
 /// Each operation takes effect at one moment between call and return; a refused one never does.
@@ -27,12 +27,15 @@ pub(super) const FINISHED: &str = "a leader finishes what another prepared";
 pub(super) const ABORTED: &str = "what one leader prepared gives way to what another decided";
 pub(super) const SEEN: &str = "a get sees a write";
 pub(super) const MISMATCHED: &str = "a swap finds what it did not expect";
-const DECIDED: &str = "a write is decided";
+pub(super) const DECIDED: &str = "a write is decided";
 
-type NodeState = quorate_machine::State<Variant<Store>>;
+type Seen<'a, M> = Snapshot<'a, M, History>;
 
 /// Adds the safety properties.
-pub(super) fn safety(world: Model, members: NodeSet) -> Model {
+pub(super) fn invariants<M: Member>(
+    world: World<M, History>,
+    members: NodeSet,
+) -> World<M, History> {
     let majority = members.majority();
     world
         .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable())
@@ -41,6 +44,11 @@ pub(super) fn safety(world: Model, members: NodeSet) -> Model {
         .always(ONE_LEADER, has_one_leader_per_term)
         .always(SURVIVES, move |state| decisions_survive(state, majority))
         .always(ONLY_DECIDED, only_decisions_are_committed)
+}
+
+/// Adds the safety properties, and the situations that they are about.
+pub(super) fn safety(world: Model, members: NodeSet) -> Model {
+    invariants(world, members)
         .sometimes(TWO_LEADERS, |state| leaders(state).count() > 1)
         .sometimes(FINISHED, finishes)
         .sometimes(ABORTED, has_aborted)
@@ -51,12 +59,12 @@ pub(super) fn safety(world: Model, members: NodeSet) -> Model {
         .sometimes_observed(SEEN, |seen| seen.ghost.has_read_a_value)
 }
 
-fn leaders<'a>(state: &State<'a>) -> impl Iterator<Item = (NodeId, &'a NodeState)> {
-    let leads = |state: &NodeState| matches!(state.volatile.role, Role::Leader(_));
+fn leaders<'a, M: Member>(state: &Seen<'a, M>) -> impl Iterator<Item = (NodeId, &'a State<M>)> {
+    let leads = |state: &State<M>| matches!(M::role(&state.volatile), Role::Leader(_));
     state.running().filter(move |(_, state)| leads(state))
 }
 
-fn has_one_leader_per_term(state: &State<'_>) -> bool {
+fn has_one_leader_per_term<M: Member>(state: &Seen<'_, M>) -> bool {
     let terms = leaders(state).map(|(_, leader)| leader.durable.term);
     let mut terms: Vec<Term> = terms.collect();
     let count = terms.len();
@@ -65,7 +73,7 @@ fn has_one_leader_per_term(state: &State<'_>) -> bool {
     !state.ghost.violates(ONE_LEADER) && terms.len() == count
 }
 
-fn decisions_survive(state: &State<'_>, majority: usize) -> bool {
+fn decisions_survive<M: Member>(state: &Seen<'_, M>, majority: usize) -> bool {
     let mut decided = state.ghost.decided.iter();
     decided.all(|((key, version), (term, value))| {
         let has = |disk: &Durable| {
@@ -79,7 +87,7 @@ fn decisions_survive(state: &State<'_>, majority: usize) -> bool {
     })
 }
 
-fn only_decisions_are_committed(state: &State<'_>) -> bool {
+fn only_decisions_are_committed<M: Member>(state: &Seen<'_, M>) -> bool {
     state.disks().all(|(_, disk)| {
         disk.records.iter().all(|(key, record)| {
             let decided = state.ghost.decided.get(&(key.clone(), record.version));
@@ -90,21 +98,21 @@ fn only_decisions_are_committed(state: &State<'_>) -> bool {
 }
 
 /// True if a leader prepares again what another one left prepared.
-fn finishes(state: &State<'_>) -> bool {
+pub(super) fn finishes<M: Member>(state: &Seen<'_, M>) -> bool {
     let finishes = |phase: &Phase| match phase {
         Phase::Preparing { purpose, .. } => *purpose == Purpose::Finish,
         Phase::Inquiring { .. } => false,
     };
     state
         .running()
-        .any(|(_, state)| match &state.volatile.role {
+        .any(|(_, state)| match M::role(&state.volatile) {
             Role::Leader(leader) => leader.work.values().any(|work| finishes(&work.phase)),
             Role::Follower { .. } | Role::Candidate { .. } => false,
         })
 }
 
 /// True if a disk has a record of a version that was decided with another value.
-fn has_aborted(state: &State<'_>) -> bool {
+fn has_aborted<M: Member>(state: &Seen<'_, M>) -> bool {
     state.disks().any(|(_, disk)| {
         disk.records.iter().any(|(key, record)| {
             let decided = state.ghost.decided.get(&(key.clone(), record.version));
@@ -114,12 +122,12 @@ fn has_aborted(state: &State<'_>) -> bool {
 }
 
 /// The goal of [`SERVES`], before its new write: no call waits, and a majority would follow some leader.
-pub(super) fn has_leader(state: &State<'_>) -> bool {
+pub(super) fn has_leader<M: Member>(state: &Seen<'_, M>) -> bool {
     let followed = |term| {
         state
             .running()
             .filter(|(id, node)| {
-                node.durable.term <= term && node.volatile.role != CrashStop(*id).role()
+                node.durable.term <= term && *M::role(&node.volatile) != CrashStop(*id).role()
             })
             .count()
     };

@@ -40,6 +40,11 @@
 //!   before. *effects are later*: a write has a later tag than everything its node had answered.
 //!   *convergence*: once all nodes are up and faults have ended, all copies become equal. Of both: *a tag
 //!   names one value*; *calls return at most once*.
+//!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
+//!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: those of
+//!   nodes that are no members, those beyond a limit, and replies that nothing waits for.
+//!   *timers match the pending work*. *a healthy cluster needs no timer* to serve a get in CP.
+//!   In AP, *anti-entropy sends everything in bounded batches*.
 //! - **Assumes.** Fixed members, and every node is one. Disks keep what they acknowledged. Members crash and
 //!   restart, and are not Byzantine. No assumption on the network or on time.
 //! - **Leaves out.** CP is not *available*: a node in a minority does not answer (`cap/cp-in-a-minority`). AP
@@ -48,6 +53,12 @@
 //!   (`cap/ap-moving-reader`). Neither is *linearizable and available* during a cut. Also left out: a stable
 //!   leader, so clients should use one node; leases; removing tombstones, and digests instead of whole
 //!   versions, for which see [`crate::storage::gossip`].
+//! - **Limits of the check.** The worlds `cap/served-*` have [`Setting::CP`] and [`Setting::AP`] as
+//!   they are, with up to three nodes and one crash. Two nodes compete for all eight claims only in
+//!   a cluster of two. Cuts in CP, and the expiry of request ids, are checked with smaller limits.
+//!   Worlds with commands judge the replies, and not the tags. Limits and invalid messages are
+//!   tried on a copy of each state of a node in the served worlds: the run does not continue after
+//!   them.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -13,10 +13,19 @@
 //!   finished before it began, or one that overlaps it. *a tag names one value*. *calls return at most once*.
 //!   *calls return*: once a quorum is up and faults have ended, every call at a live node returns.
 //!   *calls return on every fair run*, whatever the timing.
+//!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
+//!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: stores
+//!   beyond a limit, and replies that nothing waits for or that come from no member.
+//!   *timers match the pending work*. *a healthy cluster needs no timer* to serve a call.
 //! - **Assumes.** Read and write quorums intersect. Disks keep what they acknowledged. Members crash and
 //!   restart, and are not Byzantine. No assumption on the network or on time.
 //! - **Leaves out.** Changing the members; compare-and-swap, which a read-write register cannot provide to
 //!   two processes that may crash (Herlihy, *Wait-Free Synchronization*, TOPLAS 13(1), 1991).
+//! - **Limits of the check.** Every world has one key and at most five calls. The worlds
+//!   `register/served-*` have the default settings of `quorate serve`, with one replica or three.
+//!   Other quorums and regular reads are checked without crashes. Limits and invalid messages are
+//!   tried on a copy of each state of a node in the served worlds: the run does not continue after
+//!   them.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,0 +1,95 @@
+//! The causal store as `quorate serve` runs it: [`Causal::new`]. The clients carry their tokens,
+//! and the properties of the broadcast and those of sessions are asked together.
+
+use quorate_protocols::storage::causal::{Causal, HELD_MAX};
+
+use super::member::Member;
+use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use super::properties::{
+    everything_is_everywhere, with_broadcast_properties, with_conflicts, with_premise,
+    with_session_properties,
+};
+use super::rules::{has_its_timers, ignores_invalid_messages, is_busy_when_full, refuses_exactly};
+use super::{
+    CONVERGENCE, Cluster, MONOTONIC_WRITES, Model, READ_YOUR_WRITES, RESENT, TWO_TOKENS, world,
+};
+use crate::prelude::*;
+use crate::trials::{self, BUSY, Bug, INVALID, PROMPT, REFUSALS, TIMERS, Trial};
+
+/// Adds the property that the store of every running member passes a trial.
+fn always(world: Model, name: &'static str, passes: fn(&Trial<Causal>) -> bool) -> Model {
+    let stores: Vec<Variant<Causal>> = world.machines().map(|it| it.store.clone()).collect();
+    let condition = trials::of_each_node(world.len(), move |index, state, timers| {
+        Member::store_state(state)
+            .is_none_or(|state| passes(&Trial::new(&stores[index], state, timers)))
+    });
+    world.always_of_nodes(name, condition)
+}
+
+/// A world with all properties but [`BUSY`].
+fn served(nodes: usize, clients: &[&str], make: Make<'_, Causal>) -> Model {
+    let cluster = Cluster {
+        nodes,
+        ..TWO_TOKENS
+    };
+    let as_served = |it: Causal| make(Causal::new(it.me, it.members));
+    let world = with_broadcast_properties(world("", cluster, clients, &as_served), HELD_MAX);
+    // Both sets of properties have this one.
+    let world = with_session_properties(world.except(CONVERGENCE));
+    let world = always(world, REFUSALS, refuses_exactly);
+    let world = always(world, INVALID, ignores_invalid_messages);
+    always(world, TIMERS, has_its_timers).recovers_with(
+        PROMPT,
+        0,
+        everything_is_everywhere,
+        |recovery| recovery.when(everything_is_everywhere).without_messages(),
+    )
+}
+
+/// A world of the correct machine, in which any node may crash once.
+fn correct(nodes: usize, clients: &[&str]) -> Model {
+    served(nodes, clients, &Variant::correct)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        .crashes(NodeSet::first(nodes), 1)
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(9_166, 52_245, || {
+            with_premise(correct(3, &["xA yB"]), MONOTONIC_WRITES)
+                .named("served-crash")
+                .describe("as served: three nodes, one crash; a client puts twice")
+                .symmetric(NodeSet::first(3))
+        }),
+        Check::holds(1_506, 4_067, || {
+            let world = always(correct(2, &["xA x?", "xB"]), BUSY, is_busy_when_full);
+            with_conflicts(with_premise(world, READ_YOUR_WRITES))
+                .named("served-conflicts")
+                .describe(
+                    "as served: two nodes, one crash; a client puts and gets, another puts to the \
+                     same key",
+                )
+                .never(RESENT)
+        }),
+        Check::holds(73, 93, || {
+            with_premise(correct(1, &["x? xA x?", "xB"]), READ_YOUR_WRITES)
+                .named("served-alone")
+                .describe("as served: one node, one crash; two clients put, one of them gets")
+                .except("an update is held back")
+                .except("a call waits for what its session has seen")
+        }),
+    ]
+}
+
+pub(super) fn mutants() -> Vec<Check> {
+    let seeded = |bug: Bug| bug.label(served(2, &["xA"], &with(bug)));
+    vec![
+        Check::violates(REFUSALS, 0, move || seeded(Bug::SilentRefusals)),
+        Check::violates(BUSY, 0, move || {
+            always(seeded(Bug::SilentlyBusy), BUSY, is_busy_when_full)
+        }),
+        Check::violates(INVALID, 0, move || seeded(Bug::OutsiderAdmitted)),
+        Check::violates(TIMERS, 3, move || seeded(Bug::TimersNotCancelled)),
+        Check::violates(PROMPT, 0, move || seeded(Bug::SentOnlyByTimers)),
+    ]
+}

@@ -1,0 +1,210 @@
+//! The register as `quorate serve` runs it by default: majorities, and atomic reads.
+
+use quorate_protocols::storage::register::{
+    Call, Event, KEY_BYTES_MAX, Message, Operation, PENDING_MAX, Phase, Reads, Refusal, Register,
+    Tag, Timer, VALUE_BYTES_MAX, Version,
+};
+
+use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use super::{Cluster, FAIR_RUNS, Model, world};
+use crate::prelude::*;
+use crate::trials::{
+    self, BUSY, Bug, CALL_ID, Entry, INVALID, OUTSIDER, PROMPT, REFUSALS, TIMERS, Trial,
+};
+
+/// A world with all properties but [`BUSY`] and [`FAIR_RUNS`].
+fn served(replicas: usize, clients: &[&str], make: Make<'_, Register>) -> Model {
+    let all = NodeSet::first(replicas);
+    let cluster = Cluster {
+        replicas,
+        coordinators: 0,
+        read: all.majority(),
+        write: all.majority(),
+        reads: Reads::Atomic,
+    };
+    let world = world("", cluster, clients, make);
+    let world = trials::always(world, REFUSALS, refuses_exactly);
+    let world = trials::always(world, INVALID, ignores_invalid_messages);
+    trials::always(world, TIMERS, has_its_timers).recovers_with(
+        PROMPT,
+        0,
+        |state| nobody_waits(state.clients),
+        |recovery| {
+            recovery
+                .when(|state| nobody_waits(state.clients))
+                .without_history()
+                .without_messages()
+        },
+    )
+}
+
+fn correct(replicas: usize, clients: &[&str]) -> Model {
+    served(replicas, clients, &Variant::correct)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(6_899, 25_535, || {
+            trials::always(correct(3, &["A", "r"]), BUSY, is_busy_when_full)
+                .eventually_for_clients(FAIR_RUNS, nobody_waits)
+                .named("served-crash")
+                .describe("as served: 3 replicas, n0 may crash; one client puts, another gets")
+                .crashes(0..1, 1)
+                .never("fire Retry")
+        }),
+        Check::holds(3_697, 11_749, || {
+            correct(3, &["ABr"])
+                .named("served-in-a-row")
+                .describe(
+                    "as served: 3 replicas, n0 may crash; a client of n0 and n1 puts twice and \
+                     gets",
+                )
+                .contacts(NodeSet::first(2))
+                .crashes(0..1, 1)
+                .except("operations overlap")
+                .never("fire Retry")
+        }),
+        Check::holds(223, 223, || {
+            correct(1, &["rAr", "Br"])
+                .named("served-alone")
+                .describe("as served: 1 replica, 1 crash; two clients put and get")
+                .crashes(0..1, 1)
+                // Every call returns in the step that receives it.
+                .except("operations overlap")
+                .except("a get sees a put that has not returned")
+        }),
+    ]
+}
+
+pub(super) fn mutants() -> Vec<Check> {
+    let seeded = |bug: Bug| bug.label(served(2, &["A"], &with(bug)));
+    vec![
+        Check::violates(REFUSALS, 0, move || seeded(Bug::SilentRefusals)),
+        Check::violates(BUSY, 0, move || {
+            trials::always(seeded(Bug::SilentlyBusy), BUSY, is_busy_when_full)
+        }),
+        Check::violates(INVALID, 1, move || seeded(Bug::OutsiderAdmitted)),
+        Check::violates(TIMERS, 5, move || seeded(Bug::TimersNotCancelled)),
+        Check::violates(PROMPT, 0, move || seeded(Bug::SentOnlyByTimers)),
+    ]
+}
+
+fn refuses_exactly(node: &Trial<Register>) -> bool {
+    let call_id = CALL_ID;
+    let too_long = || Event::Refused {
+        call_id,
+        refusal: Refusal::TooLong,
+    };
+    let entries = Entry::around(KEY_BYTES_MAX, VALUE_BYTES_MAX);
+    entries.into_iter().all(|entry| {
+        let get = Call::Get {
+            call_id,
+            key: entry.key.clone(),
+        };
+        let put = Call::Put {
+            call_id,
+            key: entry.key,
+            value: entry.value,
+        };
+        node.refuses_iff(entry.is_key_too_long, get, too_long())
+            && node.refuses_iff(entry.is_too_long, put, too_long())
+    })
+}
+
+/// Takes a thousand steps, so only nodes that have done nothing yet are tried.
+fn is_busy_when_full(node: &Trial<Register>) -> bool {
+    if node.state.volatile.next > 0 || !node.state.durable.versions.is_empty() {
+        return true;
+    }
+    let get = |call_id| Call::Get {
+        call_id,
+        key: "x".into(),
+    };
+    let refusal = Refusal::Busy;
+    node.is_full_after(PENDING_MAX, get, |call_id| Event::Refused {
+        call_id,
+        refusal,
+    })
+}
+
+/// A version that is newer than those of the scripts.
+fn newest(value: String) -> Version {
+    Version {
+        tag: Tag {
+            number: 100,
+            writer: Some(OUTSIDER),
+        },
+        value: Some(value),
+    }
+}
+
+fn ignores_invalid_messages(node: &Trial<Register>) -> bool {
+    let operation = Operation::default();
+    let no_replica = node.with_machine(Register {
+        me: OUTSIDER,
+        ..*node.machine()
+    });
+    let entries = Entry::around(KEY_BYTES_MAX, VALUE_BYTES_MAX);
+    let checks_requests = entries.into_iter().all(|entry| {
+        let query = Message::Query {
+            operation,
+            key: entry.key.clone(),
+        };
+        let store = Message::Store {
+            operation,
+            key: entry.key,
+            version: newest(entry.value),
+        };
+        // Any node may coordinate, but only replicas answer.
+        node.ignores(OUTSIDER, store.clone()) == entry.is_too_long
+            && no_replica.ignores(NodeId(0), query)
+            && no_replica.ignores(NodeId(0), store)
+    });
+    let mut pending = node.state.volatile.pending.iter();
+    checks_requests && pending.all(|(number, it)| counts_only_awaited(node, *number, it.phase))
+}
+
+/// True if an operation takes the replies of members that it waits for, and no others.
+fn counts_only_awaited(node: &Trial<Register>, number: u64, phase: Phase) -> bool {
+    let members = node.machine().quorums.members();
+    let this_boot = node.state.durable.incarnation;
+    members.iter().chain([OUTSIDER]).all(|from| {
+        [this_boot, this_boot.wrapping_sub(1)]
+            .into_iter()
+            .all(|incarnation| {
+                let operation = Operation {
+                    incarnation,
+                    number,
+                };
+                let answer = Message::Answer {
+                    operation,
+                    version: newest("new".into()),
+                };
+                let stored = Message::Stored { operation };
+                let (reply, of_other_phase) = match phase {
+                    Phase::Query { .. } => (answer, stored),
+                    Phase::Store { .. } => (stored, answer),
+                };
+                let is_awaited = incarnation == this_boot && awaited(members, phase).contains(from);
+                node.ignores(from, reply) != is_awaited && node.ignores(from, of_other_phase)
+            })
+    })
+}
+
+/// The members that have not replied in this phase.
+fn awaited(members: NodeSet, phase: Phase) -> NodeSet {
+    let (Phase::Query { answered, .. } | Phase::Store { stored: answered }) = phase;
+    members.difference(answered)
+}
+
+fn has_its_timers(node: &Trial<Register>) -> bool {
+    let members = node.machine().quorums.members();
+    let volatile = &node.state.volatile;
+    let retries = volatile.pending.keys().copied().map(Timer::Retry);
+    node.timers == retries.collect()
+        && node.ignores_timer(Timer::Retry(volatile.next))
+        && volatile.pending.iter().all(|(number, pending)| {
+            node.clone().fire(Timer::Retry(*number)).receivers() == awaited(members, pending.phase)
+        })
+}

@@ -1,0 +1,387 @@
+//! Trials: properties that give an input to a copy of a node, and judge the reaction.
+//!
+//! Correct members never send an invalid message, and no world can afford a thousand pending calls.
+//! So the code that refuses these would never run. A trial runs it in every state that a node
+//! reaches in a world. The reaction does not become part of the world, which stays as small as it
+//! was. The trace of a violation ends in the state in which the trial fails.
+//!
+//! This module has what the served worlds of `register`, `cap`, `store` and `causal` share.
+
+use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::RwLock;
+
+use quorate_machine::handle;
+use quorate_protocols::values::kv::{Digest, Operation, Record, Records, Reply, RequestId};
+
+use crate::kv::RETRY;
+use crate::prelude::*;
+
+/// A call that breaks a documented limit is refused for that reason and changes nothing. A call
+/// that just keeps the limit is not refused for it.
+pub(crate) const REFUSALS: &str = "refusals are exact";
+/// A node takes as many pending calls as documented, and refuses the next one.
+pub(crate) const BUSY: &str = "only a full node is busy";
+/// A message that no correct member sends, or that answers nothing, has no effect and no answer.
+pub(crate) const INVALID: &str = "invalid messages are ignored";
+/// Exactly the timers of the pending work are set, and a retry asks exactly those who must answer.
+pub(crate) const TIMERS: &str = "timers match the pending work";
+/// In a cluster at rest in which nothing is lost, calls are served before any timer fires.
+pub(crate) const PROMPT: &str = "a healthy cluster needs no timer";
+
+/// A node that is not a member in any world.
+pub(crate) const OUTSIDER: NodeId = NodeId(9);
+/// The id of a call in a trial. No script has this id or a larger one.
+pub(crate) const CALL_ID: CallId = 1000;
+
+/// A copy of a running node, without the bounds of its world.
+#[derive(Clone)]
+pub(crate) struct Trial<M: Machine> {
+    machine: Variant<M>,
+    pub(crate) state: State<Variant<M>>,
+    /// The timers that are set.
+    pub(crate) timers: BTreeSet<M::Timer>,
+}
+
+/// The outputs of one step.
+pub(crate) struct Reaction<M: Machine> {
+    pub(crate) sent: Vec<(NodeId, M::Message)>,
+    pub(crate) events: Vec<M::Event>,
+    /// The timers whose delay has started anew.
+    pub(crate) started: Vec<M::Timer>,
+}
+
+impl<M: Machine> Reaction<M> {
+    /// The nodes that were sent a message.
+    pub(crate) fn receivers(&self) -> NodeSet {
+        self.sent.iter().map(|(to, _)| *to).collect()
+    }
+}
+
+impl<M: Machine> Trial<M> {
+    pub(crate) fn new(machine: &Variant<M>, state: State<Variant<M>>, timers: &[M::Timer]) -> Self {
+        Self {
+            machine: machine.seeded_in(machine.machine().clone()),
+            state,
+            timers: timers.iter().cloned().collect(),
+        }
+    }
+
+    /// The settings of the node.
+    pub(crate) fn machine(&self) -> &M {
+        self.machine.machine()
+    }
+
+    /// The same state under other settings.
+    pub(crate) fn with_machine(&self, machine: M) -> Self {
+        Self {
+            machine: self.machine.seeded_in(machine),
+            ..self.clone()
+        }
+    }
+
+    /// The node after a crash and a restart.
+    pub(crate) fn restarted(&self) -> Self {
+        let mut durable = self.state.durable.clone();
+        let mut out = Outbox::default();
+        let volatile = self.machine.boot(&mut durable, &mut out);
+        let mut restarted = Self::new(&self.machine, State { durable, volatile }, &[]);
+        restarted.react(out);
+        restarted
+    }
+
+    pub(crate) fn call(&mut self, call: M::Call) -> Reaction<M> {
+        self.give(Input::Call(call))
+    }
+
+    pub(crate) fn receive(&mut self, from: NodeId, message: M::Message) -> Reaction<M> {
+        self.give(Input::Message { from, message })
+    }
+
+    pub(crate) fn fire(&mut self, timer: M::Timer) -> Reaction<M> {
+        self.timers.remove(&timer);
+        self.give(Input::Timer(timer))
+    }
+
+    fn give(&mut self, input: Input<Variant<M>>) -> Reaction<M> {
+        let mut out = Outbox::default();
+        handle(&self.machine, &mut self.state, input, &mut out);
+        self.react(out)
+    }
+
+    fn react(&mut self, mut out: Outbox<Variant<M>>) -> Reaction<M> {
+        let mut reaction = Reaction {
+            sent: Vec::new(),
+            events: Vec::new(),
+            started: Vec::new(),
+        };
+        for output in out.drain() {
+            match output {
+                Output::Send { to, message } => reaction.sent.push((to, message)),
+                Output::Event(event) => reaction.events.push(event),
+                Output::SetTimer(timer) => {
+                    self.timers.insert(timer.clone());
+                    reaction.started.push(timer);
+                }
+                Output::CancelTimer(timer) => {
+                    self.timers.remove(&timer);
+                }
+            }
+        }
+        reaction
+    }
+
+    /// True if the local invariant holds.
+    pub(crate) fn is_sound(&self) -> bool {
+        self.machine.holds(&self.state)
+    }
+
+    /// True if the input changes nothing, and has no outputs but these events.
+    fn only_emits(&self, input: Input<Variant<M>>, events: &[M::Event]) -> bool {
+        let mut after = self.clone();
+        let reaction = after.give(input);
+        after.state == self.state
+            && after.timers == self.timers
+            && reaction.sent.is_empty()
+            && reaction.started.is_empty()
+            && reaction.events == events
+    }
+
+    /// True if the message changes nothing and has no outputs.
+    pub(crate) fn ignores(&self, from: NodeId, message: M::Message) -> bool {
+        self.only_emits(Input::Message { from, message }, &[])
+    }
+
+    /// True if the timer changes nothing and has no outputs.
+    pub(crate) fn ignores_timer(&self, timer: M::Timer) -> bool {
+        self.only_emits(Input::Timer(timer), &[])
+    }
+
+    /// True if the call gets this refusal and has no other effect.
+    pub(crate) fn refuses(&self, call: M::Call, refusal: M::Event) -> bool {
+        self.only_emits(Input::Call(call), &[refusal])
+    }
+
+    /// True if the call gets this refusal if it `is_due`, and only then. A call that is taken must
+    /// keep the invariant that the runtime asserts.
+    pub(crate) fn refuses_iff(&self, is_due: bool, call: M::Call, refusal: M::Event) -> bool {
+        if is_due {
+            self.refuses(call, refusal)
+        } else {
+            let mut after = self.clone();
+            !after.call(call).events.contains(&refusal)
+                && self.machine.still_holds(&self.state, &after.state)
+        }
+    }
+
+    /// True if `count` calls all stay pending, and the next one is refused as `busy`. Each call is
+    /// made from its id.
+    pub(crate) fn is_full_after(
+        &self,
+        count: usize,
+        call: impl Fn(CallId) -> M::Call,
+        busy: impl Fn(CallId) -> M::Event,
+    ) -> bool {
+        let mut node = self.clone();
+        let next = CALL_ID + count as u64;
+        (CALL_ID..next).all(|call_id| node.call(call(call_id)).events.is_empty())
+            && node.is_sound()
+            && node.refuses(call(next), busy(next))
+    }
+}
+
+/// The condition that a rule holds for each running node, given its index, state and timers.
+pub(crate) fn of_each_node<M: Machine>(
+    nodes: usize,
+    rule: impl Fn(usize, &State<M>, &[M::Timer]) -> bool + Send + Sync + 'static,
+) -> impl Fn(&[&Node<M>]) -> bool + Send + Sync + 'static {
+    // One state of a node is part of many states of the world, so its verdict is remembered.
+    let verdicts: Vec<RwLock<HashMap<Node<M>, bool>>> =
+        (0..nodes).map(|_| RwLock::default()).collect();
+    move |nodes| {
+        nodes.iter().enumerate().all(|(index, node)| {
+            let Some(state) = node.up() else {
+                return true;
+            };
+            let verdicts = &verdicts[index];
+            let known = verdicts.read().expect("no panic").get(*node).copied();
+            known.unwrap_or_else(|| {
+                // A machine that panics fails its trial.
+                let trial = AssertUnwindSafe(|| rule(index, state, node.timers()));
+                let holds = catch_unwind(trial).unwrap_or(false);
+                let mut verdicts = verdicts.write().expect("no panic");
+                verdicts.insert((*node).clone(), holds);
+                holds
+            })
+        })
+    }
+}
+
+/// Adds the property that every running node passes a trial. Seed any bug before this call.
+pub(crate) fn always<M: Machine, G: Ghost<Variant<M>>>(
+    world: World<Variant<M>, G>,
+    name: &'static str,
+    passes: fn(&Trial<M>) -> bool,
+) -> World<Variant<M>, G> {
+    let machines: Vec<Variant<M>> = world.machines().cloned().collect();
+    let condition = of_each_node(world.len(), move |index, state, timers| {
+        passes(&Trial::new(&machines[index], state.clone(), timers))
+    });
+    world.always_of_nodes(name, condition)
+}
+
+/// A key and a value at the limits of their lengths. No script uses such a key.
+pub(crate) struct Entry {
+    pub(crate) key: String,
+    pub(crate) value: String,
+    pub(crate) is_key_too_long: bool,
+    /// True if the key or the value is too long.
+    pub(crate) is_too_long: bool,
+}
+
+impl Entry {
+    /// The longest entry, and the two that have one byte more.
+    pub(crate) fn around(key_max: usize, value_max: usize) -> [Self; 3] {
+        let entry = |key: usize, value: usize| Self {
+            key: "k".repeat(key),
+            value: "v".repeat(value),
+            is_key_too_long: key_max < key,
+            is_too_long: key_max < key || value_max < value,
+        };
+        [
+            entry(key_max, value_max),
+            entry(key_max + 1, value_max),
+            entry(key_max, value_max + 1),
+        ]
+    }
+
+    /// The writes that contain the key and no value.
+    pub(crate) fn writes_of_key(&self) -> [Operation; 2] {
+        let key = || self.key.clone();
+        [
+            Operation::Delete { key: key() },
+            Operation::Increment { key: key(), by: 1 },
+        ]
+    }
+
+    /// The writes that contain the key and the value, in each place that a value can have.
+    pub(crate) fn writes_of_value(&self) -> [Operation; 3] {
+        let key = || self.key.clone();
+        [
+            Operation::Put {
+                key: key(),
+                value: self.value.clone(),
+            },
+            Operation::CompareAndSwap {
+                key: key(),
+                expected: None,
+                new: self.value.clone(),
+            },
+            Operation::CompareAndSwap {
+                key: key(),
+                expected: Some(self.value.clone()),
+                new: String::new(),
+            },
+        ]
+    }
+}
+
+/// The script of one client: a command of every kind with every outcome, and a retry of the last.
+pub(crate) fn every_command<C>(call: impl Fn(CallId, RequestId, Operation) -> C) -> Vec<C> {
+    let key = || "x".to_owned();
+    let swap = |expected: &str, new: &str| Operation::CompareAndSwap {
+        key: key(),
+        expected: Some(expected.into()),
+        new: new.into(),
+    };
+    let increment = || Operation::Increment { key: key(), by: 2 };
+    let operations = [
+        Operation::Put {
+            key: key(),
+            value: "5".into(),
+        },
+        increment(),
+        swap("7", "A"),
+        swap("7", "B"),
+        increment(),
+        Operation::Get { key: key() },
+        Operation::Delete { key: key() },
+        increment(),
+    ];
+    let retry = (operations.len() as u64 + RETRY, increment());
+    let calls = (1..).zip(operations).chain([retry]);
+    calls
+        .map(|(call_id, operation)| call(call_id, RequestId::new(0, call_id % RETRY), operation))
+        .collect()
+}
+
+/// The completion records of so many clients.
+pub(crate) fn sessions_of(clients: u32) -> Records<u64> {
+    let mut sessions = Records::default();
+    for client in 0..u64::from(clients) {
+        let record = Record {
+            serial: 1,
+            digest: Digest(0),
+            reply: Reply::Done,
+            moment: client + 1,
+        };
+        sessions.insert(client, record);
+    }
+    sessions
+}
+
+/// A bug that can be seeded into any machine, for each property of this module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Bug {
+    SilentRefusals,
+    SilentlyBusy,
+    OutsiderAdmitted,
+    TimersNotCancelled,
+    SentOnlyByTimers,
+}
+
+impl Bug {
+    /// Gives the world of this bug its name and its description.
+    pub(crate) fn label<M: Machine, G: Ghost<M>>(self, world: World<M, G>) -> World<M, G> {
+        world.named(&name_of(self)).describe(match self {
+            Self::SilentRefusals => "a call that is too long gets no answer",
+            Self::SilentlyBusy => "a call at a full node gets no answer",
+            Self::OutsiderAdmitted => "a message of a node that is no member counts as one of n1",
+            Self::TimersNotCancelled => "a timer stays set when its work is done",
+            Self::SentOnlyByTimers => "the messages of a call leave only when a timer resends them",
+        })
+    }
+}
+
+impl<M: Machine> Mutation<M> for Bug {
+    fn mutate_input(
+        &self,
+        correct: &M,
+        state: &mut State<M>,
+        mut input: Input<M>,
+        out: &mut Outbox<M>,
+    ) -> Option<Input<M>> {
+        if let Input::Message { from, .. } = &mut input
+            && *self == Self::OutsiderAdmitted
+            && *from == OUTSIDER
+        {
+            *from = NodeId(1);
+        }
+        let is_call = matches!(input, Input::Call(_));
+        let before = state.clone();
+        let mut inner = Outbox::default();
+        handle(correct, state, input, &mut inner);
+        for output in inner.drain() {
+            let is_dropped = match self {
+                Self::SilentRefusals | Self::SilentlyBusy => is_call && *state == before,
+                Self::OutsiderAdmitted => false,
+                Self::TimersNotCancelled => matches!(output, Output::CancelTimer(_)),
+                Self::SentOnlyByTimers => is_call && matches!(output, Output::Send { .. }),
+            };
+            if !is_dropped {
+                out.push(output);
+            }
+        }
+        None
+    }
+}
