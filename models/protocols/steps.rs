@@ -1,0 +1,291 @@
+//! Properties of single steps: what a node must do if it gets an input in a reachable state.
+//!
+//! Protocols with redundancy hide mistakes from properties of states. If gossip forgets a push,
+//! anti-entropy still delivers the write, only later. A [`Rule`] relates the state before a step,
+//! the input, and the result, so it sees the mistake where it is made.
+//!
+//! A rule is also asked of [extra inputs](Inputs::extra) that no correct node of the world sends,
+//! such as malformed messages. The search does not continue after those, so they add no states.
+//!
+//! The trace of a violated rule ends in the state *before* the wrong step. With `SHOW_STEPS=1` in
+//! the environment, `cargo model check` prints that step, too.
+
+use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex};
+
+use quorate_checker::bounded::Bound;
+use quorate_checker::value::fingerprint;
+use quorate_machine::handle;
+
+use crate::prelude::*;
+
+/// The state of a node, whether its machine is correct or has a seeded bug.
+pub(crate) type NodeState<M> = State<Variant<M>>;
+
+/// One input of one node, and its result.
+pub(crate) struct Step<'a, M: Machine> {
+    /// The machine that takes the step, with its seeded bug if it has one.
+    variant: &'a Variant<M>,
+    /// The settings of the node.
+    pub(crate) machine: &'a M,
+    pub(crate) before: NodeState<M>,
+    pub(crate) input: Input<Variant<M>>,
+    pub(crate) after: NodeState<M>,
+    /// The messages that the step sends, each with its receiver.
+    pub(crate) sent: Vec<(NodeId, M::Message)>,
+    pub(crate) events: Vec<M::Event>,
+    /// The timers that the step sets, for the first time or again.
+    pub(crate) started: Vec<M::Timer>,
+    /// All timers that are set after the step.
+    pub(crate) timers: BTreeSet<M::Timer>,
+}
+
+impl<'a, M: Machine> Step<'a, M> {
+    /// Gives an input to a node in which `timers` are set.
+    pub(crate) fn take(
+        variant: &'a Variant<M>,
+        before: &NodeState<M>,
+        timers: &[M::Timer],
+        input: Input<Variant<M>>,
+    ) -> Self {
+        let mut step = Self {
+            variant,
+            machine: variant.machine(),
+            before: before.clone(),
+            input: input.clone(),
+            after: before.clone(),
+            sent: Vec::new(),
+            events: Vec::new(),
+            started: Vec::new(),
+            timers: timers.iter().cloned().collect(),
+        };
+        if let Input::Timer(timer) = &input {
+            step.timers.remove(timer);
+        }
+        let mut out = Outbox::default();
+        handle(variant, &mut step.after, input, &mut out);
+        for output in out.drain() {
+            match output {
+                Output::Send { to, message } => step.sent.push((to, message)),
+                Output::Event(event) => step.events.push(event),
+                Output::SetTimer(timer) => {
+                    step.started.push(timer.clone());
+                    step.timers.insert(timer);
+                }
+                Output::CancelTimer(timer) => _ = step.timers.remove(&timer),
+            }
+        }
+        step
+    }
+
+    /// The step that the same node takes next, if it gets this input.
+    pub(crate) fn then(&self, input: Input<Variant<M>>) -> Self {
+        let timers: Vec<M::Timer> = self.timers.iter().cloned().collect();
+        Self::take(self.variant, &self.after, &timers, input)
+    }
+
+    /// The sender and the message, if the input is a message.
+    pub(crate) fn message(&self) -> Option<(NodeId, &M::Message)> {
+        match &self.input {
+            Input::Message { from, message } => Some((*from, message)),
+            Input::Call(_) | Input::Timer(_) => None,
+        }
+    }
+
+    /// True if the input is this timer.
+    pub(crate) fn fires(&self, timer: &M::Timer) -> bool {
+        matches!(&self.input, Input::Timer(fired) if fired == timer)
+    }
+
+    /// True if the step changes no state, sends no message and sets no timer. It may emit events.
+    pub(crate) fn has_no_effect(&self) -> bool {
+        self.before == self.after && self.sent.is_empty() && self.started.is_empty()
+    }
+}
+
+impl<M: Machine> fmt::Display for Step<'_, M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "  before  {:?}", self.before)?;
+        writeln!(f, "  input   {:?}", self.input)?;
+        writeln!(f, "  after   {:?}", self.after)?;
+        writeln!(f, "  sent    {:?}", self.sent)?;
+        writeln!(f, "  events  {:?}", self.events)?;
+        writeln!(f, "  timers  {:?}", self.timers)
+    }
+}
+
+/// A property that every step must have.
+pub(crate) struct Rule<M: Machine> {
+    pub(crate) name: &'static str,
+    pub(crate) holds: fn(&Step<'_, M>) -> bool,
+}
+
+/// The inputs of which rules are asked, besides the timers that are set.
+pub(crate) struct Inputs<M: Machine> {
+    /// True for the messages of the world, too. This rules out a search by subsumption.
+    pub(crate) has_messages: bool,
+    /// Further inputs to try in a state.
+    pub(crate) extra: fn(&M, &NodeState<M>) -> Vec<Input<Variant<M>>>,
+    /// Inputs to try after a step, for situations that only an extra input leads to.
+    pub(crate) follow_ups: fn(&Step<'_, M>) -> Vec<Input<Variant<M>>>,
+}
+
+/// The bound of a node that receives nothing before the recovery. A world of such nodes has few
+/// states however many nodes it has, and rules are still asked of the messages that are lost.
+#[derive(Debug)]
+pub(crate) struct CutOff;
+
+impl<M: Machine> Bound<M> for CutOff {
+    fn is_beyond(&self, _: &State<M>, _: &M::Timer) -> bool {
+        false
+    }
+
+    fn is_lost(&self, _: NodeId, _: &M::Message) -> bool {
+        true
+    }
+}
+
+/// The machines of a world with their seeded bugs, and without their bounds.
+pub(crate) fn unbounded<M: Machine, G: Ghost<Variant<M>>>(
+    world: &World<Variant<M>, G>,
+) -> Vec<Variant<M>> {
+    let without_bounds = |variant: &Variant<M>| variant.seeded_in(variant.machine().clone());
+    world.machines().map(without_bounds).collect()
+}
+
+/// Adds each rule as a safety property: it holds of every step from every reachable state.
+pub(crate) fn with_rules<M: Machine, G: Ghost<Variant<M>>>(
+    mut world: World<Variant<M>, G>,
+    rules: &'static [Rule<M>],
+    inputs: Inputs<M>,
+) -> World<Variant<M>, G> {
+    let judge = Arc::new(Judge {
+        machines: unbounded(&world),
+        rules,
+        inputs,
+        verdicts: Mutex::default(),
+    });
+    for (index, rule) in rules.iter().enumerate() {
+        let judge = Arc::clone(&judge);
+        let is_kept = move |broken: RuleSet| broken & (1 << index) == 0;
+        world = if judge.inputs.has_messages {
+            world.always(rule.name, move |state| is_kept(judge.broken_in(state)))
+        } else {
+            world.always_of_nodes(rule.name, move |nodes| is_kept(judge.broken_by(nodes)))
+        };
+    }
+    world
+}
+
+/// A set of rules, with one bit for each.
+type RuleSet = u32;
+
+/// The steps that one verdict is about.
+#[derive(PartialEq, Eq, Hash)]
+struct Case {
+    /// The index of the node.
+    index: usize,
+    /// The fingerprint of the node.
+    node: u64,
+    /// The fingerprint of a message; none for all timers and extra inputs together.
+    message: Option<u64>,
+}
+
+/// Evaluates the rules of a world once for each distinct step, which many states share.
+struct Judge<M: Machine> {
+    machines: Vec<Variant<M>>,
+    rules: &'static [Rule<M>],
+    inputs: Inputs<M>,
+    verdicts: Mutex<HashMap<Case, RuleSet>>,
+}
+
+impl<M: Machine> Judge<M> {
+    /// The rules that a timer or an extra input breaks at some node.
+    fn broken_by(&self, nodes: &[&Node<Variant<M>>]) -> RuleSet {
+        let mut broken = 0;
+        for (index, node) in nodes.iter().enumerate() {
+            let case = Case {
+                index,
+                node: fingerprint(node),
+                message: None,
+            };
+            broken |= self.verdict(case, node, None);
+        }
+        broken
+    }
+
+    /// The rules that a timer, an extra input or a message of the state breaks at some node.
+    fn broken_in<G: Ghost<Variant<M>>>(&self, snapshot: &Snapshot<'_, Variant<M>, G>) -> RuleSet {
+        // The untyped state has the fingerprints already.
+        let state = snapshot.to_state();
+        let mut broken = 0;
+        for ((index, id), node) in (0..).map(NodeId).enumerate().zip(snapshot.nodes()) {
+            let case = |message| Case {
+                index,
+                node: state.nodes[index].fingerprint(),
+                message,
+            };
+            broken |= self.verdict(case(None), node, None);
+            for (sent, untyped) in snapshot.messages().zip(state.network.iter()) {
+                if sent.to == id {
+                    broken |= self.verdict(case(Some(untyped.fingerprint())), node, Some(&sent));
+                }
+            }
+        }
+        broken
+    }
+
+    fn verdict(
+        &self,
+        case: Case,
+        node: &Node<Variant<M>>,
+        sent: Option<&Envelope<'_, M::Message>>,
+    ) -> RuleSet {
+        let Some(state) = node.up() else {
+            return 0;
+        };
+        let verdicts = || self.verdicts.lock().expect("no holder of the lock panics");
+        if let Some(broken) = verdicts().get(&case) {
+            return *broken;
+        }
+        let variant = &self.machines[case.index];
+        let inputs = if let Some(sent) = sent {
+            vec![Input::Message {
+                from: sent.from,
+                message: sent.message.clone(),
+            }]
+        } else {
+            let mut inputs = (self.inputs.extra)(variant.machine(), state);
+            inputs.extend(node.timers().iter().cloned().map(Input::Timer));
+            inputs
+        };
+        let mut broken = 0;
+        for input in inputs {
+            let judge = || {
+                let step = Step::take(variant, state, node.timers(), input);
+                let follow_ups = (self.inputs.follow_ups)(&step).into_iter();
+                follow_ups.fold(self.broken_at(&step), |broken, next| {
+                    broken | self.broken_at(&step.then(next))
+                })
+            };
+            // A step that panics breaks every rule.
+            broken |= catch_unwind(AssertUnwindSafe(judge)).unwrap_or(RuleSet::MAX);
+        }
+        verdicts().insert(case, broken);
+        broken
+    }
+
+    fn broken_at(&self, step: &Step<'_, M>) -> RuleSet {
+        let mut broken = 0;
+        for (index, rule) in self.rules.iter().enumerate() {
+            if !(rule.holds)(step) {
+                broken |= 1 << index;
+                if std::env::var_os("SHOW_STEPS").is_some() {
+                    eprintln!("This step violates {:?}:\n{step}", rule.name);
+                }
+            }
+        }
+        broken
+    }
+}
