@@ -16,6 +16,8 @@ mod history;
 mod mutants;
 mod obsolete;
 mod properties;
+mod rules;
+mod served;
 
 use history::History;
 use mutants::Mutant;
@@ -180,7 +182,7 @@ fn call(letter: char, call_id: CallId) -> Call {
 
 /// A world with all properties.
 fn world(setting: Setting, scripts: &[&str], make: Make<'_, Gossip>) -> Model {
-    let (conflicts, exchange) = (setting.conflicts, setting.exchange);
+    let conflicts = setting.conflicts;
     let machine = |me| make(setting.machine(me)).within(Receiver(setting, me));
     let machines = NodeSet::first(setting.nodes).iter().map(machine).collect();
     let mut world = World::new("", machines, History::new(conflicts));
@@ -190,7 +192,7 @@ fn world(setting: Setting, scripts: &[&str], make: Make<'_, Gossip>) -> Model {
         let calls: Vec<Call> = calls.map(|(letter, id)| call(letter, id)).collect();
         world = world.client(calls);
     }
-    properties::all(world, conflicts, exchange, scripts)
+    properties::all(world, conflicts, scripts)
 }
 
 /// The correct machine.
@@ -235,8 +237,11 @@ pub fn protocol() -> Protocol {
     Protocol {
         name: "gossip",
         summary: "gossip: every node answers at once, and all converge",
-        worlds: worlds(),
-        mutants: mutants().into_iter().chain(weakened()).collect(),
+        worlds: worlds().into_iter().chain(served::worlds()).collect(),
+        mutants: [mutants(), served::mutants(), weakened()]
+            .into_iter()
+            .flatten()
+            .collect(),
         obligations: obligations(),
     }
 }

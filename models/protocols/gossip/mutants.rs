@@ -8,7 +8,8 @@
 use quorate_checker::mutant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::gossip::{
-    Batch, Cell, Durable, Event, Gossip, Index, Message, Timer, Value, Volatile,
+    Batch, Call, Cell, Durable, Event, Gossip, Index, Message, Timer, VALUE_BYTES_MAX, Value,
+    Volatile,
 };
 use quorate_protocols::values::clock::{Dot, Vector, Version};
 
@@ -40,6 +41,9 @@ pub(super) enum Mutant {
     HidesStrays,
     NoVisits,
     BypassesAll,
+    CutsLongValues,
+    TrustsOutsiders,
+    NoForwarding,
 }
 
 impl Mutation<Gossip> for Mutant {
@@ -67,6 +71,12 @@ impl Mutation<Gossip> for Mutant {
         match input {
             Input::Message { from, message } => {
                 self.mutate_message(correct, state, from, message, out)
+            }
+            Input::Call(mut call) if *self == Self::CutsLongValues => {
+                if let Call::Put { value, .. } = &mut call {
+                    value.truncate(VALUE_BYTES_MAX);
+                }
+                Some(Input::Call(call))
             }
             Input::Timer(Timer::Repair(_)) if *self == Self::NoLazyRepair => None,
             Input::Timer(Timer::Bypass(..)) if *self == Self::NoBypass => None,
@@ -113,6 +123,19 @@ impl Mutation<Gossip> for Mutant {
                 let known = state.volatile.sweep.sides.len() + 1;
                 let answers = correct.members.ids().len() < 2 * known;
                 outputs.retain(|output| answers || !matches!(output, Output::Event(_)));
+            }
+            Self::NoForwarding
+                if before.durable.seen.get(correct.me) == state.durable.seen.get(correct.me) =>
+            {
+                outputs.retain(|it| {
+                    !matches!(
+                        it,
+                        Output::Send {
+                            message: Message::Push(_),
+                            ..
+                        }
+                    )
+                });
             }
             Self::ForgetsLosers => edit(&mut state.durable, |it| it.past = Vector::new()),
             Self::CountsOwnWrites => {
@@ -161,6 +184,10 @@ impl Mutant {
             (Self::TakesBatchForAll, Message::Delta(_, batch))
             | (Self::ForwardsLastBatch, Message::Delta(_, batch @ Batch::Last)) => {
                 *batch = Batch::Only;
+            }
+            (Self::TrustsOutsiders, Message::Push(update)) if !correct.members.contains(from) => {
+                let from = update.origin;
+                return Some(Input::Message { from, message });
             }
             (Self::SkipsGaps, Message::Push(update)) => update.after = 0,
             (Self::FirstBlockOnly, Message::Digest(digest)) if digest.block > 0 => return None,

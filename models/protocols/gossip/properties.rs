@@ -3,7 +3,7 @@
 use quorate_checker::mutant::Variant;
 use quorate_checker::state::{Node, Snapshot, WithoutMessages, nobody_waits};
 use quorate_machine::NodeSet;
-use quorate_protocols::storage::gossip::{Cell, Conflicts, Durable, Exchange, Gossip};
+use quorate_protocols::storage::gossip::{Cell, Conflicts, Durable, Gossip};
 use quorate_protocols::values::clock::{Dot, Vector};
 
 use super::history::History;
@@ -28,19 +28,30 @@ pub(super) const REPAIRS: &str = "the tree repairs itself";
 /// A node with a partial view bypasses no more children than its limit.
 pub(super) const BOUNDED_VIEWS: &str = "views are bounded";
 
+pub(super) const SPREADS: &str = "a write reaches another node";
+pub(super) const COLLECTED: &str = "a tombstone is collected";
+pub(super) const COEXIST: &str = "siblings coexist";
+
 type Disks<'a> = WithoutMessages<'a, Variant<Gossip>, History>;
 type State<'a> = Snapshot<'a, Variant<Gossip>, History>;
 
 /// Adds the properties. Those of gets and deletes need such calls.
-pub(super) fn all(
-    world: Model,
-    conflicts: Conflicts,
-    exchange: Option<Exchange>,
-    scripts: &[&str],
-) -> Model {
+pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[&str]) -> Model {
     let has = |letter| scripts.iter().any(|script| script.contains(letter));
     let all = NodeSet::first(world.len());
-    let mut world = world
+    let is_partial = world.machines().any(|it| it.machine().is_partial);
+    // All nodes but two may fail, unless there are too many such sets to try.
+    let failures = if all.len() <= 6 {
+        all.len().saturating_sub(2)
+    } else {
+        1
+    };
+    let timers = match all.len() {
+        ..4 => ROUNDS,
+        4 if !is_partial => 2 * ROUNDS,
+        _ => 10 * ROUNDS,
+    };
+    let world = world
         .always_without_messages(SAME_STATE, |state| {
             all_disks(state, |one| {
                 all_disks(state, |other| {
@@ -56,30 +67,15 @@ pub(super) fn all(
             })
         })
         .always_observed(EFFECTS_WIN, |seen| !seen.ghost.violates(EFFECTS_WIN))
-        .always_observed(AT_ONCE, |seen| nobody_waits(seen.clients))
-        .recovers_with(
-            RECOVERY,
-            match all.len() {
-                ..4 => ROUNDS,
-                4 => 2 * ROUNDS,
-                _ => 10 * ROUNDS,
-            },
-            move |state| {
-                if state.running().count() < all.len() {
-                    return survivors_agree(state);
-                }
-                // Pushes alone never tell a node that it has seen all writes.
-                returns_all(state) && (exchange.is_none() || is_equal_and_clean(state, conflicts))
-            },
-            |recovery| recovery.despite(all.len() - 2, all),
-        )
+        .always_observed(AT_ONCE, |seen| nobody_waits(seen.clients));
+    let mut world = recovers(world, timers, failures, all)
         .always_without_messages(NO_RESURRECTION, |state| {
             all_disks(state, |disk| {
                 let expected = state.ghost.expected(disk);
                 values(disk).iter().all(|value| expected.contains(value))
             })
         })
-        .sometimes_without_messages("a write reaches another node", |state| {
+        .sometimes_without_messages(SPREADS, |state| {
             state.ghost.writes.iter().any(|write| {
                 let mut others = state.disks().filter(|(id, _)| *id != write.dot.node);
                 others.any(|(_, disk)| disk.cell(KEY).versions().contains(write))
@@ -93,7 +89,7 @@ pub(super) fn all(
             });
     }
     if has('-') {
-        world = world.sometimes_without_messages("a tombstone is collected", |state| {
+        world = world.sometimes_without_messages(COLLECTED, |state| {
             let deletes = state.ghost.writes.iter().filter(|it| it.value.is_none());
             let deletes: Vec<Dot> = deletes.map(|write| write.dot).collect();
             let is_clean = |disk: &Durable| {
@@ -103,11 +99,28 @@ pub(super) fn all(
         });
     }
     if conflicts == Conflicts::Siblings {
-        world = world.sometimes_without_messages("siblings coexist", |state| {
+        world = world.sometimes_without_messages(COEXIST, |state| {
             state.disks().any(|(_, disk)| values(disk).len() > 1)
         });
     }
     world
+}
+
+/// Adds [`RECOVERY`] within so many timers, also with so many `failures` among the nodes that
+/// may fail.
+pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: NodeSet) -> Model {
+    let gossip = world.machines().next().expect("a node").machine().clone();
+    let goal = move |state: &State<'_>| {
+        if state.running().count() < state.nodes().len() {
+            return survivors_agree(state);
+        }
+        // Pushes alone never tell a node that it has seen all writes.
+        returns_all(state)
+            && (gossip.exchange.is_none() || is_equal_and_clean(state, gossip.conflicts))
+    };
+    world.recovers_with(RECOVERY, timers, goal, |recovery| {
+        recovery.despite(failures, may_fail)
+    })
 }
 
 /// Asks for [`REPAIRS`] in place of [`RECOVERY`], whichever of the nodes but the first are down for good.

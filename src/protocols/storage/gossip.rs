@@ -37,6 +37,15 @@
 //!   write after the last fault reaches every running node, with the earlier ones of its origin if they fit a
 //!   batch. With partial views, only while no node has to bypass more than [`Gossip::bypassed_max`]:
 //!   *views are bounded*.
+//!
+//!   Of each mechanism, with siblings: *answers are truthful*: a call is refused exactly for the
+//!   reasons of [`Refusal`], and then has no effect. *invalid messages are ignored*. *timers match
+//!   the state*: a timer is set exactly while a node waits, and exchanges take all peers in turn.
+//!   *pushes follow the tree*, and without a loss *a write takes one push for each member* other
+//!   than its origin. *repairs fetch what is missing*: in bounded batches, from one peer at a time.
+//!   *one exchange suffices* for two nodes to have seen the same, unless one is in the middle of a
+//!   repair. *sweeps carry only news*. *stable times are true*: every member has seen all writes
+//!   up to the time at which any node removes tombstones.
 //! - **Assumes.** The members are known, a [`Group`] of up to 1,000. Different blocks of digests
 //!   have different 64-bit hashes. The siblings of a key fit one message, which in the runtime has
 //!   5 MiB. Disks keep what they acknowledged. Members crash and restart, and are not Byzantine.
@@ -50,10 +59,12 @@
 //!   not Plumtree (Leitão, Pereira, Rodrigues, *Epidemic Broadcast Trees*, SRDS 2007): there are no
 //!   IHAVE, GRAFT or PRUNE messages, and the trees do not adapt to latency. A node notices a
 //!   missing write only by a later push of the same origin, or by anti-entropy.
-//! - **Limits of the check.** Only `gossip/partial` and `gossip/partial-cut` have partial views.
-//!   Both have one put and last-writer-wins, whereas a deployed cluster keeps siblings and deletes
-//!   keys. The settings of [`Gossip::new`] are checked only with three nodes, in the worlds of
-//!   [`crate::storage::replace`]. Larger clusters are simulated.
+//! - **Limits of the check.** The worlds `gossip/served-*` have the settings of [`Gossip::new`],
+//!   with smaller batches, blocks, trees and numbers of retries. Only with two or three members do
+//!   exchanges race with writes; in the other worlds they begin once faults have ended. Partial
+//!   views meet siblings and deletes among four members. With more members, as in
+//!   `gossip/served-forty-three`, messages arrive only in the order of sending. Clusters of more
+//!   than 64 members are only simulated.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;

@@ -1,0 +1,535 @@
+//! The worlds whose machines come from [`Gossip::new`], as those of `quorate serve` do.
+//!
+//! Only sizes are scaled down. The number of members is one of them: a world with partial views
+//! takes the settings of a cluster of [`LARGE`] members.
+
+use std::collections::VecDeque;
+
+use quorate_protocols::storage::gossip::{Call, Gossip, Message, Timer, VALUE_BYTES_MAX};
+use quorate_protocols::values::group::Group;
+
+use super::history::History;
+use super::mutants::Mutant;
+use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use super::properties::{
+    self, BOUNDED_VIEWS, CLIENT_NOT_BACK, COEXIST, COLLECTED, RECOVERY, SPREADS,
+};
+use super::rules::{self, FETCHES, IGNORED, PUSHES, RULES, SWEEPS, TIMERS, TRUTHFUL, latest};
+use super::{Model, call, late_exchanges};
+use crate::prelude::*;
+use crate::steps::{CutOff, Inputs, NodeState, Step, unbounded, with_rules};
+
+/// After one exchange without a loss, two nodes have seen the same writes.
+const ONE_EXCHANGE: &str = "one exchange suffices";
+/// Every member has seen all writes up to the time that some node takes for stable. And a node
+/// has seen all that the members of a side will ever write up to the time at which it is closed.
+const STABLE: &str = "stable times are true";
+/// Without a loss, a write reaches all N members by N − 1 pushes.
+const ONE_PUSH_EACH: &str = "a write takes one push for each member";
+
+/// The smallest cluster with partial views.
+const LARGE: usize = 65;
+
+/// The machines and the clients of a world.
+#[derive(Clone, Copy)]
+struct Scenario {
+    machine: fn(NodeId) -> Gossip,
+    /// The [calls](call) of the client at n0, of the client at n1, and so on. May be empty.
+    scripts: &'static [&'static str],
+    /// The number of times that each value repeats its letter.
+    value_bytes: usize,
+    /// True if the rules are asked of the messages of the world.
+    has_message_rules: bool,
+}
+
+/// Two members that give a peer up after one retry.
+const TWO: Scenario = Scenario {
+    machine: |me| Gossip {
+        retries_max: 1,
+        ..Gossip::new(me, Group::first(2))
+    },
+    scripts: &["A", "B"],
+    value_bytes: 1,
+    has_message_rules: true,
+};
+
+/// Three members with two blocks in their digest, and one key in a batch.
+const THREE: Scenario = Scenario {
+    machine: |me| Gossip {
+        batch_max: 1,
+        block_size: 2,
+        retries_max: 1,
+        ..Gossip::new(me, Group::first(3))
+    },
+    ..TWO
+};
+
+/// Four members. Each has the next two in its view, and only visits the third.
+const PARTIAL: Scenario = Scenario {
+    machine: |me| {
+        let large = Gossip::new(me, Group::first(LARGE));
+        Gossip {
+            members: Group::first(4),
+            radix: 2,
+            retries_max: 0,
+            // One child in place of four.
+            bypassed_max: large.bypassed_max / 4,
+            ..large
+        }
+    },
+    ..TWO
+};
+
+/// Eight members in trees of three levels, so that a node has two children to bypass.
+const DEEP_TREE: Scenario = Scenario {
+    machine: |me| Gossip {
+        members: Group::first(8),
+        ..(PARTIAL.machine)(me)
+    },
+    scripts: &["AB"],
+    ..TWO
+};
+
+/// A world with all properties.
+fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
+    let first = (scenario.machine)(NodeId(0));
+    let members = first.members.ids().iter();
+    let machines = members.map(|me| make((scenario.machine)(*me))).collect();
+    let mut world = World::new(name, machines, History::new(first.conflicts));
+    let mut call_ids = 0..;
+    for (contact, script) in (0..).map(NodeId).zip(scenario.scripts) {
+        let calls = script.chars().zip(call_ids.by_ref());
+        let mut calls: Vec<Call> = calls.map(|(letter, id)| call(letter, id)).collect();
+        for call in &mut calls {
+            if let Call::Put { value, .. } = call {
+                *value = value.repeat(scenario.value_bytes);
+            }
+        }
+        if !calls.is_empty() {
+            world = world.client_at(contact, calls);
+        }
+    }
+    let inputs = Inputs {
+        has_messages: scenario.has_message_rules,
+        extra: rules::extra_inputs,
+        follow_ups: rules::follow_ups,
+    };
+    let world = properties::all(world, first.conflicts, scenario.scripts);
+    let bypassed_max = if first.is_partial { 1 } else { usize::MAX };
+    with_rules(world, RULES, inputs)
+        .always_of_nodes(BOUNDED_VIEWS, move |nodes| {
+            let mut states = nodes.iter().filter_map(|node| node.up());
+            states.all(|state| state.volatile.bypassed.len() <= bypassed_max)
+        })
+        .always_without_messages(STABLE, move |state| {
+            state.running().all(|(id, node)| {
+                let sweep = &node.volatile.sweep;
+                state.disks().all(|(member, disk)| {
+                    let closed = sweep.side(towards(&first, id, member)).closed;
+                    let mut dots = state.ghost.writes.iter().map(|write| write.dot);
+                    sweep.stable.max(closed) <= latest(&disk.seen)
+                        && dots.all(|dot| {
+                            let is_closed = dot.node == member && dot.counter <= closed;
+                            (sweep.stable < dot.counter || disk.seen.covers(dot))
+                                && (!is_closed || node.durable.seen.covers(dot))
+                        })
+                })
+            })
+        })
+}
+
+/// The neighbour of `from` on whose side `to` is, in the tree that sweeps use. `from` itself if the
+/// two are the same.
+fn towards(gossip: &Gossip, from: NodeId, to: NodeId) -> NodeId {
+    let parent = |node: &NodeId| gossip.members.parent(gossip.radix, NodeId(0), *node);
+    let mut ancestors = std::iter::successors(Some(to), parent);
+    let below = ancestors.find(|node| *node == from || parent(node) == Some(from));
+    below.or(parent(&from)).unwrap_or(from)
+}
+
+/// A world of the correct machine, with so many crashes of any nodes.
+fn correct(name: &str, scenario: Scenario, crashes: u32) -> Model {
+    let gossip = (scenario.machine)(NodeId(0));
+    let nodes = NodeSet::first(gossip.members.ids().len());
+    world(name, scenario, &Variant::correct)
+        .crashes(nodes, crashes)
+        .drop_obsolete(obsolete_at_sender, move |sent, to| {
+            obsolete_at_receiver(sent, to, &gossip, crashes)
+        })
+        .except(CLIENT_NOT_BACK)
+}
+
+/// A world in which all messages before the recovery are lost. It can have many members or many
+/// writes, which the recoveries and the [exchanges](with_exchanges) then have to carry.
+fn cut_off(name: &str, scenario: Scenario) -> Model {
+    let make = |gossip| Variant::correct(gossip).within(CutOff);
+    (world(name, scenario, &make).except(SPREADS))
+        .except(COLLECTED)
+        .never("deliver Push Update")
+}
+
+/// Delivers all messages that a step causes and that `arrives` lets pass, and returns the steps.
+/// `states` are those of all nodes, and follow the steps.
+fn settle<'a>(
+    machines: &'a [Variant<Gossip>],
+    states: &mut [NodeState<Gossip>],
+    first: (NodeId, Input<Variant<Gossip>>),
+    arrives: impl Fn(&Message) -> bool,
+) -> Vec<Step<'a, Gossip>> {
+    /// More steps than any correct run here has, so that the run of a seeded bug ends.
+    const STEPS_MAX: usize = 200;
+    let mut inputs = VecDeque::from([first]);
+    let mut steps = Vec::new();
+    while let Some((from, input)) = inputs.pop_front().filter(|_| steps.len() < STEPS_MAX) {
+        let index = usize::try_from(from.0).expect("a node of the world");
+        let step = Step::take(&machines[index], &states[index], &[], input);
+        states[index] = step.after.clone();
+        for (to, message) in step.sent.iter().filter(|(_, it)| arrives(it)).cloned() {
+            inputs.push_back((to, Input::Message { from, message }));
+        }
+        steps.push(step);
+    }
+    steps
+}
+
+/// The states of all nodes, if all run.
+fn states_of(nodes: &[&Node<Variant<Gossip>>]) -> Option<Vec<NodeState<Gossip>>> {
+    nodes.iter().map(|node| node.up().cloned()).collect()
+}
+
+/// Adds [`ONE_EXCHANGE`], for each pair of these nodes.
+fn with_exchanges(world: Model, among: &'static [usize]) -> Model {
+    let machines = unbounded(&world);
+    world.always_of_nodes(ONE_EXCHANGE, move |nodes| {
+        states_of(nodes).is_none_or(|states| {
+            among.iter().all(|one| {
+                let mut others = among.iter().filter(|other| *other != one);
+                others.all(|other| exchange_suffices(&machines, &states, *one, *other))
+            })
+        })
+    })
+}
+
+fn exchange_suffices(
+    machines: &[Variant<Gossip>],
+    before: &[NodeState<Gossip>],
+    one: usize,
+    other: usize,
+) -> bool {
+    let is_receiving = |states: &[NodeState<Gossip>]| {
+        let pair = [&states[one], &states[other]].into_iter();
+        let mut repairs = pair.flat_map(|state| state.volatile.repairs.values());
+        repairs.any(|repair| repair.cursor.is_some())
+    };
+    if is_receiving(before) {
+        return true; // The node follows an earlier answer until it gives that up.
+    }
+    let mut after = before.to_vec();
+    let timer = Input::Timer(Timer::Gossip(NodeId(other as u64)));
+    let steps = settle(
+        machines,
+        &mut after,
+        (NodeId(one as u64), timer),
+        |message| !matches!(message, Message::Push(_)),
+    );
+    let mut all_seen = before[one].durable.seen.clone();
+    all_seen.merge(&before[other].durable.seen);
+    let values = |node: usize, key: &str| after[node].durable.values(key);
+    let mut keys = (after[one].durable.cells.keys()).chain(after[other].durable.cells.keys());
+    // Strays are compared only between nodes that have seen the same.
+    let has_same_values = before[one].durable.seen != before[other].durable.seen
+        || keys.all(|key| values(one, key) == values(other, key));
+    let messages = steps.len() - 1;
+    after[one].durable.seen == all_seen
+        && after[other].durable.seen == all_seen
+        && has_same_values
+        && !is_receiving(&after)
+        && (before[one].durable != before[other].durable || messages == 1)
+        && steps.iter().all(rules::fetches_what_is_missing)
+}
+
+/// Adds [`ONE_PUSH_EACH`], for a new write at the last node, which has not written before.
+fn with_broadcast(world: Model) -> Model {
+    let machines = unbounded(&world);
+    let origin = NodeId(machines.len() as u64 - 1);
+    world.always_of_nodes(ONE_PUSH_EACH, move |nodes| {
+        states_of(nodes).is_none_or(|mut states| {
+            let put = Input::Call(call('9', 0));
+            let steps = settle(&machines, &mut states, (origin, put), |_| true);
+            let is_push =
+                |step: &&Step<'_, Gossip>| matches!(step.message(), Some((_, Message::Push(_))));
+            let pushes = steps.iter().filter(is_push).count();
+            let acknowledgements = steps.len() - 1 - pushes;
+            let radix = usize::from(machines[0].machine().radix);
+            pushes == states.len() - 1
+                && acknowledgements <= states.len() / radix
+                && states.iter().all(|it| it.durable.values("9") == ["9"])
+        })
+    })
+}
+
+/// Asks for the recovery of a large world with only these nodes failing, one at a time.
+fn recovers_despite(world: Model, timers: u32, may_fail: &[u64]) -> Model {
+    let may_fail = may_fail.iter().copied().map(NodeId).collect();
+    properties::recovers(world.except(RECOVERY), timers, 1, may_fail)
+}
+
+fn only_writes(world: Model) -> Model {
+    world.fires_only_in_recovery(|_| true)
+}
+
+fn without_sweeps(world: Model) -> Model {
+    world
+        .fires_only_in_recovery(|it| {
+            matches!(it, Timer::Gossip(_) | Timer::Visit(_) | Timer::Sweep)
+        })
+        .except(COLLECTED)
+}
+
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(23, 30, || {
+            let gossip = Gossip::new(NodeId(0), Group::first(1));
+            let history = History::new(gossip.conflicts);
+            let world = World::new(
+                "served-alone",
+                vec![Variant::correct(gossip.clone())],
+                history,
+            )
+            .client("A?-?".chars().zip(0..).map(|(letter, id)| call(letter, id)))
+            .crashes(NodeId(0), 1);
+            // The rules of steps need a peer.
+            properties::all(world, gossip.conflicts, &["A?-?"])
+                .except(SPREADS)
+                .except(COEXIST)
+                .describe("a cluster of one member, one crash; a client puts, deletes and gets")
+        }),
+        Check::holds_by_subsumption(605, 892, || {
+            let scenario = Scenario {
+                scripts: &["A-", "B"],
+                has_message_rules: false,
+                ..TWO
+            };
+            correct("served-two", scenario, 0)
+                .describe("two members as served; one puts and deletes while the other puts")
+        }),
+        Check::holds_by_subsumption(1_358, 1_819, || {
+            let scenario = Scenario {
+                scripts: &["-?", "B"],
+                has_message_rules: false,
+                ..TWO
+            };
+            late_exchanges(correct("served-crash", scenario, 1))
+                .except(COEXIST)
+                .describe(
+                    "two members as served, one crash; one deletes and gets while the other puts; \
+                     exchanges wait for the recovery",
+                )
+        }),
+        Check::holds(637, 1_613, || {
+            let scenario = Scenario {
+                scripts: &["-", "B"],
+                ..TWO
+            };
+            late_exchanges(correct("served-reports", scenario, 0))
+                .except(COEXIST)
+                .describe(
+                    "two members as served; the sweep of one's delete waits for the other's put; \
+                     exchanges wait for the recovery",
+                )
+        }),
+        Check::holds_by_subsumption(472, 1_112, || {
+            let scenario = Scenario {
+                scripts: &["A", "B"],
+                has_message_rules: false,
+                ..THREE
+            };
+            correct("served-three", scenario, 0)
+                .describe("three members as served; two concurrent puts")
+        }),
+        Check::holds(521, 1_430, || {
+            let scenario = Scenario {
+                scripts: &["-"],
+                ..THREE
+            };
+            late_exchanges(correct("served-sweep", scenario, 0))
+                .except(COEXIST)
+                .describe(
+                    "three members as served sweep a tombstone; exchanges wait for the recovery",
+                )
+        }),
+        Check::holds(199, 605, || {
+            let scenario = Scenario {
+                scripts: &["", "", "1A2"],
+                ..THREE
+            };
+            let world = correct("served-strays", scenario, 0).except(COEXIST);
+            with_exchanges(only_writes(world), &[0, 1, 2]).describe(
+                "three members as served; any pushes of three puts are lost; timers wait for the \
+                 recovery",
+            )
+        }),
+        Check::holds(953, 5_524, || {
+            let scenario = Scenario {
+                machine: |me| Gossip {
+                    batch_max: 1,
+                    ..(TWO.machine)(me)
+                },
+                scripts: &["1A2"],
+                ..TWO
+            };
+            late_exchanges(correct("served-batches", scenario, 0))
+                .except(COEXIST)
+                .describe(
+                    "two members as served repair the gaps between three puts, a key at a time; \
+                     exchanges wait for the recovery",
+                )
+        }),
+        Check::holds(24, 24, || {
+            let scenario = Scenario {
+                scripts: &["abcdefghijklmnopq1234A-"],
+                value_bytes: VALUE_BYTES_MAX,
+                ..TWO
+            };
+            with_exchanges(only_writes(cut_off("served-limits", scenario)), &[0, 1]).describe(
+                "two members as served; one writes the longest values and too many siblings, which \
+                 the other fetches in the recovery",
+            )
+        }),
+        Check::holds(2, 2, || {
+            let scenario = Scenario {
+                machine: |me| Gossip::new(me, Group::first(43)),
+                scripts: &["-"],
+                ..TWO
+            };
+            let world = only_writes(cut_off("served-forty-three", scenario)).except(COEXIST);
+            let world = with_broadcast(with_exchanges(world, &[0, 42]));
+            recovers_despite(world, 3_000, &[6]).describe(
+                "43 members with nothing scaled down; a delete spreads, and is swept, in the \
+                 recovery",
+            )
+        }),
+        Check::holds(21, 28, || {
+            let world = without_sweeps(cut_off("served-partial-bypass", DEEP_TREE)).except(COEXIST);
+            recovers_despite(world, 300, &[4]).describe(
+                "eight members with partial views; the pushes of two puts are lost, and their \
+                 origin has room to bypass one child",
+            )
+        }),
+        Check::holds(1_995, 9_290, || {
+            let scenario = Scenario {
+                scripts: &["A", "", "", "B-"],
+                ..PARTIAL
+            };
+            without_sweeps(correct("served-partial", scenario, 1))
+                .never("call Put")
+                .begins_after(&[
+                    "client 0 calls",
+                    "client 1 calls",
+                    "n1 receives from n0: Push",
+                    "n1 receives from n3: Push",
+                    "n3 receives from n1: Ack",
+                    "n2 receives from n1: Push",
+                    "n0 receives from n3: Push",
+                ])
+                .describe(
+                    "four members with partial views, one crash; after two concurrent puts, a \
+                     delete of one or both; exchanges and sweeps wait for the recovery",
+                )
+        }),
+        Check::holds_by_subsumption(19_542, 20_808, || {
+            let scenario = Scenario {
+                scripts: &["A", "", "", "-"],
+                has_message_rules: false,
+                ..PARTIAL
+            };
+            late_exchanges(correct("served-partial-race", scenario, 0))
+                .except(COEXIST)
+                .describe(
+                    "four members with partial views; one puts while another deletes, and all \
+                     sweep; exchanges wait for the recovery",
+                )
+        })
+        .deep(),
+        Check::holds(8_070, 35_739, || {
+            let scenario = Scenario {
+                scripts: &["-"],
+                has_message_rules: false,
+                ..PARTIAL
+            };
+            late_exchanges(correct("served-partial-sweep", scenario, 0))
+                .except(COEXIST)
+                .describe(
+                    "four members with partial views sweep a tombstone; exchanges wait for the \
+                     recovery",
+                )
+        }),
+    ]
+}
+
+fn mutant(name: &str, mutant: Mutant, scenario: Scenario, scripts: &'static [&str]) -> Model {
+    let scenario = Scenario {
+        scripts,
+        ..scenario
+    };
+    world(name, scenario, &with(mutant))
+}
+
+pub(super) fn mutants() -> Vec<Check> {
+    vec![
+        Check::violates(TRUTHFUL, 0, || {
+            mutant("cuts-long-values", Mutant::CutsLongValues, TWO, &["A"])
+                .describe("a value that is too long is cut short and acknowledged")
+        }),
+        Check::violates(IGNORED, 0, || {
+            mutant("trusts-outsiders", Mutant::TrustsOutsiders, TWO, &["A"])
+                .describe("a push of a node that is no member is stored")
+        }),
+        Check::violates(TIMERS, 3, || {
+            mutant("repair-stalls", Mutant::NoLazyRepair, TWO, &["A1"])
+                .describe("a repair stays in progress after its timer has done nothing")
+        }),
+        Check::violates(PUSHES, 0, || {
+            mutant("gap-not-noticed", Mutant::SkipsGaps, TWO, &["A1"])
+                .describe("a push that skips a write starts no repair")
+        }),
+        Check::violates(FETCHES, 3, || {
+            mutant("retries-not-counted", Mutant::NeverGivesUp, TWO, &["A1"])
+                .describe("the retries of a repair are not counted")
+        }),
+        Check::violates(SWEEPS, 0, || {
+            mutant("sweep-not-joined", Mutant::SweepsOwnOnly, TWO, &["-"])
+                .describe("a node ignores the tombstone that its neighbour waits for")
+        }),
+        Check::violates(STABLE, 5, || {
+            let scripts = &["-", "B"];
+            late_exchanges(mutant(
+                "stable-too-early",
+                Mutant::TrustsReports,
+                TWO,
+                scripts,
+            ))
+            .describe("a time is stable before a write of that time has arrived")
+        }),
+        Check::violates(ONE_EXCHANGE, 1, || {
+            let scripts = &["", "", "A"];
+            let world = mutant(
+                "second-block-skipped",
+                Mutant::FirstBlockOnly,
+                THREE,
+                scripts,
+            );
+            with_exchanges(world, &[0, 2]).describe("an exchange leaves out the second block")
+        }),
+        Check::violates(ONE_PUSH_EACH, 0, || {
+            with_broadcast(mutant(
+                "no-forwarding",
+                Mutant::NoForwarding,
+                PARTIAL,
+                &["A"],
+            ))
+            .describe("a node stores a push, and does not pass it on to its children")
+        }),
+    ]
+}
