@@ -12,6 +12,8 @@ mod history;
 mod mutants;
 mod obsolete;
 mod properties;
+mod rules;
+mod served;
 
 use bounds::{Bounds, Crash, Suspicion};
 use history::History;
@@ -29,7 +31,7 @@ type Model = World<Member, History>;
 #[derive(Clone, Copy)]
 struct Setting {
     members: usize,
-    /// The most probes of each member.
+    /// The most probes of the first member, of the second, and of each further one.
     probes: [u64; 3],
     crash: Crash,
     /// The members that may crash, one of them once.
@@ -41,6 +43,12 @@ struct Setting {
     health_max: u8,
     confirmations_max: u8,
     suspicion: Suspicion,
+    /// The machine of each member, if it has deployed settings in place of the ones above.
+    served: Option<fn(NodeId) -> Swim>,
+    /// The members of which one may fail in a recovery, if not all may.
+    may_fail: Option<NodeSet>,
+    /// The most timers that fire in a recovery.
+    timers_max: u32,
 }
 
 const THREE: Setting = Setting {
@@ -54,6 +62,9 @@ const THREE: Setting = Setting {
     health_max: 0,
     confirmations_max: 0,
     suspicion: Suspicion::TimesOut,
+    served: None,
+    may_fail: None,
+    timers_max: 120,
 };
 const TWO: Setting = Setting {
     members: 2,
@@ -109,7 +120,7 @@ impl Setting {
             } else {
                 (NodeSet::EMPTY, NodeSet::first(1))
             };
-            make(Swim {
+            let small = Swim {
                 me,
                 members: members.into(),
                 seeds,
@@ -122,8 +133,8 @@ impl Setting {
                 suspicion_periods: 2,
                 confirmations_max: self.confirmations_max,
                 announce_periods: 3,
-            })
-            .bounded(Bounds {
+            };
+            make(self.served.map_or(small, |served| served(me))).bounded(Bounds {
                 probes,
                 crash: if self.can_crash.contains(me) {
                     self.crash
@@ -133,15 +144,22 @@ impl Setting {
                 suspicion: self.suspicion,
             })
         };
-        self.all().iter().zip(self.probes).map(machine).collect()
+        let probes = self
+            .probes
+            .into_iter()
+            .chain(std::iter::repeat(self.probes[2]));
+        self.all().iter().zip(probes).map(machine).collect()
     }
 }
 
 fn world(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
-    let history = History::new(setting.joining(), setting.confirmations_max > 0);
+    let machines = setting.machines(make);
+    let history = History::new(
+        setting.joining(),
+        machines[0].machine().confirmations_max > 0,
+    );
     let crashes = u32::from(!setting.can_crash.is_empty());
-    let world =
-        World::new(name, setting.machines(make), history).crashes(setting.can_crash, crashes);
+    let world = World::new(name, machines, history).crashes(setting.can_crash, crashes);
     with_properties(world, setting, make)
 }
 
@@ -202,11 +220,19 @@ pub fn protocol() -> Protocol {
     Protocol {
         name: "swim",
         summary: "SWIM: membership and failure detection, by each member for itself",
-        worlds: [worlds_of_three(), worlds_of_two(), partial_worlds()]
+        worlds: [
+            worlds_of_three(),
+            worlds_of_two(),
+            partial_worlds(),
+            served::worlds(),
+        ]
+        .into_iter()
+        .flatten()
+        .collect(),
+        mutants: [mutants(), partial_mutants(), served::mutants()]
             .into_iter()
             .flatten()
             .collect(),
-        mutants: mutants().into_iter().chain(partial_mutants()).collect(),
         obligations: obligations(),
     }
 }
@@ -289,7 +315,7 @@ fn worlds_of_three() -> Vec<Check> {
                 confirmations_max: 1,
                 ..THREE
             };
-            correct("confirmed", setting)
+            served::with_steps(correct("confirmed", setting))
                 .describe("three members; the second may confirm a suspicion that the first has passed on")
                 .begins_after(&[
                     "n0's timer fires: Probe { peer: n2",
@@ -305,8 +331,19 @@ fn worlds_of_three() -> Vec<Check> {
                     seen.ghost.any(|_, state| state.confirmations > 0)
                 })
         }),
-        Check::holds(10_552, 37_949, || { lost_disk("lost-disk", &Variant::correct).describe("three members; one that needs a helper returns with an empty disk") }),
-Check::holds(1_708, 5_689, || {
+        Check::holds(10_552, 37_949, || {
+            lost_disk("lost-disk", &Variant::correct)
+                .describe("three members; one that needs a helper returns with an empty disk")
+        }),
+        Check::holds(287, 860, || {
+            let setting = Setting {
+                joins: true,
+                ..TWO
+            };
+            served::with_steps(correct("two-join", setting))
+                .describe("one member, and a second that joins through it; each probes once")
+        }),
+        Check::holds(1_708, 5_689, || {
             with_calls(correct("leave", ONE_PROBES)).describe(
                 "three members, one of which probes once; a client reads a view, and one member leaves",
             )

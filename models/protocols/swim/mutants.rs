@@ -8,7 +8,7 @@
 use quorate_checker::mutant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::membership::swim::{
-    Durable, Event, MemberState, MemberStates, Message, Status, Swim, Timer, Volatile,
+    Durable, Event, MemberState, MemberStates, Message, Status, Suspicion, Swim, Timer, Volatile,
 };
 
 /// A seeded bug.
@@ -48,6 +48,10 @@ pub(super) enum Mutant {
     ViewNotRepaired,
     /// A member with a partial view never contacts a dead one.
     ExchangesWithLiveOnly,
+    /// A member passes on no updates.
+    ForgetsUpdates,
+    /// A suspicion lasts twice as long as configured.
+    SlowSuspicion,
 }
 
 impl Mutation<Swim> for Mutant {
@@ -80,6 +84,13 @@ impl Mutation<Swim> for Mutant {
             (Self::NeverConfirmed, Input::Timer(Timer::Suspicion { .. }))
             | (Self::DeadNeverContacted, Input::Timer(Timer::Announce { .. }))
             | (Self::NoExchange, Input::Timer(Timer::Exchange { .. })) => None,
+            (Self::SlowSuspicion, Input::Timer(timer @ Timer::Suspicion { peer }))
+                if !state.volatile.suspicions.contains_key(&peer) =>
+            {
+                state.volatile.suspicions.insert(peer, Suspicion::default());
+                out.set_timer(timer);
+                None
+            }
             (Self::ViewNotRepaired, Input::Timer(Timer::Probe { peer, .. }))
                 if peer.0 != (correct.me.0 + 1) % 3 =>
             {
@@ -127,6 +138,9 @@ impl Mutation<Swim> for Mutant {
         if *self == Self::DeadForgotten {
             let view = &mut state.volatile.view;
             view.retain(|_, member_state| member_state.status != Status::Dead);
+        }
+        if *self == Self::ForgetsUpdates {
+            state.volatile.updates.clear();
         }
         outputs
     }

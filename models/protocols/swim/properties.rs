@@ -1,5 +1,7 @@
 //! The properties of SWIM.
 
+use std::time::Duration;
+
 use quorate_checker::mutant::Make;
 use quorate_checker::state::{Snapshot, nobody_waits};
 
@@ -19,13 +21,13 @@ pub(super) const COMPLETENESS: &str = "strong completeness";
 pub(super) const CONVERGE: &str = "views converge";
 /// In a recovery, a member reaches another through a third.
 pub(super) const RELAY: &str = "helpers relay";
+/// In a recovery, all members believe a failed one dead within [`Swim::detection_ms_max`].
+pub(super) const IN_TIME: &str = "failures are detected in time";
 
+pub(super) const REFUTED: &str = "somebody refutes";
 pub(super) const BELIEVED_DEAD: &str = "a member is believed dead";
 pub(super) const REVIVED: &str = "a member believed dead is believed alive again";
 pub(super) const RUNS_AND_BELIEVED_DEAD: &str = "a running member is believed dead";
-
-/// The most timers that fire in a recovery.
-const ROUNDS: u32 = 120;
 
 /// Adds the properties of SWIM, and examples of their subjects.
 pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_, Swim>) -> Model {
@@ -45,7 +47,7 @@ pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_,
         .always_observed(ANSWERS, |seen| {
             nobody_waits(seen.clients) && !seen.ghost.violations.of(ANSWERS)
         })
-        .sometimes_observed("somebody refutes", |seen| seen.ghost.refuted)
+        .sometimes_observed(REFUTED, |seen| seen.ghost.refuted)
         .sometimes_observed(BELIEVED_DEAD, move |seen| {
             seen.ghost
                 .any(|_, member_state| is_dead(member_state.status))
@@ -95,13 +97,27 @@ fn recovers(
     let failures = usize::from(setting.crash != Crash::EmptyDisk);
     world
         .recovery_machines(unbounded.machines(make))
-        .recovers_with(name, ROUNDS, goal, |recovery| {
+        .recovers_with(name, setting.timers_max, goal, |recovery| {
             recovery
                 .without_history()
                 .without_calls()
                 .without_messages()
-                .despite(failures, may_fail)
+                .despite(failures, setting.may_fail.unwrap_or(may_fail))
         })
+}
+
+/// Adds [`IN_TIME`], from the states in which no member has left.
+pub(super) fn detects_in_time(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    let swim = world.machines().next().expect("a member").machine();
+    let bound = Duration::from_millis(swim.detection_ms_max(all.len() as u64 - 1));
+    world.recovers_with(IN_TIME, bound, all_know_the_stopped, |recovery| {
+        let recovery = recovery.without_history().without_calls();
+        recovery.without_messages().despite(1, all).when(|state| {
+            let mut members = state.running();
+            members.all(|(id, member)| member.volatile.view[&id].status != Status::Left)
+        })
+    })
 }
 
 /// The goal of *helpers relay*: member 2 has passed on the answer to the last probe of member 0.

@@ -37,15 +37,24 @@
 //!   incarnation, by every other, whatever they believed before.
 //!   *helpers relay*: a member reaches another through a third, even after it has lost its disk, and with it
 //!   the numbers of its probes. *confirmations are independent*: between restarts, a member counts once.
+//!   *failures are detected in time*: within [`Swim::detection_ms_max`].
+//!
+//!   Of each step: *views follow the evidence*: a view changes exactly by received states, failed
+//!   probes and suspicions that run out. *probes go round*: each neighbour is pinged once a round,
+//!   with as many helpers as there are. *each message has its reason*: requests are answered, and
+//!   nothing else is sent but on a timer. *updates are passed on*, each on [`Swim::update_pings`]
+//!   pings. *timers match the state*: a timer is set exactly while a member waits.
 //! - **Assumes.** Members are numbered from 0 to 999, and are not Byzantine. A disk keeps what it
 //!   acknowledged. Safety assumes nothing of the network or of time. Live members stay alive in the views
 //!   only if answers arrive before the timers fire.
 //! - **Leaves out.** Accuracy: any member may be suspected and declared dead by mistake. The paper's final
 //!   deaths (§4.2, where `Confirm` overrides every incarnation): here a later incarnation refutes a death, as
 //!   in memberlist. Lifeguard's negative answers from helpers. Addresses, and forgetting dead members.
-//! - **Limits of the check.** The worlds have at most three members and one helper, and none has
-//!   the parameters of [`Swim::new`]. Those parameters are tested in simulations (`cargo test
-//!   --test simulator many`).
+//! - **Limits of the check.** The worlds `swim/served-*` have the parameters of [`Swim::new`], most
+//!   with shorter suspicions. Those in which probes can be answered have at most four members and
+//!   two helpers. Among six members with partial views, messages arrive only once faults have
+//!   ended, and among ten only a restart is checked. Larger groups are tested in simulations
+//!   (`cargo test --test simulator many`).
 //!
 //! # Compared with other implementations
 //!
@@ -62,7 +71,7 @@
 //! | Lifeguard's local health | of probes and suspicions | not named | yes |
 //! | application data on messages | no | yes | yes |
 //! | addresses of members | no: they are numbered | identities of any type | yes |
-//! | model-checked | three members, with a crash or a partition | not named | not named |
+//! | model-checked | four members; three with a crash or a partition | not named | not named |
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
