@@ -17,7 +17,11 @@
 //! - **Guarantees.** *one writer per epoch* and *accepted tokens never decrease*, whatever SWIM believes.
 //!   *the service has the view of SWIM*: from the step on in which SWIM's view changes. *the service runs
 //!   again*: once faults end and every node is up, the lowest worker runs and holds the lease, whichever
-//!   nodes had crashed or were believed dead.
+//!   nodes had crashed or were believed dead. With the settings of [`Membership::new`], *the
+//!   majority runs the service*: once its view has settled, a worker runs exactly if it is the
+//!   lowest of more than half of the candidates, or of the half with the first one. *a healthy
+//!   cluster is stable*: without a fault, the first lease is renewed and no worker is suspected.
+//!   *only workers take part in SWIM*.
 //! - **Assumes.** The assumptions of the parts. For the first two guarantees, only that disks keep what they
 //!   acknowledged.
 //! - **Leaves out.** Workers that join later, and workers that leave for good: a dead one still
@@ -25,7 +29,9 @@
 //!   worker it believes alive sees the same workers. Where this is wrong two sides may decide to
 //!   run, and the lease admits one. Giving way: if the chosen worker reaches the other workers but
 //!   not the authority, the service runs nowhere until that link heals.
-//! - **Limits of the check.** The worlds have two workers.
+//! - **Limits of the check.** The worlds `membership/served-*` have the settings of
+//!   [`Membership::new`] and two or three workers. At most one probe fails in them, and those with
+//!   three workers begin after it has. No world has a worker that is not a candidate.
 
 pub mod detector;
 pub mod lease;
@@ -40,10 +46,11 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use lease::Part;
+use crate::values::group::Group;
+use lease::{Lease, Part};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use singleton::Singleton;
-use split_brain::Roster;
+use split_brain::{Roster, Strategy};
 use swim::Swim;
 
 /// One node: a worker, the authority, or the resource.
@@ -245,6 +252,36 @@ impl Machine for Membership {
 }
 
 impl Membership {
+    /// A node with the settings of a deployment. The last of the `members` is the resource, the
+    /// last but one is the authority, and the others are workers. A cluster has at least three.
+    ///
+    /// The side with the majority of the candidates runs the service. A lease lasts a second, and
+    /// a holder's clock may lose a tenth of that. SWIM has the settings of [`Swim::new`].
+    pub fn new(me: NodeId, members: &Group) -> Self {
+        let mut workers = members.ids().to_vec();
+        let resource = workers.pop().unwrap_or(me);
+        let authority = workers.pop().unwrap_or(me);
+        Self {
+            swim: Swim::new(me, workers.iter().copied().collect()),
+            singleton: Singleton {
+                lease: Lease {
+                    me,
+                    authority,
+                    resource,
+                    holders: workers.into_iter().collect(),
+                    term_ms: 1_000,
+                    drift_ms: 100,
+                    // The service asks again on its own timer.
+                    attempts: 1,
+                },
+                strategy: Strategy::KeepMajority,
+                settle_ms: 400,
+                turn_ms: 1_000,
+                requests_max: singleton::REQUESTS_UNBOUNDED,
+            },
+        }
+    }
+
     /// The nodes that may run the service.
     pub fn candidates(&self) -> NodeSet {
         self.singleton.lease.holders

@@ -1,7 +1,7 @@
 //! The ghost of leases: the holders, the tokens, and the drift of the clocks.
 
 use quorate_checker::timed::TimedEvent;
-use quorate_protocols::membership::lease::{Call, Epoch, Event, Outcome, RequestId, Timer};
+use quorate_protocols::membership::lease::{Call, Epoch, Event, Lease, Outcome, RequestId, Timer};
 
 use super::{AUTHORITY, Node, TERM};
 use crate::prelude::*;
@@ -225,6 +225,25 @@ impl History {
                 self.succeeded |= is_successor && matches!(outcome, Outcome::Acquired(_));
             }
         }
+    }
+}
+
+/// The ghost of the worlds without clocks.
+impl Ghost<Variant<Lease>> for History {
+    fn call_id(call: &Call) -> Option<CallId> {
+        <Self as Ghost<Node>>::call_id(call)
+    }
+
+    fn finished(event: &Event) -> Option<CallId> {
+        <Self as Ghost<Node>>::finished(&TimedEvent::Event(event.clone()))
+    }
+
+    fn on_event(&mut self, node: NodeId, event: &Event) {
+        self.on_lease_event(node, event);
+    }
+
+    fn on_crash(&mut self, node: NodeId) {
+        <Self as Ghost<Node>>::on_crash(self, node);
     }
 }
 

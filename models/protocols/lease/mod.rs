@@ -10,9 +10,11 @@ use quorate_protocols::membership::lease::{Call, Event, Lease, Timer};
 
 mod history;
 mod mutants;
+mod rules;
 
 use history::History;
 use mutants::Mutant;
+pub(crate) use rules::timers_of;
 
 use crate::prelude::*;
 
@@ -242,8 +244,11 @@ pub fn protocol() -> Protocol {
     Protocol {
         name: "lease",
         summary: "leases and fencing: one holder while clocks are good, one writer always",
-        worlds: worlds(),
-        mutants: [mutants(), weakened()].into_iter().flatten().collect(),
+        worlds: worlds().into_iter().chain(rules::worlds()).collect(),
+        mutants: [mutants(), rules::mutants(), weakened()]
+            .into_iter()
+            .flatten()
+            .collect(),
         obligations: Vec::new(),
     }
 }

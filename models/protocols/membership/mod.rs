@@ -17,15 +17,20 @@ use quorate_protocols::membership::singleton::{self, Role, Singleton};
 use quorate_protocols::membership::split_brain::Strategy;
 use quorate_protocols::membership::swim::{self, Status, Swim};
 use quorate_protocols::membership::{Call, Event, Membership, Timer};
+use quorate_protocols::values::group::Group;
 
 use crate::singleton::{History as ServiceHistory, NEVER_FALL, ONE_WRITER, RUNS_AGAIN};
 
 mod mutants;
+mod served;
 
 use mutants::Mutant;
 
 /// The view of the service is that of SWIM.
 const SEES: &str = "the service has the view of SWIM";
+
+const BELIEVED_DEAD: &str = "a running worker is believed dead";
+const BOTH_RUN: &str = "both are to run";
 
 type Model = World<Variant<Membership>, History>;
 
@@ -98,8 +103,10 @@ impl Ghost<Variant<Membership>> for History {
 /// The bounds of a world.
 #[derive(Clone, Copy)]
 struct Bounds {
-    /// The most probes of each worker, from one boot to the next.
-    probes: [u64; WORKERS],
+    /// True if the nodes have the settings of a deployment.
+    is_served: bool,
+    /// The most probes of each worker, from one boot to the next. There are as many workers.
+    probes: &'static [u64],
     /// The number of requests for the lease after which the timer makes no more.
     requests: u64,
     /// The number of writes of each client.
@@ -110,7 +117,8 @@ struct Bounds {
 
 /// The second worker probes once, and so may believe the first dead.
 const PROBED: Bounds = Bounds {
-    probes: [0, 1],
+    is_served: false,
+    probes: &[0, 1],
     requests: 1,
     writes: &[1, 1],
     can_crash: NodeSet::EMPTY,
@@ -180,18 +188,24 @@ fn machine(me: NodeId) -> Membership {
 }
 
 fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
+    let workers = bounds.probes.len();
     let node = |me: NodeId| {
+        let machine = if bounds.is_served {
+            Membership::new(me, &Group::first(workers + 2))
+        } else {
+            machine(me)
+        };
         let place = usize::try_from(me.0).ok();
         let probes = place.and_then(|place| bounds.probes.get(place).copied());
-        make(machine(me)).within(NodeBounds {
+        make(machine).within(NodeBounds {
             probes: probes.unwrap_or(0),
             requests: bounds.requests,
         })
     };
-    let nodes = NodeSet::first(WORKERS + 2);
+    let nodes = NodeSet::first(workers + 2);
     let machines = nodes.iter().map(node).collect();
     let mut world = World::new(name, machines, History::default())
-        .contacts(NodeSet::first(WORKERS))
+        .contacts(NodeSet::first(workers))
         .crashes(bounds.can_crash, u32::from(!bounds.can_crash.is_empty()));
     for (client, count) in (0..).zip(bounds.writes) {
         let write = |place: u64| {
@@ -209,7 +223,11 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     for name in [ONE_WRITER, NEVER_FALL] {
         world = world.always_observed(name, move |seen| !seen.ghost.service.violations.of(name));
     }
-    let (workers, call_id, value) = (NodeSet::first(WORKERS), 100, "new".into());
+    let workers = NodeSet::first(bounds.probes.len());
+    // As served, half of the workers go on only if the first is among them.
+    let is_tied = bounds.is_served && workers.len() == 2;
+    let may_fail = workers.difference(NodeSet::first(is_tied.into()));
+    let (call_id, value) = (100, "new".into());
     let written = Event::Singleton(singleton::Event::Lease(lease::Event::Done {
         call_id,
         outcome: Outcome::Written,
@@ -219,31 +237,35 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
             let recovery = recovery
                 .without_history()
                 .without_calls()
-                .despite(1, workers)
+                .despite(1, may_fail)
                 .then_serves(workers, Call::Write { call_id, value }, move |event| {
                     *event == written
                 });
-            if bounds.writes.is_empty() {
+            if bounds.writes.is_empty() && !bounds.is_served {
                 recovery
             } else {
                 recovery.without_messages()
             }
         })
-        .always_of_nodes(SEES, |nodes| {
-            (nodes.iter().zip(NodeSet::first(WORKERS))).all(|(node, me)| views_agree(node, me))
+        .always_of_nodes(SEES, move |nodes| {
+            nodes.iter().copied().take(workers.len()).all(views_agree)
         })
-        .sometimes_observed("a running worker is believed dead", |seen| {
-            seen.ghost.believed_dead
-        })
-        .sometimes_observed("both are to run", |seen| seen.ghost.service.both_run())
+        .sometimes_observed(BELIEVED_DEAD, |seen| seen.ghost.believed_dead)
+        .sometimes_observed(BOTH_RUN, |seen| seen.ghost.service.both_run())
+}
+
+/// The workers that SWIM believes alive or only suspects, its own node included.
+fn live_workers(swim: &swim::Volatile) -> NodeSet {
+    let live = (swim.view.iter()).filter(|(_, state)| state.status <= Status::Suspect);
+    live.map(|(node, _)| *node).collect()
 }
 
 /// True if the service's view of this node has the members that SWIM believes alive.
-fn views_agree(node: &Node<Variant<Membership>>, me: NodeId) -> bool {
+fn views_agree(node: &Node<Variant<Membership>>) -> bool {
     node.up().is_none_or(|state| {
         let view = state.volatile.singleton.view.as_ref();
         let seen = view.map(|(_, reports)| reports.keys().copied().collect::<NodeSet>());
-        seen == Some(machine(me).seen(&state.volatile.swim))
+        seen == Some(live_workers(&state.volatile.swim))
     })
 }
 
@@ -259,11 +281,12 @@ fn writing(name: &str, bounds: Bounds) -> Model {
 
 /// True if every write has returned, and of the workers that are up the lowest alone runs, with the last lease.
 fn lowest_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
-    let last = snapshot
-        .node(AUTHORITY)
+    let count = snapshot.nodes().len() - 2;
+    let authority = snapshot.nodes().nth(count);
+    let last = authority
         .and_then(Node::durable)
         .map(|disk| disk.lease.authority.epoch);
-    let workers = snapshot.nodes().take(WORKERS);
+    let workers = snapshot.nodes().take(count);
     let mut services = workers.filter_map(|node| Some(&node.up()?.volatile.singleton));
     nobody_waits(snapshot.clients)
         && services.next().is_some_and(|service| {
@@ -286,8 +309,8 @@ pub fn protocol() -> Protocol {
     Protocol {
         name: "membership",
         summary: "membership: SWIM detects failures, and one of the live workers runs the service",
-        worlds: worlds(),
-        mutants: mutants(),
+        worlds: worlds().into_iter().chain(served::worlds()).collect(),
+        mutants: mutants().into_iter().chain(served::mutants()).collect(),
         obligations: Vec::new(),
     }
 }

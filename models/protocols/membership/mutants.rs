@@ -1,7 +1,7 @@
 //! Mutants of membership.
 
 use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, Machine as _, Outbox, Output, State};
+use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::membership::lease::{self, Epoch};
 use quorate_protocols::membership::singleton::{self, Role};
 use quorate_protocols::membership::{Membership, Message, Timer};
@@ -19,6 +19,10 @@ pub(super) enum Mutant {
     NoLease,
     /// The resource accepts any token.
     NoFence,
+    /// A message of SWIM from a node that is no worker counts as one of the first worker.
+    TrustsNonWorkers,
+    /// A node that holds the lease does not renew it.
+    NeverRenews,
 }
 
 impl Mutation<Membership> for Mutant {
@@ -47,6 +51,23 @@ impl Mutation<Membership> for Mutant {
                 }
                 Some(input)
             }
+            (
+                Self::TrustsNonWorkers,
+                Input::Message {
+                    from,
+                    message: message @ Message::Swim(_),
+                },
+            ) if !correct.is_worker(from) => {
+                let from = NodeId(0);
+                Some(Input::Message { from, message })
+            }
+            (
+                Self::NeverRenews,
+                Input::Timer(timer @ Timer::Singleton(singleton::Timer::KeepLease)),
+            ) if state.volatile.singleton.lease.holding.is_some() => {
+                out.set_timer(timer);
+                None
+            }
             (_, input) => Some(input),
         }
     }
@@ -66,7 +87,7 @@ impl Mutation<Membership> for Mutant {
         let is_withheld = match self {
             Self::ViewsNotForwarded => before.view != after.view,
             Self::OnlyFailuresForwarded => seen(before) < seen(after),
-            Self::NoLease | Self::NoFence => false,
+            Self::NoLease | Self::NoFence | Self::TrustsNonWorkers | Self::NeverRenews => false,
         };
         if is_withheld {
             *after = before.clone();

@@ -3,17 +3,23 @@
 //! The detectors are the adversary's: each of their views is a client's call, at any node and at any time. So
 //! every view that SWIM or another detector could have is covered.
 
+use quorate_protocols::membership::Membership;
 use quorate_protocols::membership::lease::Lease;
 use quorate_protocols::membership::singleton::{Call, REQUESTS_UNBOUNDED, Role, Singleton};
-use quorate_protocols::membership::split_brain::{Roster, Strategy};
+use quorate_protocols::membership::split_brain::{Alone, Roster, Strategy};
+use quorate_protocols::values::group::Group;
 
 mod history;
 mod mutants;
+mod rules;
 
 pub use history::History;
 use mutants::Mutant;
+use rules::{ASKS, ROLES, RULES};
+pub(crate) use rules::{has_its_timers, role_in};
 
 use crate::prelude::*;
+use crate::steps::{Inputs, with_rules};
 pub(crate) use mutants::hold_without_lease;
 
 /// The resource accepts writes with one token from one node alone.
@@ -155,12 +161,99 @@ fn healing(name: &str, make: Make<'_, Singleton>) -> Model {
         .sometimes_observed("both are to run", |seen| seen.ghost.both_run())
 }
 
+/// A world of four workers, whose steps are judged. The first sees all and then none of the
+/// others, and may ask for the lease twice after each view.
+///
+/// The [rules](rules::extra_inputs) try every other view in each state.
+fn four_workers(name: &str, strategy: &Strategy, make: Make<'_, Singleton>) -> Model {
+    let workers = NodeSet::first(4);
+    let machines = |requests_max| {
+        let node = |me| {
+            let mut singleton = Membership::new(me, &Group::first(6)).singleton;
+            singleton.strategy = strategy.clone();
+            singleton.requests_max = requests_max;
+            // Attempts multiply the states, so one of the worlds is enough for them.
+            if *strategy == Strategy::DownAll {
+                singleton.lease.attempts = 2;
+            }
+            make(singleton)
+        };
+        NodeSet::first(6).iter().map(node).collect()
+    };
+    let view = |seen: NodeSet| Call::ViewChanged {
+        roster: Roster {
+            up: workers,
+            ..Roster::default()
+        },
+        reports: seen.iter().map(|node| (node, seen)).collect(),
+    };
+    let first = NodeSet::first(1);
+    let inputs = Inputs {
+        has_messages: false,
+        extra: rules::extra_inputs,
+        follow_ups: rules::follow_ups,
+    };
+    with_rules(
+        World::new(name, machines(2), History::default()),
+        RULES,
+        inputs,
+    )
+    .recovery_machines(machines(REQUESTS_UNBOUNDED))
+    .never(RETRY)
+    .client_at(first, [view(workers), view(first)])
+    .recovers_with(
+        RUNS_AGAIN,
+        ROUNDS,
+        |_| true,
+        |recovery| {
+            let recovery = recovery.without_history().without_calls();
+            // Detectors may be wrong, so the others need not be up.
+            recovery.despite(1, workers.difference(first)).then_reaches(
+                workers,
+                view(workers),
+                |nodes| runs(nodes[0]),
+            )
+        },
+    )
+}
+
+/// One world for each strategy.
+fn strategy_worlds() -> Vec<Check> {
+    let world = |name, strategy, summary| {
+        four_workers(name, &strategy, &Variant::correct).describe(summary)
+    };
+    let oldest = |alone| Strategy::KeepOldest(vec![NodeId(1)], alone);
+    vec![
+        Check::holds(1_389, 3_425, move || {
+            let summary = "any view of four workers; a minority asks for the lease second";
+            world("lease-majority", Strategy::LeaseMajority, summary)
+        }),
+        Check::holds(173, 508, move || {
+            let summary = "any view of four workers; the majority goes on";
+            world("keep-majority", Strategy::KeepMajority, summary)
+        }),
+        Check::holds(173, 508, move || {
+            let summary = "any view of four workers; a side of three goes on";
+            world("static-quorum", Strategy::StaticQuorum(3), summary)
+        }),
+        Check::holds(173, 508, move || {
+            let summary =
+                "any view of four workers; the side of the oldest goes on, unless it is alone";
+            world("keep-oldest", oldest(Alone::Leaves), summary)
+        }),
+        Check::holds(933, 2_975, move || {
+            let summary = "any view of four workers; no side goes on without all of them";
+            world("down-all", Strategy::DownAll, summary)
+        }),
+    ]
+}
+
 /// The singleton service, its worlds and its mutants.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "singleton",
         summary: "a singleton service: one writer per epoch, whatever its detectors believe",
-        worlds: worlds(),
+        worlds: worlds().into_iter().chain(strategy_worlds()).collect(),
         mutants: mutants(),
         obligations: Vec::new(),
     }
@@ -240,6 +333,16 @@ fn mutants() -> Vec<Check> {
         Check::violates(RUNS_AGAIN, 6, || {
             let make = with(Mutant::AsksOnce);
             healing("asks-once", &make).describe("a node asks for the lease once")
+        }),
+        Check::violates(ROLES, 0, || {
+            let make = with(Mutant::RunsOnAnyView);
+            four_workers("runs-on-any-view", &Strategy::KeepMajority, &make)
+                .describe("the lowest node of every side runs the service")
+        }),
+        Check::violates(ASKS, 2, || {
+            let make = with(Mutant::AsksOnce);
+            four_workers("timer-asks-nothing", &Strategy::LeaseMajority, &make)
+                .describe("the timer of a running node makes no request")
         }),
         Check::violates(ONE_WRITER, 18, || {
             world("lying-disk", TWICE, &Variant::correct)

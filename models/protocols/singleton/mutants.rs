@@ -20,6 +20,8 @@ pub(super) enum Mutant {
     WritesAfterSteppingAside,
     /// A node asks for the lease once.
     AsksOnce,
+    /// A node takes its side for all members.
+    RunsOnAnyView,
 }
 
 impl Mutation<Singleton> for Mutant {
@@ -32,7 +34,11 @@ impl Mutation<Singleton> for Mutant {
         match self {
             Self::TokenForgotten => durable.authority.epoch = Epoch(0),
             Self::FenceForgotten => durable.resource.epoch = Epoch(0),
-            Self::NoLease | Self::NoFence | Self::WritesAfterSteppingAside | Self::AsksOnce => {}
+            Self::NoLease
+            | Self::NoFence
+            | Self::WritesAfterSteppingAside
+            | Self::AsksOnce
+            | Self::RunsOnAnyView => {}
         }
         correct(durable, out)
     }
@@ -46,6 +52,12 @@ impl Mutation<Singleton> for Mutant {
     ) -> Option<Input<Singleton>> {
         match (self, input) {
             (Self::AsksOnce, Input::Timer(Timer::KeepLease)) => None,
+            (Self::RunsOnAnyView, input @ Input::Timer(Timer::Settle)) => {
+                if let Some((roster, reports)) = &mut state.volatile.view {
+                    roster.up = reports.keys().copied().collect();
+                }
+                Some(input)
+            }
             (Self::NoLease, Input::Timer(timer)) => {
                 correct.on_timer(state, timer, out);
                 if state.volatile.role == Role::Runs {

@@ -20,12 +20,20 @@
 //!   accepted. *only stale tokens are refused*: the resource refuses a write only if it has accepted a larger
 //!   token. *a lease passes on*: once faults end, a node that alone asks for the lease gets it, whichever
 //!   node held it before, crashed or not. *calls return*: once faults end, every call at a live node returns.
+//!
+//!   Of each step: *outcomes are truthful*: each call is answered once, as [`Outcome`] says.
+//!   *requests are repeated until answered*. *grants and writes follow the specification* of
+//!   [`Message`], and messages of other nodes than holders are ignored. *timers match the state*: a
+//!   timer is set exactly while a node waits.
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not Byzantine. Only
 //!   *one holder at a time* depends on clocks: while the authority's clock counts a term `T`, a holder's
 //!   counts at least `T` less the allowed drift, and a timer fires no later than its range. A process that
 //!   pauses past its timer has a worse clock than that.
 //! - **Leaves out.** Releasing a lease before its term is over; reads of the resource; a replicated
 //!   authority, which would be a replicated log with the messages of this machine as its commands.
+//! - **Limits of the check.** The worlds have two holders. *one holder at a time* is checked with a
+//!   term of three ticks and a drift of one. Of the deployed term it is only checked that the timer
+//!   of a holder ends earlier than that of the authority, by at least the drift.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -14,7 +14,9 @@
 //!   *accepted tokens never decrease*. *no service after stepping aside*: a node that has decided not to run
 //!   accepts no writes of its application from then on. *the service runs again*: once the detectors see
 //!   every node, the lowest node runs, whatever they reported before and whichever node crashed.
-//!   *a survivor takes over* from a node that stays down.
+//!   *a survivor takes over* from a node that stays down. *roles follow the view*: a node runs only
+//!   as the lowest of a side that goes on by its [`Strategy`]. *only a running node asks for the
+//!   lease*, and it asks until it has used up [`Singleton::requests_max`].
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not Byzantine. Nothing
 //!   is assumed of time or of the detectors, except that for *the service runs again* the detectors are right
 //!   eventually.

@@ -8,10 +8,9 @@ use super::gossip::Members;
 use super::{Answer, Command, Served, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, State};
-use quorate_protocols::membership::lease::{self, Epoch, Lease, Outcome, VALUE_BYTES_MAX};
-use quorate_protocols::membership::singleton::{self, Role, Singleton};
-use quorate_protocols::membership::split_brain::Strategy;
-use quorate_protocols::membership::swim::{Status, Swim};
+use quorate_protocols::membership::lease::{self, Epoch, Outcome, VALUE_BYTES_MAX};
+use quorate_protocols::membership::singleton::{self, Role};
+use quorate_protocols::membership::swim::Status;
 use quorate_protocols::membership::{Call, Event, Membership};
 
 impl Served for Membership {
@@ -26,29 +25,7 @@ impl Served for Membership {
     }
 
     fn machine(cluster: &Cluster, me: NodeId) -> Self {
-        let mut workers = cluster.group().ids().to_vec();
-        // A cluster of this protocol has at least three members.
-        let resource = workers.pop().unwrap_or(me);
-        let authority = workers.pop().unwrap_or(me);
-
-        Self {
-            swim: Swim::new(me, workers.iter().copied().collect()),
-            singleton: Singleton {
-                lease: Lease {
-                    me,
-                    authority,
-                    resource,
-                    holders: workers.into_iter().collect(),
-                    term_ms: 1_000,
-                    drift_ms: 100,
-                    attempts: 1,
-                },
-                strategy: Strategy::KeepMajority,
-                settle_ms: 400,
-                turn_ms: 1_000,
-                requests_max: singleton::REQUESTS_UNBOUNDED,
-            },
-        }
+        Self::new(me, &cluster.group())
     }
 
     fn boots<'a>(&self, disk: &'a mut Self::Durable) -> Option<&'a mut u64> {
