@@ -121,18 +121,16 @@ fn a_proof_counts_each_backup_once_and_nobody_else() {
 }
 
 fn replica(me: u64) -> Pbft<NamedKeys> {
+    let watermarks = Watermarks {
+        interval: 2,
+        window: 4,
+    };
     Pbft {
-        me: NodeId(me),
-        sizes: Sizes::of(4),
-        keys: NamedKeys(NodeId(me)),
-        watermarks: Watermarks {
-            interval: 2,
-            window: 4,
-        },
         batch_requests_max: 2,
         orders_max: u64::MAX,
         clients_max: u32::MAX,
         reads: Reads::Ordered,
+        ..Pbft::new(NodeId(me), Sizes::of(4), watermarks, NamedKeys(NodeId(me)))
     }
 }
 
@@ -688,15 +686,13 @@ proptest! {
         batch_requests_max in 1_u32..3,
         moves in vec(inputs(), 0..60),
     ) {
+        let watermarks = Watermarks { interval: 1, window: 2 };
         let machine = Pbft {
-            me: NodeId(me),
-            sizes: Sizes::of(4),
-            keys: Symbolic::Checked,
-            watermarks: Watermarks { interval: 1, window: 2 },
             batch_requests_max,
             orders_max: u64::from(batch_requests_max),
             clients_max: u32::MAX,
             reads: if me % 2 == 0 { Reads::Ordered } else { Reads::Optimistic },
+            ..Pbft::new(NodeId(me), Sizes::of(4), watermarks, Symbolic::Checked)
         };
         laws::check(&machine, moves);
     }

@@ -46,18 +46,16 @@ fn key_rings_of(
 }
 
 fn machine(keys: &KeyRing, me: u64) -> Machine {
+    let watermarks = Watermarks {
+        interval: 2,
+        window: 4,
+    };
     Pbft {
-        me: NodeId(me),
-        sizes: Sizes::of(4),
-        keys: keys.clone(),
-        watermarks: Watermarks {
-            interval: 2,
-            window: 4,
-        },
         batch_requests_max: 4,
         orders_max: 4,
         clients_max: u32::MAX,
         reads: Reads::Optimistic,
+        ..Pbft::new(NodeId(me), Sizes::of(4), watermarks, keys.clone())
     }
 }
 

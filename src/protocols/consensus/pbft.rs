@@ -19,6 +19,12 @@
 //!     ([`crate::values::kv::Records`]). *requests are executed*: after recovery, a silent or faulty primary
 //!     is replaced, and pending requests are executed. *a quorum serves* a new request then, with up to f replicas
 //!     down for good. *requests are executed on every fair run* whose last view has a correct primary.
+//!   - In each step, *invalid messages have no effect*, nor have stale or repeated votes, and
+//!     *sent messages are valid*. *no step is put off*: a node acts, answers and tells the others
+//!     as soon as it can. *retransmission is exact*: a replica resends what another may lack.
+//!     *nothing obsolete is kept*, and *timers run while something waits*. *refusals have their
+//!     reasons*: a call is refused only as [`Refusal`] says, and an ordered request takes effect
+//!     unless its id is used, forgotten or from the future.
 //! - **Assumes.** At most f of n replicas are Byzantine, n > 3f, and any number of clients.
 //!   Signatures cannot be forged, and digests do not collide ([`Keys`]). Correct replicas crash,
 //!   and restart from a disk that keeps what it acknowledged. Progress also assumes that no client
@@ -28,13 +34,16 @@
 //!   thesis's view change, which replace signatures. Tentative execution (§5.1). Proactive recovery.
 //!   Incremental state transfer (thesis §5.3.2): a state is sent whole, page by page, so a replica that
 //!   lags may catch up with a large one only when the others pause, as they do once they need it.
-//! - **Limits of the check.** Every world of `pbft` has batches of one request; a deployed primary
-//!   orders up to 32. No world transfers a state of more than one page. Byzantine replicas send
-//!   correct replicas only messages that pass verification, so no world checks that an invalid
-//!   signature, certificate or new view is refused. Across a view change, *stable checkpoints are
-//!   correct* and *the log is bounded* are checked with checkpoints only in deep worlds such as
-//!   `pbft/checkpoint-byzantine-first`, which `cargo test` runs only with `DEEP=1`. Four views, and
-//!   a view change among seven replicas, are also only in deep worlds.
+//! - **Limits of the check.** Only the worlds `pbft/served-*` have the settings of [`Pbft::new`],
+//!   with smaller sizes: batches of two or three requests, and states of up to three pages. Only
+//!   they deliver forgeries, and check each step of a node. Each begins after one fixed run and
+//!   explores one phase of the protocol; the rest runs in its recoveries, on one schedule each. The
+//!   forgeries are a list with one defect each, not all invalid messages. The other worlds explore
+//!   every schedule, but with batches of one request, states of one page and only valid messages.
+//!   There, *stable checkpoints are correct* and *the log is bounded* are checked across a view
+//!   change only in deep worlds such as `pbft/checkpoint-byzantine-first`, which `cargo test` runs
+//!   only with `DEEP=1`. Four views, and a view change among seven replicas, are also only in deep
+//!   worlds.
 //!
 //! **Reads** are ordered like other requests, or optimistic ([`Reads`], §5.1). An optimistic read asks all
 //! replicas, and needs a quorum of equal answers. A replica answers once it has executed everything that it
@@ -49,6 +58,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::values::kv::CLIENTS_MAX;
 use crate::values::transaction;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
@@ -69,15 +79,17 @@ pub use statements::{
     Page, PrePrepare, Prepare, Reading, Request, Sequence, Stable, View, ViewChange, ViewStatus,
 };
 
-/// The number of calls in progress at which a node refuses more.
+/// The [`Pbft::waiting_max`] of a deployment.
 pub const WAITING_MAX: usize = 1024;
-/// The largest number of pending requests that a replica stores.
+/// The [`Pbft::pending_max`] of a deployment.
 pub const PENDING_MAX: usize = 1024;
 /// The largest size of the key and value of one operation, in bytes.
 pub const OPERATION_BYTES_MAX: usize = 4096;
-/// The largest size of all keys and values in a batch of several requests, in bytes.
+/// The [`Pbft::batch_requests_max`] of a deployment.
+pub const BATCH_REQUESTS_MAX: u32 = 32;
+/// The [`Pbft::batch_bytes_max`] of a deployment.
 pub const BATCH_BYTES_MAX: usize = 32 << 10;
-/// The largest size of the entries on a page of a state, in bytes. A larger one has a page of its own.
+/// The [`Pbft::page_bytes_max`] of a deployment.
 pub const PAGE_BYTES_MAX: usize = 32 << 10;
 
 /// True if no replica takes the operation. Transactions have a limit of their own.
@@ -111,6 +123,41 @@ pub struct Pbft<K> {
     pub reads: Reads,
     /// The number of clients whose sessions the state keeps at least. Must be equal at all replicas.
     pub clients_max: u32,
+    /// The largest size of all keys and values in a batch of several requests, in bytes. Replicas
+    /// refuse larger batches, so it must be equal at all of them.
+    pub batch_bytes_max: usize,
+    /// The largest size of the entries on a page of a state, in bytes. A larger entry has a page of
+    /// its own. Must be equal at all replicas, because a checkpoint is the digest of the pages.
+    pub page_bytes_max: usize,
+    /// The number of calls in progress at which this node refuses more.
+    pub waiting_max: usize,
+    /// The largest number of pending requests that a replica stores, and of optimistic reads that
+    /// wait. The replica drops further ones, which their clients send again.
+    pub pending_max: usize,
+}
+
+impl<K> Pbft<K> {
+    /// A node with the settings of a deployment.
+    ///
+    /// The caller chooses the watermarks, because a new-view message grows with the window and
+    /// must fit the caller's transport.
+    pub fn new(me: NodeId, sizes: Sizes, watermarks: Watermarks, keys: K) -> Self {
+        Self {
+            me,
+            sizes,
+            keys,
+            watermarks,
+            batch_requests_max: BATCH_REQUESTS_MAX,
+            // One batch is agreed on while the next is collected.
+            orders_max: 2,
+            reads: Reads::Optimistic,
+            clients_max: CLIENTS_MAX,
+            batch_bytes_max: BATCH_BYTES_MAX,
+            page_bytes_max: PAGE_BYTES_MAX,
+            waiting_max: WAITING_MAX,
+            pending_max: PENDING_MAX,
+        }
+    }
 }
 
 /// The way to execute a call that only reads.
@@ -164,7 +211,7 @@ impl Sizes {
             commits: quorum,
             checkpoints: quorum,
             view_changes: quorum,
-            honest: faults + 1,
+            honest: faults.saturating_add(1),
             readings: quorum,
         }
     }
@@ -262,7 +309,7 @@ pub enum Event {
 /// The reason why a call was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
-    /// [`WAITING_MAX`] calls are in progress, or another one of the same client.
+    /// [`Pbft::waiting_max`] calls are in progress, or another one of the same client.
     Busy,
     /// Key and value are larger than [`OPERATION_BYTES_MAX`].
     TooLarge,

@@ -18,15 +18,11 @@ use crate::keys::{KeyRing, KeyStats, PublicKey};
 use crate::parts::MESSAGE_BYTES_MAX;
 use quorate_machine::{CallId, NodeId, State};
 use quorate_protocols::consensus::pbft::{
-    Call, Event, Keys, OPERATION_BYTES_MAX, Pbft, Reads, Refusal, Sizes, ViewStatus, Watermarks,
+    BATCH_REQUESTS_MAX, Call, Event, Keys, OPERATION_BYTES_MAX, Pbft, Refusal, Sizes, ViewStatus,
+    Watermarks,
 };
-use quorate_protocols::values::kv::{CLIENTS_MAX, Operation};
+use quorate_protocols::values::kv::Operation;
 
-/// The maximum number of requests in a batch.
-const BATCH_REQUESTS_MAX: u32 = 32;
-/// The number of batches that the primary orders before the first of them is executed: one is agreed on while
-/// the next is collected.
-const ORDERS_MAX: u64 = 2;
 /// The maximum number of sequence numbers between checkpoints.
 const INTERVAL_MAX: u64 = 32;
 
@@ -110,16 +106,7 @@ impl MemberKeys for KeyRing {
 
 fn machine<K: MemberKeys>(cluster: &Cluster, node: NodeId, keys: K) -> Pbft<K> {
     let sizes = Sizes::of(cluster.members.len());
-    Pbft {
-        me: node,
-        sizes,
-        keys,
-        watermarks: watermarks(&sizes),
-        batch_requests_max: BATCH_REQUESTS_MAX,
-        orders_max: ORDERS_MAX,
-        reads: Reads::Optimistic,
-        clients_max: CLIENTS_MAX,
-    }
+    Pbft::new(node, sizes, watermarks(&sizes), keys)
 }
 
 impl<K: MemberKeys> Served for Pbft<K> {

@@ -24,14 +24,14 @@ fn the_low_watermark_never_decreases() {
             executed: Sequence(sequence),
             ..Service::default()
         };
-        Snapshot::of(&keys[0], service)
+        Snapshot::of(&keys[0], service, PAGE_BYTES_MAX)
     };
     let mut state = boot(&machine, Durable::default()).state;
     // A new view proved that 4 is stable elsewhere. This replica has no state of it yet.
     state.durable.stable = Some(stable(&keys, snapshot(4).checkpoint()));
     let earlier = Message::State {
         stable: stable(&keys, snapshot(2).checkpoint()),
-        page: snapshot(2).page(0).unwrap(),
+        page: snapshot(2).page(0, PAGE_BYTES_MAX).unwrap(),
     };
     let (after, outputs) = deliver(&machine, &state, 0, &earlier);
     assert!(after == state && outputs.is_empty());
@@ -82,7 +82,7 @@ fn altered_pages(message: &Message) -> Vec<Message> {
 fn a_large_state_is_transferred_page_by_page() {
     let keys = key_rings();
     let (sender, receiver) = (machine(&keys[0], 0), machine(&keys[1], 1));
-    let snapshot = Snapshot::of(&keys[0], large_service(200, 1_000));
+    let snapshot = Snapshot::of(&keys[0], large_service(200, 1_000), PAGE_BYTES_MAX);
     assert!(12 < snapshot.pages.len(), "{} pages", snapshot.pages.len());
     let mut durable = Durable {
         service: snapshot.service.clone(),
@@ -146,10 +146,10 @@ fn pages_are_bounded_sorted_and_chained_by_digests() {
     let mut rng = Rng::with_seed(1);
     for count in [0, 1, 7, 40] {
         let service = large_service(count, rng.usize(1..OPERATION_BYTES_MAX - 9));
-        let snapshot = Snapshot::of(&keys[0], service.clone());
+        let snapshot = Snapshot::of(&keys[0], service.clone(), PAGE_BYTES_MAX);
         let mut rest = Some(snapshot.checkpoint().digest);
         let mut entries = Vec::new();
-        for page in (0..).map_while(|index| snapshot.page(index)) {
+        for page in (0..).map_while(|index| snapshot.page(index, PAGE_BYTES_MAX)) {
             assert_eq!(Some(keys[0].digest(&page)), rest);
             assert!(postcard::to_stdvec(&page).unwrap().len() < PAGE_BYTES_MAX + 100);
             rest = page.rest;

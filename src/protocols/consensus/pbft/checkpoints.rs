@@ -35,7 +35,7 @@ impl<K: Keys> Pbft<K> {
         if !self.is_checkpoint(service.executed) {
             return;
         }
-        let snapshot = Snapshot::of(&self.keys, service.clone());
+        let snapshot = Snapshot::of(&self.keys, service.clone(), self.page_bytes_max);
         let checkpoint = self.keys.signed(self.me, snapshot.checkpoint());
         (state.durable.snapshots).insert(service.executed, snapshot);
         out.broadcast(self.others(), &Message::Checkpoint(checkpoint.clone()));
@@ -130,6 +130,7 @@ impl<K: Keys> Pbft<K> {
             .volatile
             .checkpoints
             .retain(|sequence, _| low < *sequence);
+        Self::abandon_obsolete_transfer(state);
         out.emit(Event::Stabilised { checkpoint });
         // The high watermark has risen.
         self.order(state, out);
@@ -211,11 +212,7 @@ impl<K: Keys> Pbft<K> {
             return;
         };
         let checkpoint = stable.checkpoint;
-        let low = state.durable.low();
-        if checkpoint.sequence <= state.durable.service.executed || checkpoint.sequence < low {
-            return; // Overtaken by execution, or below the low watermark.
-        }
-        let snapshot = Snapshot::of(&self.keys, service.clone());
+        let snapshot = Snapshot::of(&self.keys, service.clone(), self.page_bytes_max);
         state.durable.service = service;
         (state.durable.snapshots).insert(checkpoint.sequence, snapshot);
         state.volatile.failed_views = 0;
@@ -228,19 +225,30 @@ impl<K: Keys> Pbft<K> {
         self.execute(state, out);
     }
 
+    /// Ends the transfer of a state that execution or the low watermark has overtaken. Installing
+    /// that state would undo requests. And the other replicas may have discarded it, so that this
+    /// replica would ask for the next page for ever.
+    pub(super) fn abandon_obsolete_transfer(state: &mut State<Self>) {
+        let durable = &state.durable;
+        state.volatile.fetching.take_if(|fetching| {
+            let sequence = fetching.stable.checkpoint.sequence;
+            sequence <= durable.service.executed || sequence < durable.low()
+        });
+    }
+
     /// The last sequence number that it executed, or that the state it is receiving includes.
     pub(super) fn reached(state: &State<Self>) -> Sequence {
-        let fetching = state.volatile.fetching.as_ref();
-        let fetching = fetching.map(|fetching| fetching.stable.checkpoint.sequence);
-        let executed = state.durable.service.executed;
-        fetching.map_or(executed, |sequence| sequence.max(executed))
+        match &state.volatile.fetching {
+            Some(fetching) => fetching.stable.checkpoint.sequence,
+            None => state.durable.service.executed,
+        }
     }
 
     /// Sends the first page of the state at the last stable checkpoint, if this replica has it.
-    pub(super) fn send_state(durable: &Durable, to: NodeId, out: &mut Outbox<Self>) {
+    pub(super) fn send_state(&self, durable: &Durable, to: NodeId, out: &mut Outbox<Self>) {
         if let Some(stable) = &durable.stable
             && let Some(snapshot) = durable.snapshots.get(&stable.checkpoint.sequence)
-            && let Some(page) = snapshot.page(0)
+            && let Some(page) = snapshot.page(0, self.page_bytes_max)
         {
             let stable = stable.clone();
             out.send(to, Message::State { stable, page });
@@ -263,7 +271,7 @@ impl<K: Keys> Pbft<K> {
         let snapshot = durable.snapshots.get(&checkpoint.sequence);
         let page = snapshot
             .filter(|snapshot| snapshot.checkpoint() == checkpoint)
-            .and_then(|snapshot| snapshot.page(index));
+            .and_then(|snapshot| snapshot.page(index, self.page_bytes_max));
         if let Some(page) = page {
             let message = Message::Page {
                 checkpoint,
@@ -273,7 +281,7 @@ impl<K: Keys> Pbft<K> {
             out.send(from, message);
         } else if checkpoint.sequence < durable.low() {
             // The requested state is gone, but a later one is available.
-            Self::send_state(durable, from, out);
+            self.send_state(durable, from, out);
         }
     }
 }

@@ -4,9 +4,7 @@
 use super::durable::{Durable, client};
 use super::keys::{Keys, Signed};
 use super::statements::{Answer, Message, Reading, Request};
-use super::{
-    Call, Event, PENDING_MAX, Pbft, Reads, Refusal, Timer, WAITING_MAX, Waiting, is_too_large,
-};
+use super::{Call, Event, Pbft, Reads, Refusal, Timer, Waiting, is_too_large};
 
 use quorate_machine::{Map, NodeId, Outbox, State};
 
@@ -21,7 +19,7 @@ impl<K: Keys> Pbft<K> {
         let waiting = &state.volatile.waiting;
         let refusal = if is_too_large(&operation) {
             Some(Refusal::TooLarge)
-        } else if WAITING_MAX <= waiting.len() || waiting.contains_key(&request_id.client) {
+        } else if self.waiting_max <= waiting.len() || waiting.contains_key(&request_id.client) {
             // One request at a time per client, or a later one would supersede the earlier.
             Some(Refusal::Busy)
         } else {
@@ -180,7 +178,7 @@ impl<K: Keys> Pbft<K> {
         }
         // §5.1: "after all requests reflected in its tentative state have committed".
         let reads = &mut state.volatile.reads;
-        if reads.len() < PENDING_MAX || reads.contains_key(&client(&request)) {
+        if reads.len() < self.pending_max || reads.contains_key(&client(&request)) {
             reads.insert(client(&request), request);
         }
     }

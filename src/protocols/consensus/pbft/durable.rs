@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::PAGE_BYTES_MAX;
 use super::keys::{Digest, Keys, Signature, Signed};
 use super::statements::{
     Batch, Certificate, Checkpoint, Client, Entry, NewView, Page, Request, Sequence, Stable, View,
@@ -117,9 +116,9 @@ pub struct Snapshot {
 }
 
 impl Service {
-    /// The elements from `start` on that fit onto a page of [`PAGE_BYTES_MAX`], at least one, and the start
-    /// of the next page.
-    pub fn entries(&self, start: &Start) -> (Vec<Entry>, Option<Start>) {
+    /// The elements from `start` on that fit onto a page of `bytes_max`, at least one, and the
+    /// start of the next page.
+    pub fn entries(&self, start: &Start, bytes_max: usize) -> (Vec<Entry>, Option<Start>) {
         let (values, sessions) = match start {
             Start::Value(key) => (
                 Some(self.values.rows.range(key.clone()..)),
@@ -134,7 +133,7 @@ impl Service {
         let mut entries = Vec::new();
         for entry in values.chain(sessions) {
             bytes += entry.bytes();
-            if PAGE_BYTES_MAX < bytes && !entries.is_empty() {
+            if bytes_max < bytes && !entries.is_empty() {
                 let next = match entry {
                     Entry::Value(key, _) => Start::Value(key),
                     Entry::Session(client, _) => Start::Session(client),
@@ -164,11 +163,15 @@ impl Service {
 impl Snapshot {
     /// Divides a state into pages. Digests are computed from the last page to the first, because each page
     /// contains the next one's.
-    pub fn of(keys: &impl Keys, service: Service) -> Self {
+    pub fn of(keys: &impl Keys, service: Service, page_bytes_max: usize) -> Self {
         let mut cut = Vec::new();
         let mut next = Some(Start::Value(Bytes::default()));
         while let Some(start) = next {
-            let (entries, after) = service.entries(&start);
+            let (entries, after) = service.entries(&start, page_bytes_max);
+            debug_assert!(
+                after.as_ref().is_none_or(|after| start < *after),
+                "each page takes an entry, so this loop ends"
+            );
             cut.push((start, entries));
             next = after;
         }
@@ -198,11 +201,11 @@ impl Snapshot {
         }
     }
 
-    /// The page at `index`, if it exists.
-    pub fn page(&self, index: u64) -> Option<Page> {
+    /// The page at `index`, if it exists. `page_bytes_max` must be that of [`Snapshot::of`].
+    pub fn page(&self, index: u64, page_bytes_max: usize) -> Option<Page> {
         let index = usize::try_from(index).ok()?;
         let (start, _) = self.pages.get(index)?;
-        let (entries, _) = self.service.entries(start);
+        let (entries, _) = self.service.entries(start, page_bytes_max);
         Some(Page {
             executed: self.service.executed,
             forgotten: self.service.sessions.forgotten(),

@@ -11,7 +11,7 @@ use super::statements::{
     Answer, Assignment, Batch, Certificate, Commit, Message, PrePrepare, Prepare, Request,
     Sequence, ViewStatus,
 };
-use super::{BATCH_BYTES_MAX, Event, PENDING_MAX, Pbft, Votes, is_too_large};
+use super::{Event, Pbft, Votes, is_too_large};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
 impl<K: Keys> Pbft<K> {
@@ -42,7 +42,7 @@ impl<K: Keys> Pbft<K> {
         match pending.get(&client) {
             // Of two requests with one id, which only a faulty client sends, the first stays.
             Some(known) if serial <= known.value.request_id.serial => {}
-            None if PENDING_MAX <= pending.len() => return, // The client will retry.
+            None if self.pending_max <= pending.len() => return, // The client will retry.
             Some(_) | None => {
                 pending.insert(client, request.clone());
                 state.volatile.arrivals.retain(|other| *other != client);
@@ -94,7 +94,7 @@ impl<K: Keys> Pbft<K> {
                 .take(self.batch_requests_max as usize)
                 .take_while(|request| {
                     bytes += request.value.operation.bytes();
-                    core::mem::take(&mut is_first) || bytes <= BATCH_BYTES_MAX
+                    core::mem::take(&mut is_first) || bytes <= self.batch_bytes_max
                 })
                 .cloned()
                 .collect();
@@ -120,6 +120,10 @@ impl<K: Keys> Pbft<K> {
             };
             out.broadcast(self.others(), &message);
             self.accept(state, order.value.0, order.signature, Some(batch), out);
+            debug_assert!(
+                state.durable.slots.contains_key(&sequence) || sequence <= state.durable.low(),
+                "each round uses a sequence number, so this loop ends"
+            );
         }
     }
 
@@ -129,7 +133,7 @@ impl<K: Keys> Pbft<K> {
         let bytes = batch.0.iter().map(|one| one.value.operation.bytes());
         let is_alone = matches!(&batch.0[..], [one] if !is_too_large(&one.value.operation));
         if (self.batch_requests_max as usize) < batch.0.len()
-            || !is_alone && BATCH_BYTES_MAX < bytes.sum()
+            || !is_alone && self.batch_bytes_max < bytes.sum()
         {
             return false;
         }
@@ -385,7 +389,12 @@ impl<K: Keys> Pbft<K> {
                 effective,
             });
             self.take_checkpoint(state, out);
+            debug_assert!(
+                sequence <= state.durable.service.executed,
+                "each round executes a batch, so this loop ends"
+            );
         }
+        Self::abandon_obsolete_transfer(state);
         self.answer_reads(state, out);
         if before < state.durable.service.executed {
             self.order(state, out);

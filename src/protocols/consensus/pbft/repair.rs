@@ -106,7 +106,7 @@ impl<K: Keys> Pbft<K> {
             out.send(from, Message::NewView(Signed::clone(new_view)));
         }
         if executed < durable.low() {
-            Self::send_state(durable, from, out);
+            self.send_state(durable, from, out);
         }
         for (sequence, snapshot) in durable.snapshots.range(durable.low()..) {
             // Its vote may be missing for a stable checkpoint.

@@ -18,8 +18,8 @@
 //!
 //! **The new primary need not be trusted.** The *new view* message contains V, and each backup
 //! derives O from it again. A backup refuses the view if O differs, if a signature is invalid, or
-//! if a certificate does not prove what it claims. No world checks these refusals, because the
-//! worlds send correct replicas only valid new views.
+//! if a certificate does not prove what it claims. A Byzantine primary tries each of these in
+//! `pbft/served-false-views`.
 //!
 //! **A view eventually succeeds** (§4.5.2). Timeouts double with each view that executes nothing, and a
 //! replica follows f + 1 others into a later view without waiting for its timer, because one of them is
