@@ -19,8 +19,8 @@
 //!
 //! Correct replicas refuse everything else at once, so that it changes nothing: forged signatures,
 //! invalid certificates and quorums, new views with other orders. For worlds whose replicas do not
-//! check these, [`Forger::forges`] adds them. The worlds of correct replicas assume these refusals,
-//! and do not check them.
+//! check these, [`Forger::forges`] adds them. The worlds of correct replicas with this forger
+//! assume these refusals, and those of [`super::served`] check them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,6 +10,7 @@ use quorate_protocols::consensus::pbft::{
     Assignment, Batch, Call, Client, Digest, Event, Sequence, View,
 };
 
+use super::symbolic::signature;
 use super::{AGREEMENT, IN_ORDER, Replica, UNIQUE, VALIDITY};
 use crate::kv::{ClientHistory, operation_id};
 
@@ -28,6 +29,8 @@ pub(super) struct History {
     /// The first violation: the replica and its action. The text names no replica, so that replicas may be
     /// permuted.
     cause: Option<(NodeId, String)>,
+    /// The calls of correct clients, in the worlds that have any.
+    pub(super) clients: Clients,
 }
 
 impl fmt::Debug for History {
@@ -48,6 +51,9 @@ impl fmt::Debug for History {
         if let Some((node, action)) = &self.cause {
             write!(f, "; but {node} {action}")?;
         }
+        if !self.clients.0.is_empty() {
+            write!(f, "; {:?}", self.clients)?;
+        }
         write!(f, "{}", self.violations)
     }
 }
@@ -61,6 +67,11 @@ impl History {
     /// True if a batch was executed.
     pub(super) fn has_executed(&self) -> bool {
         !self.executed.is_empty()
+    }
+
+    /// True if a batch of several requests was executed.
+    pub(super) fn has_executed_several(&self) -> bool {
+        self.executed.values().any(|batch| 1 < batch.0.len())
     }
 
     /// True if a sequence number was prepared in two views, with digests that satisfy the condition.
@@ -121,7 +132,9 @@ impl History {
                 format!("executed at {sequence:?} a request that took effect at {first:?}")
             });
         }
-        let is_signed = batch.0.iter().all(|one| one.signature.0.is_empty());
+        let is_signed = batch.0.iter().all(|one| {
+            one.signature.0.is_empty() || one.signature == signature(one.by, &one.value)
+        });
         self.note(!is_signed, VALIDITY, node, || {
             format!("executed {batch:?}, which its client did not sign")
         });
@@ -137,6 +150,10 @@ impl Ghost<Variant<Replica>> for History {
         finished(event)
     }
 
+    fn on_call(&mut self, client: usize, node: NodeId, call: &Call) {
+        self.clients.on_call(client, node, call);
+    }
+
     fn on_event(&mut self, node: NodeId, event: &Event) {
         match event {
             Event::Prepared { assignment } => self.on_prepared(node, *assignment),
@@ -148,10 +165,9 @@ impl Ghost<Variant<Replica>> for History {
             Event::Transferred { checkpoint } => {
                 self.last.insert(node, checkpoint.sequence);
             }
-            Event::Stabilised { .. }
-            | Event::Entered { .. }
-            | Event::Replied { .. }
-            | Event::Refused { .. } => {}
+            Event::Replied { .. } => self.clients.on_event(node, event),
+            Event::Refused { call_id, .. } => self.clients.0.refused(operation_id(*call_id)),
+            Event::Stabilised { .. } | Event::Entered { .. } => {}
         }
     }
 

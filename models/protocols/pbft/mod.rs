@@ -4,6 +4,10 @@
 //! Byzantine, and send everything that they can sign ([`byzantine`]). In the others (`clients.rs`) correct
 //! clients wait for replies, which adds linearizability and recovery.
 //!
+//! The worlds of [`served`] ask the properties of both kinds, with the settings of a deployment.
+//! There Byzantine replicas send what must be refused ([`forgeries`]), and every step is
+//! [audited](audit).
+//!
 //! A world has a last view, in which nobody suspects the primary, and a few sequence numbers ([`bounds`]).
 
 use quorate_checker::action::Cut;
@@ -19,14 +23,19 @@ use quorate_protocols::consensus::pbft::{
 };
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 
+mod audit;
 mod bounds;
 mod byzantine;
 mod clients;
+mod forgeries;
 mod history;
 mod mutants;
 mod obsolete;
 mod properties;
+mod rules;
+mod served;
 mod symbolic;
+mod validity;
 mod violations;
 
 use bounds::{Bounds, Scope};
@@ -59,6 +68,21 @@ pub const EXECUTED: &str = "requests are executed";
 pub const SERVES: &str = "a quorum serves";
 /// Every call returns, in whatever order messages arrive and timers fire, if the last primary is correct.
 pub const FAIR_RUNS: &str = "requests are executed on every fair run";
+/// A message that is invalid, stale or repeated changes nothing and causes no output.
+pub const REFUSES: &str = "invalid messages have no effect";
+/// The signatures, proofs and sizes in each message of a correct node are valid, and its disk
+/// supports its votes.
+pub const SENDS_VALID: &str = "sent messages are valid";
+/// A node uses each valid message, and acts and announces in the step in which it can.
+pub const PROMPT: &str = "no step is put off";
+/// A retransmission consists of exactly the messages that the receiver may lack.
+pub const REPAIRS: &str = "retransmission is exact";
+/// The memory and the disk of a node hold nothing that it no longer needs, or beyond its limits.
+pub const TIDY: &str = "nothing obsolete is kept";
+/// A timer runs exactly while something waits for it, and starts anew only after progress.
+pub const TIMERS: &str = "timers run while something waits";
+/// A call is refused, and an ordered request has no effect, exactly for the documented reasons.
+pub const REASONS: &str = "refusals have their reasons";
 
 const REPLACED: &str = "another batch is prepared in a later view";
 
@@ -202,14 +226,11 @@ impl Config {
 
     fn replica(&self, me: NodeId) -> Replica {
         Pbft {
-            me,
-            sizes: self.sizes,
-            keys: self.keys,
-            watermarks: self.watermarks,
             batch_requests_max: 1,
             orders_max: u64::MAX,
             clients_max: self.clients_max,
             reads: self.reads,
+            ..Pbft::new(me, self.sizes, self.watermarks, self.keys)
         }
     }
 
@@ -330,12 +351,20 @@ impl Config {
 
 /// PBFT, with its worlds and mutants.
 pub fn protocol() -> Protocol {
-    let worlds = [safety_worlds(), client_worlds(), large_worlds()];
+    let worlds = [
+        safety_worlds(),
+        client_worlds(),
+        served::worlds(),
+        large_worlds(),
+    ];
     Protocol {
         name: "pbft",
         summary: "Practical Byzantine fault tolerance: a replicated store with Byzantine replicas",
         worlds: worlds.into_iter().flatten().collect(),
-        mutants: violations::checks(),
+        mutants: violations::checks()
+            .into_iter()
+            .chain(served::bugs())
+            .collect(),
         obligations: obligations(),
     }
 }

@@ -11,13 +11,13 @@ use std::mem;
 use quorate_checker::mutant::Mutation;
 use quorate_machine::{Input, Machine as _, Map, NodeId, Outbox, Output, State};
 use quorate_protocols::consensus::pbft::{
-    Assignment, Certificate, Durable, Keys as _, Message, NewView, Pbft, Prepare, Sequence,
+    Assignment, Certificate, Durable, Event, Keys as _, Message, NewView, Pbft, Prepare, Sequence,
     Signature, Signed, Stage, Timer, View, ViewChange, ViewStatus, Volatile, Watermarks,
 };
 use quorate_protocols::values::kv::{Records, Reply};
 
 use super::Replica;
-use super::symbolic::enough;
+use super::symbolic::{Symbolic, enough, signature};
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +80,16 @@ pub(super) enum Mutant {
     IgnoresLaterViews,
     /// An optimistic read does not wait for prepared batches.
     ReadsAtOnce,
+    /// A backup accepts a new view without orders, whatever its view changes have prepared.
+    OrdersLeftOut,
+    /// The proof of the stable checkpoint in a view change lacks a signature.
+    ShortProofSent,
+    /// A replica sends no commits.
+    CommitsWithheld,
+    /// A replica goes on fetching a state that it has reached by execution.
+    TransferNeverAbandoned,
+    /// A node takes any number of calls.
+    CallsUnlimited,
 }
 
 impl Mutation<Replica> for Mutant {
@@ -124,6 +134,14 @@ impl Mutation<Replica> for Mutant {
                 }
                 None
             }
+            (Self::CallsUnlimited, Input::Call(call)) => {
+                let unlimited = Pbft {
+                    waiting_max: usize::MAX,
+                    ..correct.clone()
+                };
+                unlimited.on_call(state, call, out);
+                None
+            }
             (_, Input::Message { from, message }) => {
                 let message = self.mutate_message(correct, state, from, message, out)?;
                 Some(Input::Message { from, message })
@@ -155,8 +173,38 @@ impl Mutation<Replica> for Mutant {
                 Output::SetTimer(timer(state)),
             ]);
         }
+        if *self == Self::TransferNeverAbandoned && state.volatile.fetching.is_none() {
+            let is_installed =
+                |output: &_| matches!(output, Output::Event(Event::Transferred { .. }));
+            if !outputs.iter().any(is_installed) {
+                state
+                    .volatile
+                    .fetching
+                    .clone_from(&before.volatile.fetching);
+            }
+        }
+        if *self == Self::CommitsWithheld {
+            outputs.retain(|output| {
+                !matches!(
+                    output,
+                    Output::Send {
+                        message: Message::Commit(_),
+                        ..
+                    }
+                )
+            });
+        }
         for output in &mut outputs {
             match output {
+                Output::Send {
+                    message: Message::ViewChange(change),
+                    ..
+                } if *self == Self::ShortProofSent => {
+                    if let Some(stable) = &mut change.value.stable {
+                        stable.proof.0.pop();
+                    }
+                    change.signature = signature(change.by, &change.value);
+                }
                 Output::Send {
                     message: Message::Answer(answer),
                     ..
@@ -306,6 +354,17 @@ impl Mutant {
             }
             (Self::CertificatesUnchecked, Message::ViewChange(change)) => {
                 validate(&mut change.value);
+            }
+            (Self::OrdersLeftOut, Message::NewView(new_view))
+                if new_view.value.pre_prepares.is_empty() =>
+            {
+                each_change(&mut new_view.value, |change| change.prepared.clear());
+                let trusting = Pbft {
+                    keys: Symbolic::Ignored,
+                    ..correct.clone()
+                };
+                trusting.on_message(state, from, message, out);
+                return None;
             }
             (_, Message::NewView(new_view)) => self.mutate_new_view(&mut new_view.value),
             _ => {}

@@ -154,7 +154,7 @@ fn disks<'a>(nodes: &'a Nodes<'_>) -> impl Iterator<Item = &'a Durable> + Clone 
     nodes.iter().filter_map(|node| node.durable())
 }
 
-fn have_one_state(nodes: &Nodes<'_>) -> bool {
+pub(super) fn have_one_state(nodes: &Nodes<'_>) -> bool {
     disks(nodes).all(|one| {
         disks(nodes).all(|other| {
             one.service.executed != other.service.executed || one.service == other.service
@@ -162,7 +162,7 @@ fn have_one_state(nodes: &Nodes<'_>) -> bool {
     })
 }
 
-fn is_bounded(nodes: &Nodes<'_>, window: u64) -> bool {
+pub(super) fn is_bounded(nodes: &Nodes<'_>, window: u64) -> bool {
     disks(nodes).all(|one| {
         let last = one.slots.last().map(|(sequence, _)| sequence.0);
         last.unwrap_or_default() <= one.low().0 + window
@@ -170,7 +170,7 @@ fn is_bounded(nodes: &Nodes<'_>, window: u64) -> bool {
 }
 
 /// True if at least `count` correct replicas have executed up to each stable checkpoint.
-fn is_supported(nodes: &Nodes<'_>, count: usize) -> bool {
+pub(super) fn is_supported(nodes: &Nodes<'_>, count: usize) -> bool {
     let mut stable = disks(nodes).filter_map(|one| one.stable.as_ref());
     stable.all(|stable| {
         let reached =

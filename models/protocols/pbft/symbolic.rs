@@ -5,7 +5,8 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{Digest, Keys, Proof, Signature, Statement};
 use serde::Serialize;
 
-/// Symbolic keys. A genuine signature is empty, and a digest is the encoded value itself.
+/// Symbolic keys. A digest is the encoded value itself, if that is short. A genuine signature is
+/// empty, except with [`Symbolic::Of`].
 ///
 /// The world decides who can sign: a correct machine signs for itself, and the messages of a
 /// [`Byzantine`](quorate_checker::world::Byzantine) node are listed.
@@ -15,6 +16,34 @@ pub enum Symbolic {
     Checked,
     /// Every signature is accepted.
     Ignored,
+    /// The key of this node. A signature is a hash of the signer and the statement, and a proof
+    /// lists its signers, so that the protocol's own [`Keys::join`] and [`Keys::proves`] run. This
+    /// tells apart states that differ only in who signed a proof.
+    Of(NodeId),
+}
+
+/// The keys of [`Symbolic::Of`], as a type that keeps the provided methods of [`Keys`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Named(NodeId);
+
+impl Keys for Named {
+    fn digest<T: Serialize>(&self, value: &T) -> Digest {
+        Symbolic::Checked.digest(value)
+    }
+
+    fn sign<T: Statement>(&self, statement: &T) -> Signature {
+        signature(self.0, statement)
+    }
+
+    fn verify<T: Statement>(&self, by: NodeId, statement: &T, given: &Signature) -> bool {
+        *given == signature(by, statement)
+    }
+}
+
+/// The signature that a node makes with [`Symbolic::Of`].
+pub(super) fn signature<T: Statement>(by: NodeId, statement: &T) -> Signature {
+    let encoding = postcard::to_stdvec(statement).expect("statements can be encoded");
+    Signature(fingerprint(&(by, T::KIND, encoding)).to_le_bytes().into())
 }
 
 /// A signature that does not verify.
@@ -32,7 +61,7 @@ impl Keys for Symbolic {
         let mut encoding = postcard::to_stdvec(value).expect("statements can be encoded");
         let mut digest = [0; 32];
         if digest.len() <= encoding.len() {
-            // Only recoveries make states this large.
+            // Only recoveries and named signatures make values this large.
             encoding = fingerprint(&encoding).to_le_bytes().into();
         }
         digest[..encoding.len()].copy_from_slice(&encoding);
@@ -41,25 +70,39 @@ impl Keys for Symbolic {
         Digest(digest)
     }
 
-    fn sign<T: Statement>(&self, _: &T) -> Signature {
-        Signature::default()
-    }
-
-    fn verify<T: Statement>(&self, _: NodeId, _: &T, signature: &Signature) -> bool {
+    fn sign<T: Statement>(&self, statement: &T) -> Signature {
         match self {
-            Self::Checked => signature.0.is_empty(),
-            Self::Ignored => true,
+            Self::Checked | Self::Ignored => Signature::default(),
+            Self::Of(me) => Named(*me).sign(statement),
         }
     }
 
-    fn join(&self, _: Vec<(NodeId, Signature)>) -> Proof {
-        enough()
+    fn verify<T: Statement>(&self, by: NodeId, statement: &T, signature: &Signature) -> bool {
+        match self {
+            Self::Checked => signature.0.is_empty(),
+            Self::Ignored => true,
+            Self::Of(me) => Named(*me).verify(by, statement, signature),
+        }
     }
 
-    fn proves<T: Statement>(&self, proof: &Proof, _: &T, _: NodeSet, _: usize) -> bool {
+    fn join(&self, signatures: Vec<(NodeId, Signature)>) -> Proof {
+        match self {
+            Self::Checked | Self::Ignored => enough(),
+            Self::Of(me) => Named(*me).join(signatures),
+        }
+    }
+
+    fn proves<T: Statement>(
+        &self,
+        proof: &Proof,
+        statement: &T,
+        nodes: NodeSet,
+        at_least: usize,
+    ) -> bool {
         match self {
             Self::Checked => *proof == enough(),
             Self::Ignored => true,
+            Self::Of(me) => Named(*me).proves(proof, statement, nodes, at_least),
         }
     }
 }

@@ -1,0 +1,102 @@
+//! The audit: a layer around a replica that compares each step with the [rules](super::rules).
+//!
+//! A step that breaks a rule panics, and the message names the violated properties. Unlike a
+//! condition on states, a panic also ends a recovery. So the long runs of the recoveries are
+//! audited too, with their view changes, checkpoints and retransmissions.
+
+use quorate_checker::mutant::{Mutation, Variant};
+use quorate_checker::state::{Bug, Failure};
+use quorate_machine::{Input, Machine as _, Outbox, Output, State, handle};
+use quorate_protocols::consensus::pbft::{Durable, Volatile};
+
+use super::Replica;
+use super::rules::{Breach, Step, breaches_at_boot};
+
+/// Runs this replica, which may have a seeded bug, and audits it.
+#[derive(Debug)]
+pub(super) struct Audit(pub(super) Variant<Replica>);
+
+/// True if the failure is that of an audit, and names this property.
+pub(super) fn violates(failure: Option<&Failure>, property: &str) -> bool {
+    failure.is_some_and(|it| matches!(&it.bug, Bug::Panic(words) if words.contains(property)))
+}
+
+impl Mutation<Replica> for Audit {
+    fn boot(
+        &self,
+        _: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Replica>,
+    ) -> Volatile {
+        let mut inner = Outbox::default();
+        let volatile = self.0.boot(durable, &mut inner);
+        let state = State {
+            durable: durable.clone(),
+            volatile,
+        };
+        let outputs = outputs_of(inner);
+        report(&breaches_at_boot(self.0.machine(), &state, &outputs));
+        for output in outputs {
+            out.push(output);
+        }
+        state.volatile
+    }
+
+    fn mutate_input(
+        &self,
+        replica: &Replica,
+        state: &mut State<Replica>,
+        input: Input<Replica>,
+        out: &mut Outbox<Replica>,
+    ) -> Option<Input<Replica>> {
+        let mut running = State {
+            durable: state.durable.clone(),
+            volatile: state.volatile.clone(),
+        };
+        let given = match input.clone() {
+            Input::Call(call) => Input::Call(call),
+            Input::Message { from, message } => Input::Message { from, message },
+            Input::Timer(timer) => Input::Timer(timer),
+        };
+        let mut inner = Outbox::default();
+        handle(&self.0, &mut running, given, &mut inner);
+        let after = State {
+            durable: running.durable,
+            volatile: running.volatile,
+        };
+        let outputs = outputs_of(inner);
+        let step = Step {
+            replica,
+            before: state,
+            input: &input,
+            after: &after,
+            outputs: &outputs,
+        };
+        report(&step.breaches());
+        *state = after;
+        for output in outputs {
+            out.push(output);
+        }
+        None
+    }
+
+    fn mutates_outputs(&self) -> bool {
+        false
+    }
+}
+
+fn report(breaches: &[Breach]) {
+    let sentence = |Breach { property, rule }: &Breach| format!("\"{property}\" demands: {rule}");
+    let sentences: Vec<String> = breaches.iter().map(sentence).collect();
+    assert!(sentences.is_empty(), "{}", sentences.join("; "));
+}
+
+fn outputs_of(mut outbox: Outbox<Variant<Replica>>) -> Vec<Output<Replica>> {
+    let outputs = outbox.drain().map(|output| match output {
+        Output::Send { to, message } => Output::Send { to, message },
+        Output::SetTimer(timer) => Output::SetTimer(timer),
+        Output::CancelTimer(timer) => Output::CancelTimer(timer),
+        Output::Event(event) => Output::Event(event),
+    });
+    outputs.collect()
+}
