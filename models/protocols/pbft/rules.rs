@@ -15,8 +15,10 @@ use quorate_protocols::consensus::pbft::{
     Request, Sequence, Service, Signed, Slot, Stage, View, ViewStatus, Waiting,
 };
 
-use super::validity::{digest, is_in_window, is_too_large, is_valid, latest_stable};
-use super::{PROMPT, REASONS, REFUSES, Replica, TIDY};
+use super::validity::{
+    digest, is_in_window, is_proven_stable, is_too_large, is_valid, latest_stable,
+};
+use super::{PROMPT, REASONS, REFUSES, Replica, SENDS_VALID, TIDY};
 
 /// A rule that was broken, and the property to which it belongs.
 pub(super) struct Breach {
@@ -322,6 +324,11 @@ impl Step<'_> {
             || self.before.durable.new_view != after.new_view;
         let rule = "votes alone do not discard the log of a replica that lags";
         found.require(REFUSES, rule, is_reached);
+        let mut stable = after.stable.iter();
+        let is_proven = self.before.durable.stable == after.stable
+            || stable.all(|stable| is_proven_stable(self.replica, stable));
+        let rule = "the proof that a replica will send with its checkpoint is valid";
+        found.require(SENDS_VALID, rule, is_proven);
         let is_monotone = old.executed <= new.executed && self.before.durable.low() <= after.low();
         found.require(REFUSES, "no older state replaces a newer one", is_monotone);
         let mut waiting = self.before.volatile.reads.values();

@@ -14,8 +14,8 @@ use std::collections::VecDeque;
 use quorate_checker::check::Check;
 use quorate_checker::ghost::Ghost as _;
 use quorate_checker::mutant::{Mutation, Variant};
-use quorate_checker::state::{Node, Snapshot as Now, nobody_waits};
-use quorate_checker::world::World;
+use quorate_checker::state::{Bug, Node, Snapshot as Now, nobody_waits};
+use quorate_checker::world::{NO_PANIC, World};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State, handle};
 use quorate_protocols::consensus::pbft::{
     Assignment, Batch, Call, Checkpoint, Commit, Durable, Event, Message, OPERATION_BYTES_MAX,
@@ -248,13 +248,6 @@ impl Scenario {
                 },
             );
         }
-        for property in OF_HISTORY {
-            world = world.always_observed(property, move |seen| !seen.ghost.violates(property));
-        }
-        for property in [REFUSES, SENDS_VALID, PROMPT, REPAIRS, TIDY, TIMERS, REASONS] {
-            world =
-                world.always_observed(property, move |it| !audit::violates(it.failure, property));
-        }
         let correct = sizes.replicas.difference(byzantine);
         let spare = correct.len() - sizes.commits;
         let mut probe = call(9, 1, put("z", "Z"));
@@ -268,7 +261,7 @@ impl Scenario {
                 }
             )
         };
-        world
+        with_history_and_audit(world)
             .always_observed(LINEARIZABLE, |seen| seen.ghost.clients.0.linearizable)
             .always_of_nodes(ONE_STATE, have_one_state)
             .always_of_nodes(BOUNDED, move |nodes| is_bounded(nodes, watermarks.window))
@@ -287,6 +280,21 @@ impl Scenario {
                 },
             )
     }
+}
+
+/// Adds the properties of the ghost, and those of the audit.
+fn with_history_and_audit(mut world: Model) -> Model {
+    for property in OF_HISTORY {
+        world = world.always_observed(property, move |seen| !seen.ghost.violates(property));
+    }
+    for property in [REFUSES, SENDS_VALID, PROMPT, REPAIRS, TIDY, TIMERS, REASONS] {
+        world = world.always_observed(property, move |it| !audit::violates(it.failure, property));
+    }
+    // A failed audit is a panic, too. Asked last, it lets the report name the rule.
+    world.except(NO_PANIC).always_observed(NO_PANIC, |seen| {
+        seen.failure
+            .is_none_or(|it| !matches!(it.bug, Bug::Panic(_)))
+    })
 }
 
 /// True if all calls have returned, and the recovery has kept the properties of the history.

@@ -118,7 +118,7 @@ fn is_proof(proof: &Proof, statement: &impl Statement, allowed: NodeSet, count: 
     proof.0.len() == count && signers.intersection(allowed).len() == count
 }
 
-fn is_proven_stable(replica: &Replica, Stable { checkpoint, proof }: &Stable) -> bool {
+pub(super) fn is_proven_stable(replica: &Replica, Stable { checkpoint, proof }: &Stable) -> bool {
     let sizes = replica.sizes;
     is_checkpoint(replica, checkpoint.sequence)
         && is_proof(proof, checkpoint, sizes.replicas, sizes.checkpoints)
