@@ -3,13 +3,18 @@
 //! Correct members never send an invalid message, and no world can afford a thousand pending calls.
 //! So the code that refuses these would never run. A trial runs it in every state that a node
 //! reaches in a world. The reaction does not become part of the world, which stays as small as it
-//! was. The trace of a violation ends in the state in which the trial fails.
+//! was. The trace of a violation ends in the state in which the trial fails. With `SHOW_STEPS=1` in
+//! the environment, `cargo model check` also prints the last step of that trial.
 //!
-//! This module has what the served worlds of `register`, `cap`, `store` and `causal` share.
+//! A [`Trial`] chooses its own inputs. The rules of [`steps`] are trials of one step each, and are
+//! asked of every input that a node can get.
 
+pub(crate) mod steps;
+
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::RwLock;
+use std::sync::{LazyLock, RwLock};
 
 use quorate_machine::handle;
 use quorate_protocols::values::kv::{Digest, Operation, Record, Records, Reply, RequestId};
@@ -33,6 +38,20 @@ pub(crate) const PROMPT: &str = "a healthy cluster needs no timer";
 pub(crate) const OUTSIDER: NodeId = NodeId(9);
 /// The id of a call in a trial. No script has this id or a larger one.
 pub(crate) const CALL_ID: CallId = 1000;
+
+static SHOWS_STEPS: LazyLock<bool> = LazyLock::new(|| std::env::var_os("SHOW_STEPS").is_some());
+
+thread_local! {
+    /// The latest step of a trial on this thread, as text. Empty unless steps are shown.
+    static LAST_STEP: RefCell<String> = const { RefCell::new(String::new()) };
+}
+
+/// Prints the latest step of a trial, if steps are shown.
+fn show_last_step(heading: &str) {
+    if *SHOWS_STEPS {
+        LAST_STEP.with_borrow(|step| eprintln!("{heading}:\n{step}"));
+    }
+}
 
 /// A copy of a running node, without the bounds of its world.
 #[derive(Clone)]
@@ -99,14 +118,24 @@ impl<M: Machine> Trial<M> {
     }
 
     pub(crate) fn fire(&mut self, timer: M::Timer) -> Reaction<M> {
-        self.timers.remove(&timer);
         self.give(Input::Timer(timer))
     }
 
     fn give(&mut self, input: Input<Variant<M>>) -> Reaction<M> {
+        let cause = SHOWS_STEPS.then(|| format!("  before  {:?}\n  input   {input:?}", self.state));
+        if let Input::Timer(timer) = &input {
+            self.timers.remove(timer);
+        }
         let mut out = Outbox::default();
         handle(&self.machine, &mut self.state, input, &mut out);
-        self.react(out)
+        let reaction = self.react(out);
+        if let Some(cause) = cause {
+            LAST_STEP.set(format!(
+                "{cause}\n  after   {:?}\n  sent    {:?}\n  events  {:?}\n  timers  {:?}",
+                self.state, reaction.sent, reaction.events, self.timers
+            ));
+        }
+        reaction
     }
 
     fn react(&mut self, mut out: Outbox<Variant<M>>) -> Reaction<M> {
@@ -209,6 +238,9 @@ pub(crate) fn of_each_node<M: Machine>(
                 // A machine that panics fails its trial.
                 let trial = AssertUnwindSafe(|| rule(index, state, node.timers()));
                 let holds = catch_unwind(trial).unwrap_or(false);
+                if !holds {
+                    show_last_step("A trial fails, and this is its last step");
+                }
                 let mut verdicts = verdicts.write().expect("no panic");
                 verdicts.insert((*node).clone(), holds);
                 holds

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Prints the cost of compiling, in user CPU seconds and by the clock. Run it in a fresh clone: it changes nothing but the target folder.
+# --without-rebuild leaves out the change of one line, which compiles the models twice more.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 TIMEFORMAT='%U %R'
@@ -13,15 +14,17 @@ measure() { # label, command...
 }
 measure "the checker and its example, to the first counterexample" bash -c 'cargo run -q --example mirror | grep violated'
 measure "the rest of what cargo model check needs, to the first verdict" cargo model check register --world two-gets
-file=src/protocols/consensus/raft/election.rs
-kept=$(mktemp)
-cp "$file" "$kept"
-trap 'cp "$kept" "$file"; rm -f "$kept"' EXIT
-printf '\n/// Changed by build_cost.sh.\npub(super) const fn changed() -> u32 {\n    7\n}\n' >>"$file"
-measure "one line changed in one protocol, until its checks run again" cargo model check raft --world two-members-read
-cp "$kept" "$file"
-trap 'rm -f "$kept"' EXIT
-cargo build -q --bin model
+if [[ ${1-} != --without-rebuild ]]; then
+    file=src/protocols/consensus/raft/election.rs
+    kept=$(mktemp)
+    cp "$file" "$kept"
+    trap 'cp "$kept" "$file"; rm -f "$kept"' EXIT
+    printf '\n/// Changed by build_cost.sh.\npub(super) const fn changed() -> u32 {\n    7\n}\n' >>"$file"
+    measure "one line changed in one protocol, until its checks run again" cargo model check raft --world two-members-read
+    cp "$kept" "$file"
+    trap 'rm -f "$kept"' EXIT
+    cargo build -q --bin model
+fi
 measure "all tests, compiled" cargo test --workspace --no-run
 # Nothing, unless a dev-dependency has changed a feature: see tests/Cargo.toml.
 measure "the commands again, after the tests" cargo build --bin model --bin simulator --bin quorate

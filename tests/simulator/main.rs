@@ -4,3 +4,4 @@ mod cluster;
 mod live;
 mod many;
 mod recordings;
+mod served;

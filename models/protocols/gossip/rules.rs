@@ -1,4 +1,4 @@
-//! Properties of the single [steps](crate::steps) of gossip with siblings.
+//! Properties of the single [steps](crate::trials::steps) of gossip with siblings.
 //!
 //! Anti-entropy makes up for most mistakes of the other mechanisms, so the properties of states
 //! do not notice them.
@@ -13,7 +13,7 @@ use quorate_protocols::values::group::Group;
 
 use super::KEY;
 use crate::prelude::*;
-use crate::steps::{NodeState, Rule};
+use crate::trials::steps::{NodeState, Rule};
 
 /// A call is refused exactly for the documented reasons, and otherwise answered truthfully.
 pub(super) const TRUTHFUL: &str = "answers are truthful";
@@ -28,7 +28,7 @@ pub(super) const FETCHES: &str = "repairs fetch what is missing";
 /// A node asks for a report only while it needs one, and reports only what is new.
 pub(super) const SWEEPS: &str = "sweeps carry only news";
 
-type Step<'a> = crate::steps::Step<'a, Gossip>;
+type Step<'a> = crate::trials::steps::Step<'a, Gossip>;
 type GossipInput = Input<Variant<Gossip>>;
 
 pub(super) const RULES: &[Rule<Gossip>] = &[

@@ -17,7 +17,7 @@ use super::properties::{
 use super::rules::{self, FETCHES, IGNORED, PUSHES, RULES, SWEEPS, TIMERS, TRUTHFUL, latest};
 use super::{Model, call, late_exchanges};
 use crate::prelude::*;
-use crate::steps::{CutOff, Inputs, NodeState, Step, unbounded, with_rules};
+use crate::trials::steps::{CutOff, Inputs, NodeState, Step, unbounded, with_rules};
 
 /// After one exchange without a loss, two nodes have seen the same writes.
 const ONE_EXCHANGE: &str = "one exchange suffices";

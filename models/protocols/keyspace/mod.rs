@@ -25,7 +25,7 @@ use quorate_checker::world::World;
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::consensus::pbft::{self, Pbft, Sizes, Watermarks};
 use quorate_protocols::consensus::raft::server::{Call, Message, Server, Timer};
-use quorate_protocols::consensus::raft::{self, Raft, Role};
+use quorate_protocols::consensus::raft::{self, Role};
 use quorate_protocols::values::kv::{Operation, RequestId};
 use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry};
 
@@ -201,7 +201,7 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         .iter()
         .flat_map(|it| it.2.matches(char::is_lowercase))
         .count() as u64;
-    let server = |me| Variant::correct(Server(Raft::new(me, all, 100)));
+    let server = |me| Variant::correct(Server::new(me, all, 100, None));
     let bounded = all.iter().map(|node| {
         let bounds = Bounds {
             me: node.0,
@@ -274,18 +274,15 @@ fn expiry(error: i64) -> Model<Server> {
 fn pbft() -> Model<Pbft<Symbolic>> {
     let sizes = Sizes::of(2);
     let replica = |me| {
+        let watermarks = Watermarks {
+            interval: 8,
+            window: 16,
+        };
         Variant::correct(Pbft {
-            me,
-            sizes,
-            keys: Symbolic::Checked,
-            watermarks: Watermarks {
-                interval: 8,
-                window: 16,
-            },
             batch_requests_max: 2,
             orders_max: 1,
-            reads: pbft::Reads::Optimistic,
             clients_max: 2,
+            ..Pbft::new(me, sizes, watermarks, Symbolic::Checked)
         })
     };
     world(

@@ -1,8 +1,8 @@
 //! Worlds that take the commands of Redis through Raft, its snapshots and its forwarding.
 
 use quorate_protocols::consensus::pbft;
+use quorate_protocols::consensus::raft::Timer::Election;
 use quorate_protocols::consensus::raft::server::{Server, Timer};
-use quorate_protocols::consensus::raft::{Raft, Timer::Election};
 use quorate_protocols::values::kv::{Operation, RequestId};
 use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry, Step};
 
@@ -52,7 +52,7 @@ pub(super) fn lock() -> Model<Server> {
 /// One member takes a snapshot after every second entry, and may crash once.
 pub(super) fn snapshots() -> Model<Server> {
     let all = NodeSet::first(1);
-    let member = Variant::correct(Server(Raft::new(NodeId(0), all, 2)));
+    let member = Variant::correct(Server::new(NodeId(0), all, 2, None));
     let binary = b"\xff\x01x";
     let script = vec![
         at(

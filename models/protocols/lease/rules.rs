@@ -1,4 +1,4 @@
-//! Properties of the single [steps](crate::steps) of leases, and the untimed world that asks them.
+//! Properties of the single [steps](crate::trials::steps) of leases, and the untimed world that asks them.
 //!
 //! The other properties judge events alone. These rules tie events, outcomes, messages and timers
 //! to what a node really does.
@@ -16,7 +16,7 @@ use super::{
     AUTHORITY, CALLS_RETURN, DRIFT, HOLDERS, LARGER, PASSES_ON, RESOURCE, ROUNDS, SUCCESSOR, script,
 };
 use crate::prelude::*;
-use crate::steps::{Inputs, NodeState, Rule, with_rules};
+use crate::trials::steps::{Inputs, NodeState, Rule, with_rules};
 
 /// Each call is answered once, with the outcome that the documentation gives for its situation.
 const TRUTHFUL: &str = "outcomes are truthful";
@@ -27,7 +27,7 @@ const SPECIFIED: &str = "grants and writes follow the specification";
 /// A timer is set exactly while the node waits for something.
 const TIMERS: &str = "timers match the state";
 
-type Step<'a> = crate::steps::Step<'a, Lease>;
+type Step<'a> = crate::trials::steps::Step<'a, Lease>;
 type Model = World<Variant<Lease>, History>;
 
 const RULES: &[Rule<Lease>] = &[

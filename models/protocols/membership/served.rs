@@ -9,7 +9,7 @@ use super::mutants::Mutant;
 use super::{BELIEVED_DEAD, BOTH_RUN, Bounds, History, KEEP_LEASE, Model, RETRY, live_workers};
 use crate::prelude::*;
 use crate::singleton::{has_its_timers, role_in};
-use crate::steps::{Inputs, NodeState, Rule, with_rules};
+use crate::trials::steps::{Inputs, NodeState, Rule, with_rules};
 
 /// Once SWIM's view has settled, the lowest worker of a majority runs the service, and no other.
 const MAJORITY: &str = "the majority runs the service";
@@ -21,7 +21,7 @@ const STABLE: &str = "a healthy cluster is stable";
 /// The timer of a probe, of which no worker has any left within the bounds.
 const PROBE: &str = "fire Swim Probe";
 
-type Step<'a> = crate::steps::Step<'a, Membership>;
+type Step<'a> = crate::trials::steps::Step<'a, Membership>;
 
 const RULES: &[Rule<Membership>] = &[
     Rule {

@@ -18,7 +18,7 @@ use std::time::Duration;
 use quorate_checker::bounded::Bound;
 use quorate_checker::mutant::{Make, Mutation, Variant};
 use quorate_checker::timed::{Timed, TimedEvent};
-use quorate_checker::world::World;
+use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_protocols::consensus::raft::{
@@ -270,6 +270,12 @@ impl Scenario {
                 },
             )
     }
+}
+
+/// The first member of a world with clocks, for the test that compares it with what is served.
+pub fn timed_server(world: &AnyWorld) -> Option<&Server> {
+    let timed = world.first_machine::<Timed<Member, Timeouts>>()?;
+    Some(timed.machine.machine())
 }
 
 /// Adds the `sometimes` properties that show these [`FEATURES`] in play.

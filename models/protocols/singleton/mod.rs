@@ -19,7 +19,7 @@ use rules::{ASKS, ROLES, RULES};
 pub(crate) use rules::{has_its_timers, role_in};
 
 use crate::prelude::*;
-use crate::steps::{Inputs, with_rules};
+use crate::trials::steps::{Inputs, with_rules};
 pub(crate) use mutants::hold_without_lease;
 
 /// The resource accepts writes with one token from one node alone.

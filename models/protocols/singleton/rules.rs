@@ -1,4 +1,4 @@
-//! Properties of the single [steps](crate::steps) of the singleton service.
+//! Properties of the single [steps](crate::trials::steps) of the singleton service.
 
 use quorate_protocols::membership::lease::{self, Outcome};
 use quorate_protocols::membership::singleton::{
@@ -8,14 +8,14 @@ use quorate_protocols::membership::split_brain::{Alone, CHANGES_MAX, Roster, Str
 
 use crate::lease::timers_of;
 use crate::prelude::*;
-use crate::steps::{NodeState, Rule};
+use crate::trials::steps::{NodeState, Rule};
 
 /// A role changes only when a view has settled, and then to what the strategy gives.
 pub(super) const ROLES: &str = "roles follow the view";
 /// A node asks for the lease exactly while it runs the service, and keeps no other timers.
 pub(super) const ASKS: &str = "only a running node asks for the lease";
 
-type Step<'a> = crate::steps::Step<'a, Singleton>;
+type Step<'a> = crate::trials::steps::Step<'a, Singleton>;
 type Reports = Map<NodeId, NodeSet>;
 
 pub(super) const RULES: &[Rule<Singleton>] = &[

@@ -1,4 +1,4 @@
-//! Properties of the single [steps](crate::steps) of SWIM.
+//! Properties of the single [steps](crate::trials::steps) of SWIM.
 //!
 //! Every member detects every failure by itself in the end. So views converge even if updates,
 //! helpers or confirmations do not work, and the properties of states do not notice.
@@ -10,7 +10,7 @@ use quorate_protocols::values::group::MEMBERS_MAX;
 
 use super::bounds::has_restarted;
 use crate::prelude::*;
-use crate::steps::{NodeState, Rule};
+use crate::trials::steps::{NodeState, Rule};
 
 /// A view changes exactly by received states, failed probes and suspicions that run out.
 pub(super) const EVIDENCE: &str = "views follow the evidence";
@@ -23,7 +23,7 @@ pub(super) const UPDATES: &str = "updates are passed on";
 /// A timer is set exactly while the member waits for something.
 pub(super) const TIMERS: &str = "timers match the state";
 
-type Step<'a> = crate::steps::Step<'a, Swim>;
+type Step<'a> = crate::trials::steps::Step<'a, Swim>;
 
 pub(super) const RULES: &[Rule<Swim>] = &[
     Rule {

@@ -13,7 +13,7 @@ use super::properties::{
 use super::rules::{self, EVIDENCE, REPLIES, ROUND_ROBIN, RULES, TIMERS, UPDATES};
 use super::{Model, ONE_PROBES, Setting, with_calls};
 use crate::prelude::*;
-use crate::steps::{CutOff, Inputs, with_rules};
+use crate::trials::steps::{CutOff, Inputs, with_rules};
 
 /// Three members with nothing scaled down, of which the first probes once.
 const THREE: Setting = Setting {

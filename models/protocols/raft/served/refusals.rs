@@ -1,10 +1,9 @@
 //! The calls that a member must refuse, and those that it must not.
 //!
-//! A script with every possible call would multiply the states. So the property tries each call on
-//! a copy of each running member, and compares the result with the rules that are written here.
+//! A script with every possible call would multiply the states. So a [trial](crate::trials) makes
+//! each call at a copy of each running member, and compares the result with the rules that are written here.
 
-use quorate_checker::state::Node;
-use quorate_machine::{Machine, NodeId, NodeSet, Outbox, Output, State};
+use quorate_machine::{Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Server};
 use quorate_protocols::consensus::raft::{
     Leader, MemberChange, MemberChanges, Membership, Reads, Refusal, Role,
@@ -13,72 +12,71 @@ use quorate_protocols::values::keyspace::Keyspace;
 
 use super::super::NEW_CLIENT;
 use super::{Member, Model, calls, changes, transfer};
+use crate::trials::{self, Trial};
 
 /// A call is refused if and only if there is a documented reason, and then for that reason. A
 /// change of the members that is not refused has exactly the effect that was asked for.
 pub(super) const REFUSALS: &str = "calls are refused for their reasons only";
 
-/// Adds [`REFUSALS`]. The property tries some thirty calls in each state, so it is for small worlds.
+/// Adds [`REFUSALS`].
 pub(super) fn with_refusals(world: Model) -> Model {
-    let members: Vec<Member> = world.machines().cloned().collect();
-    let mut tried = calls(NEW_CLIENT, "Zr");
-    // One node more than there are, which no member knows.
-    for node in NodeSet::first(members.len() + 1) {
-        let voters = NodeSet::first(usize::try_from(node.0).unwrap_or_default());
-        tried.push(transfer(node.0));
-        tried.extend(changes(&[
-            MemberChange::AddLearner(node),
-            MemberChange::Promote(node),
-            MemberChange::Remove(node),
-            MemberChange::Replace(voters),
-            MemberChange::Replace(NodeSet::from_iter([node])),
-        ]));
-    }
-    world.always_of_nodes(REFUSALS, move |nodes: &[&Node<Member>]| {
-        let mut running =
-            (members.iter().zip(nodes)).filter_map(|(it, node)| Some((it, node.up()?)));
-        running.all(|(member, state)| {
-            tried
-                .iter()
-                .all(|call| is_judged_right(member, state, call))
-        })
+    trials::always(world, REFUSALS, |trial| {
+        let raft = &trial.machine().raft;
+        let mut tried = calls(NEW_CLIENT, "Zr");
+        // One node more than there are, which no member knows.
+        for (count, node) in NodeSet::first(raft.members.len() + raft.spares.len() + 1)
+            .iter()
+            .enumerate()
+        {
+            tried.push(transfer(node.0));
+            tried.extend(changes(&[
+                MemberChange::AddLearner(node),
+                MemberChange::Promote(node),
+                MemberChange::Remove(node),
+                MemberChange::Replace(NodeSet::first(count)),
+                MemberChange::Replace(NodeSet::from_iter([node])),
+            ]));
+        }
+        tried.iter().all(|call| is_judged_right(trial, call))
     })
 }
 
-/// The state after a call, and its refusal if it is refused.
-fn try_call<M: Machine<Event = Event>>(
-    machine: &M,
-    mut state: State<M>,
-    call: M::Call,
-) -> (State<M>, Option<Refusal>) {
-    let mut out = Outbox::default();
-    machine.on_call(&mut state, call, &mut out);
-    let refusal = out.drain().find_map(|output| {
-        let Output::Event(Event::Refused { refusal, .. }) = output else {
-            return None;
-        };
-        Some(refusal)
-    });
-    (state, refusal)
+fn refusal_in(event: &Event) -> Option<Refusal> {
+    let Event::Refused { refusal, .. } = event else {
+        return None;
+    };
+    Some(*refusal)
 }
 
-fn is_judged_right(member: &Member, state: &State<Member>, call: &Call) -> bool {
-    let server = member.machine();
+/// The refusal of a call by Raft itself. A server hides it, and keeps the call for the next leader.
+fn refusal_by_raft(server: &Server, state: &State<Member>, call: Call) -> Option<Refusal> {
+    let mut inner = State {
+        durable: state.durable.clone(),
+        volatile: state.volatile.raft.clone(),
+    };
+    let mut out = Outbox::default();
+    server.raft.on_call(&mut inner, call, &mut out);
+    out.drain().find_map(|output| {
+        let Output::Event(event) = output else {
+            return None;
+        };
+        refusal_in(&event)
+    })
+}
+
+fn is_judged_right(trial: &Trial<Server>, call: &Call) -> bool {
+    let (server, state) = (trial.machine(), &trial.state);
     let expected = expected(server, state, call);
-    let (after, refusal) = try_call(member, state.clone(), call.clone());
+    let mut after = trial.clone();
+    let refusal = after.call(call.clone()).events.iter().find_map(refusal_in);
     match call {
-        // A server keeps a call that Raft refuses for the next leader, so Raft is asked directly.
         Call::Command { .. } | Call::Read { .. } => {
             let is_full = server.raft.pending_max <= state.volatile.pending.len();
-            let inner = State {
-                durable: state.durable.clone(),
-                volatile: state.volatile.raft.clone(),
-            };
             refusal == is_full.then_some(Refusal::Busy)
-                && try_call(&server.raft, inner, call.clone()).1 == expected.err()
+                && refusal_by_raft(server, state, call.clone()) == expected.err()
         }
         Call::Members { .. } | Call::Transfer { .. } => {
-            let mut members = after.volatile.raft.members.membership;
+            let mut members = after.state.volatile.raft.members.membership;
             // A joint membership whose quorum is the leader alone ends within the same step.
             if expected.is_ok_and(|it| it.is_joint()) && !members.is_joint() {
                 members.outgoing = state.volatile.raft.members.membership.voters;

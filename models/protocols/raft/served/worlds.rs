@@ -438,6 +438,7 @@ fn three_members() -> Vec<Check> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn fewer_members() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(7_812, 13_622, || {

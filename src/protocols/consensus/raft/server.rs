@@ -123,7 +123,7 @@ impl Machine for Server {
         match timer {
             Timer::Raft(timer) => {
                 self.run(state, out, |state, out| {
-                    self.raft.on_timer(state, timer, out)
+                    self.raft.on_timer(state, timer, out);
                 });
             }
             Timer::Write => self.run(state, out, |_, _| {}),

@@ -6,9 +6,6 @@
 //!
 //! A rule is also asked of [extra inputs](Inputs::extra) that no correct node of the world sends,
 //! such as malformed messages. The search does not continue after those, so they add no states.
-//!
-//! The trace of a violated rule ends in the state *before* the wrong step. With `SHOW_STEPS=1` in
-//! the environment, `cargo model check` prints that step, too.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,8 +13,8 @@ use std::sync::{Arc, Mutex};
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::value::fingerprint;
-use quorate_machine::handle;
 
+use super::{Trial, show_last_step};
 use crate::prelude::*;
 
 /// The state of a node, whether its machine is correct or has a seeded bug.
@@ -49,34 +46,19 @@ impl<'a, M: Machine> Step<'a, M> {
         timers: &[M::Timer],
         input: Input<Variant<M>>,
     ) -> Self {
-        let mut step = Self {
+        let mut trial = Trial::new(variant, before.clone(), timers);
+        let reaction = trial.give(input.clone());
+        Self {
             variant,
             machine: variant.machine(),
             before: before.clone(),
-            input: input.clone(),
-            after: before.clone(),
-            sent: Vec::new(),
-            events: Vec::new(),
-            started: Vec::new(),
-            timers: timers.iter().cloned().collect(),
-        };
-        if let Input::Timer(timer) = &input {
-            step.timers.remove(timer);
+            input,
+            after: trial.state,
+            sent: reaction.sent,
+            events: reaction.events,
+            started: reaction.started,
+            timers: trial.timers,
         }
-        let mut out = Outbox::default();
-        handle(variant, &mut step.after, input, &mut out);
-        for output in out.drain() {
-            match output {
-                Output::Send { to, message } => step.sent.push((to, message)),
-                Output::Event(event) => step.events.push(event),
-                Output::SetTimer(timer) => {
-                    step.started.push(timer.clone());
-                    step.timers.insert(timer);
-                }
-                Output::CancelTimer(timer) => _ = step.timers.remove(&timer),
-            }
-        }
-        step
     }
 
     /// The step that the same node takes next, if it gets this input.
@@ -101,17 +83,6 @@ impl<'a, M: Machine> Step<'a, M> {
     /// True if the step changes no state, sends no message and sets no timer. It may emit events.
     pub(crate) fn has_no_effect(&self) -> bool {
         self.before == self.after && self.sent.is_empty() && self.started.is_empty()
-    }
-}
-
-impl<M: Machine> fmt::Display for Step<'_, M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "  before  {:?}", self.before)?;
-        writeln!(f, "  input   {:?}", self.input)?;
-        writeln!(f, "  after   {:?}", self.after)?;
-        writeln!(f, "  sent    {:?}", self.sent)?;
-        writeln!(f, "  events  {:?}", self.events)?;
-        writeln!(f, "  timers  {:?}", self.timers)
     }
 }
 
@@ -281,9 +252,7 @@ impl<M: Machine> Judge<M> {
         for (index, rule) in self.rules.iter().enumerate() {
             if !(rule.holds)(step) {
                 broken |= 1 << index;
-                if std::env::var_os("SHOW_STEPS").is_some() {
-                    eprintln!("This step violates {:?}:\n{step}", rule.name);
-                }
+                show_last_step(&format!("{:?} is violated at this step", rule.name));
             }
         }
         broken

@@ -1,0 +1,170 @@
+//! The worlds called `served-*` have the machines that `quorate serve` builds, but for their sizes.
+//!
+//! Machines are compared by their `Debug` text, field by field, so a new setting is compared without
+//! a change here. Only the fields that are listed below may differ.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use quorate_checker::check::Check;
+use quorate_checker::mutant::Variant;
+use quorate_checker::world::AnyWorld;
+use quorate_machine::{Machine, NodeId};
+use quorate_models::{causal, pbft::Symbolic, raft};
+use quorate_protocols::clients::{batch::Batch, cache::Cache};
+use quorate_protocols::consensus::{pbft::Pbft, raft::server::Server};
+use quorate_protocols::membership::Membership;
+use quorate_protocols::storage::{
+    cap::Cap, gossip::Gossip, rebalance::Rebalance, register::Register, store,
+};
+use quorate_runtime::configuration::{Cluster, Member, Protocol, Settings};
+use quorate_runtime::served::{Served, ServedVisitor, visit};
+
+/// The fields that name nodes or hold their keys. They are not compared.
+const NODES: &str = "me members spares nodes nearby first placement quorums sizes keys authority \
+                     resource holders store caches server batchers";
+
+/// The fields that hold sizes. Their numbers may differ, and nothing else about them.
+const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept kept_max \
+                     pieces_max snapshot_bytes clients_max pending_max drift_ms \
+                     interval window batch_requests_max page_bytes_max waiting_max \
+                     batch_max block_size radix retries_max bypassed_max \
+                     neighbours_max helpers updates_max update_pings suspicion_periods \
+                     lifetime_ticks kept_ticks \
+                     items_max bytes_max item_bytes_max room queue_max page_items_max";
+
+/// The lines of a machine's `Debug` text, without its nodes and the numbers of its sizes.
+fn settings(machine: &dyn Debug) -> String {
+    let is_listed = |list: &str, field: &str| list.split(' ').any(|it| it == field);
+    let mut kept = String::new();
+    // The indentation of the field whose lines are being read, if it is a listed one.
+    let mut inside: Option<(usize, bool)> = None;
+    for line in format!("{machine:#?}").lines() {
+        let depth = line.len() - line.trim_start().len();
+        let field = line.trim_start().split_once(": ").map(|(field, _)| field);
+        if let Some(field) = field
+            && inside.is_none_or(|(outer, _)| depth <= outer)
+        {
+            let is_nodes = is_listed(NODES, field);
+            inside = (is_nodes || is_listed(SIZES, field)).then_some((depth, is_nodes));
+        }
+        inside = inside.filter(|(outer, _)| *outer <= depth);
+        match inside {
+            Some((_, true)) => continue,
+            Some((_, false)) => kept += &line.replace(|letter: char| letter.is_ascii_digit(), ""),
+            None => kept += line,
+        }
+        kept += "\n";
+    }
+    kept
+}
+
+/// The settings of the first member of a cluster, as `quorate serve` builds it.
+struct Build(Cluster);
+
+impl ServedVisitor for Build {
+    type Output = String;
+
+    fn visit<M: Served>(self) -> String {
+        settings(&M::machine(&self.0, NodeId(0)))
+    }
+}
+
+/// The settings that are served by default, and those that a lease or a spare leads to.
+fn served(protocol: Protocol) -> Vec<String> {
+    let member = |id| Member {
+        id,
+        address: format!("127.0.0.1:{}", 7000 + id),
+        clients: None,
+    };
+    let default = Settings {
+        cluster: Some(1),
+        protocol: Some(protocol.name().to_owned()),
+        members: Some((0..5).map(member).collect()),
+        insecure: Some(true),
+        ..Settings::default()
+    };
+    let with_lease = Settings {
+        lease_drift_ms: Some(10),
+        ..default.clone()
+    };
+    let with_spare = Settings {
+        spares: Some(vec![4]),
+        ..default.clone()
+    };
+    let clusters = [default, with_lease, with_spare].map(|settings| settings.cluster());
+    let valid = clusters.into_iter().flatten();
+    valid.map(|it| visit(protocol, Build(it))).collect()
+}
+
+/// The first machine of a world, if that is of a kind that can be served.
+fn machine(world: &AnyWorld) -> Option<&dyn Debug> {
+    fn of<M: Machine>(world: &AnyWorld) -> Option<&dyn Debug> {
+        Some(world.first_machine::<Variant<M>>()?.machine())
+    }
+    let kinds = [
+        of::<Register>(world),
+        of::<Server>(world),
+        raft::served::timed_server(world).map(|server| server as _),
+        of::<Pbft<Symbolic>>(world),
+        of::<store::server::Server>(world),
+        of::<Cap>(world),
+        of::<Gossip>(world),
+        (world.first_machine::<causal::Member>()).map(|member| member.store.machine() as _),
+        of::<Membership>(world),
+        of::<quorate_protocols::membership::swim::Swim>(world),
+        of::<Rebalance>(world),
+        of::<Cache>(world),
+        of::<Batch>(world),
+    ];
+    kinds.into_iter().flatten().next()
+}
+
+#[test]
+fn served_worlds_differ_from_what_is_served_in_sizes_only() {
+    let mut expected: Vec<(&str, String)> = Vec::new();
+    for protocol in Protocol::ALL {
+        let variants = served(protocol);
+        assert!(!variants.is_empty(), "{} has no cluster", protocol.name());
+        expected.extend(variants.into_iter().map(|it| (protocol.name(), it)));
+    }
+    // SWIM is served as a part of `membership`, and has worlds of its own.
+    let membership = Membership::new(NodeId(0), &(0..5).map(NodeId).collect());
+    expected.push(("swim", settings(&membership.swim)));
+
+    let mut checked = BTreeSet::new();
+    let mut wrong = String::new();
+    for protocol in quorate_models::registry() {
+        for world in protocol.worlds.iter().map(Check::world) {
+            if world.name().starts_with("served") {
+                let name = format!("{}/{}", protocol.name, world.name());
+                let found = settings(machine(&world).expect(&name));
+                if !expected.iter().any(|(_, served)| *served == found) {
+                    wrong += &format!("{name} has settings that are not served:\n{found}");
+                }
+                checked.insert(found);
+            }
+        }
+    }
+    for (name, served) in expected.iter().filter(|(_, it)| !checked.contains(it)) {
+        wrong += &format!("no world has these settings of {name}:\n{served}");
+    }
+    assert!(wrong.is_empty(), "{wrong}");
+}
+
+#[test]
+fn a_mode_is_told_from_a_size() {
+    use quorate_protocols::consensus::raft::{Elections, Flow};
+    let served = Server::new(NodeId(0), (0..3).map(NodeId).collect(), 100, None);
+    let differs = |change: fn(&mut Server)| {
+        let mut changed = served.clone();
+        change(&mut changed);
+        settings(&changed) != settings(&served)
+    };
+    assert!(!differs(
+        |it| it.raft.flow = Flow::Pipelined { messages_max: 1 }
+    ));
+    assert!(!differs(|it| it.raft.members = (0..1).map(NodeId).collect()));
+    assert!(differs(|it| it.raft.flow = Flow::StopAndWait));
+    assert!(differs(|it| it.raft.elections = Elections::Direct));
+}
