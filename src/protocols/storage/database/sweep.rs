@@ -129,9 +129,13 @@ impl Database {
             .fences
             .get(&group)
             .and_then(|fence| fence.swept);
-        if let Some(swept) = swept.filter(|swept| upto <= *swept) {
+        if let Some(swept) = swept {
+            // The sender may have missed the end of that collection, even if it asks for a later
+            // one. Its digest would then include tombstones that this replica rejects for ever.
             out.send(from, Message::Swept { group, upto: swept });
-            return;
+            if upto <= swept {
+                return;
+            }
         }
         if self.raise_fence(state, group, upto) {
             let digest = self.digest_upto(state, group, upto);
