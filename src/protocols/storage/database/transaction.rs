@@ -754,7 +754,13 @@ impl Transaction {
             Request::CompareAndSet(_) if self.proposed.is_some() && self.proposed == newest => {
                 leave(Outcome::Applied)
             }
-            Request::CompareAndSet(_) if self.proposed.is_some() && self.proposed < newest => {
+            // The proposal may have been chosen and then overwritten, by a version that is still
+            // there or by a tombstone that was collected.
+            Request::CompareAndSet(_)
+                if self
+                    .proposed
+                    .is_some_and(|it| Some(it) <= newest.max(swept)) =>
+            {
                 Next::Unknown
             }
             Request::CompareAndSet(CompareAndSet { expected, .. }) if *expected != value() => {
