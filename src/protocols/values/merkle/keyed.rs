@@ -1,6 +1,5 @@
 //! Keyed trees: one digest for a whole map, and a fast search for the keys in which two maps differ.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -9,6 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Hasher;
 use quorate_machine::{Map, Value};
+
+mod difference;
+
+pub use difference::Difference;
 
 /// A hash function that also positions keys in a tree.
 pub trait KeyHasher: Hasher {
@@ -141,15 +144,6 @@ impl<D: Value> Default for KeyedTree<D> {
     }
 }
 
-/// Difference of two trees, and its cost.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Difference {
-    /// Keys that only one tree has, or that have different digests, by position.
-    pub keys: Vec<String>,
-    /// Number of digests compared.
-    pub compared: usize,
-}
-
 impl<D: Value> KeyedTree<D> {
     /// Builds the tree of these keys and digests.
     pub fn of<H: KeyHasher<Digest = D>>(
@@ -230,42 +224,6 @@ impl<D: Value> KeyedTree<D> {
     /// Keys at the place, by position.
     pub fn keys(&self, shape: Shape, place: Place) -> impl Iterator<Item = &String> {
         self.at(shape, place).map(|(key, _)| key)
-    }
-
-    /// Compares with another tree of the same shape. The result is complete, and the cost proportional to the
-    /// difference: places with equal digests are skipped.
-    pub fn difference<H: KeyHasher<Digest = D>>(
-        &self,
-        hasher: &H,
-        shape: Shape,
-        other: &Self,
-    ) -> Difference {
-        let mut difference = Difference::default();
-        let mut places = alloc::vec![Place::ROOT];
-        while let Some(place) = places.pop() {
-            difference.compared += 1;
-            if self.digest(hasher, shape, place) == other.digest(hasher, shape, place) {
-                continue;
-            }
-            // If only one of them branches, the other has few keys there or none.
-            if self.branches(shape, place) || other.branches(shape, place) {
-                let children: Vec<Place> = place.children(shape).collect();
-                places.extend(children.into_iter().rev());
-                continue;
-            }
-            difference.keys.extend(self.differing(shape, other, place));
-        }
-        difference
-    }
-
-    fn differing(&self, shape: Shape, other: &Self, place: Place) -> Vec<String> {
-        let ours: BTreeMap<&String, &D> = self.at(shape, place).collect();
-        let theirs: BTreeMap<&String, &D> = other.at(shape, place).collect();
-        let mut keys: Vec<&String> = ours.keys().chain(theirs.keys()).copied().collect();
-        keys.retain(|key| ours.get(key) != theirs.get(key));
-        keys.sort_unstable();
-        keys.dedup();
-        keys.into_iter().cloned().collect()
     }
 
     fn at(&self, shape: Shape, place: Place) -> impl Iterator<Item = (&String, &D)> {
