@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use quorate_machine::{Input, NodeId, NodeSet, Output, State};
 use quorate_protocols::storage::database::{
-    Cell, Conflicts, Database, Durable, Hints, Message, Placement, QuorumMode, ReadRepair, Stamp,
-    Table, Timer, Tombstones, Version,
+    Cell, Conflicts, Database, Durable, Hints, Limits, Message, Placement, QuorumMode, ReadRepair,
+    Stamp, Table, Timer, Tombstones, Version,
 };
 use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::merkle::keyed::Shape;
@@ -123,6 +123,7 @@ fn database(me: NodeId) -> Database {
         tombstones: Tombstones::Kept,
         retries_max: None,
         clients_max: 0,
+        limits: Limits::default(),
     }
 }
 

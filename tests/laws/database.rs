@@ -2,7 +2,7 @@
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
-    Conflicts, Database, Hints, Level, Placement, QuorumMode, ReadRepair, Tombstones,
+    Conflicts, Database, Hints, Level, Limits, Placement, QuorumMode, ReadRepair, Tombstones,
 };
 use quorate_protocols::values::merkle::keyed::Shape;
 
@@ -79,6 +79,7 @@ proptest! {
             tombstones: Tombstones::Collected,
             retries_max,
             clients_max,
+            limits: Limits::default(),
         };
         laws::check(&machine, moves);
     }

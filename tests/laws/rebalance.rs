@@ -81,6 +81,7 @@ fn node(me: u64) -> Rebalance {
             tombstones: Tombstones::Kept,
             retries_max: Some(2),
             clients_max: 2,
+            limits: database::Limits::default(),
         },
         first,
     }

@@ -4,8 +4,8 @@
 //! `sessions` have those of their subjects.
 
 use quorate_protocols::storage::database::{
-    Call, Conflicts, Database, Event, Hints, Level, Placement, QuorumMode, ReadRepair, Token,
-    Tombstones, Volatile,
+    Call, Conflicts, Database, Event, Hints, Level, Limits, Placement, QuorumMode, ReadRepair,
+    Token, Tombstones, Volatile,
 };
 use quorate_protocols::values::kv;
 use quorate_protocols::values::merkle::keyed::Shape;
@@ -145,6 +145,7 @@ impl Cluster {
                 tombstones: self.tombstones,
                 retries_max: self.retries_max,
                 clients_max: self.clients_max,
+                limits: Limits::default(),
             })
         };
         self.nodes().iter().map(machine).collect()

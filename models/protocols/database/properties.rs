@@ -10,12 +10,12 @@ pub(crate) const REGULAR: &str = "regular";
 /// A read returns nothing older than an earlier read returned.
 pub(crate) const MONOTONIC: &str = "reads do not go back";
 /// Any replicas that suffice for a read include one with the newest write that returned, or a newer one.
-pub(super) const VISIBLE: &str = "acknowledged writes are visible";
+pub(crate) const VISIBLE: &str = "acknowledged writes are visible";
 /// A write has one stamp, on every disk and in every message.
 pub(super) const ONE_VERSION: &str = "a write is one version";
 /// No node stores a key of which it is not a replica.
 pub(super) const PLACEMENT: &str = "only replicas have a key";
-pub(super) const RETURN_ONCE: &str = "calls return at most once";
+pub(crate) const RETURN_ONCE: &str = "calls return at most once";
 /// Once faults end, every call returns.
 pub(super) const CALLS_RETURN: &str = "calls return";
 /// On every fair run, every call returns.
@@ -31,7 +31,7 @@ pub(super) const WHOLE: &str = "batches are whole in the end";
 /// Concurrent writes both stay.
 pub(super) const CONCURRENT_STAY: &str = "concurrent writes are kept";
 /// A read returns no value that was deleted before the read began.
-pub(super) const DELETED_STAYS: &str = "deleted keys stay deleted";
+pub(crate) const DELETED_STAYS: &str = "deleted keys stay deleted";
 /// A replica stores nothing older than the tombstones that it collected.
 pub(super) const SWEPT_STAYS: &str = "no resurrection at a replica";
 /// A write supersedes every write that returned before it began. Not guaranteed: it needs synchronized

@@ -14,9 +14,9 @@ use crate::database::History;
 use crate::prelude::*;
 
 /// No two nodes learn different steps after the same stage.
-const AGREE: &str = "nodes learn the same steps";
+pub(super) const AGREE: &str = "nodes learn the same steps";
 /// A call is acknowledged if its change is chosen, and only then.
-const TRUE: &str = "answers to changes are true";
+pub(super) const TRUE: &str = "answers to changes are true";
 /// Once faults end a node can join, even if a member fails for good.
 const CAN_CHANGE: &str = "the ring can change";
 /// Once faults end the join of a dead node can be aborted, even if a member fails for good.
@@ -130,7 +130,7 @@ fn world(
         })
 }
 
-fn agree(nodes: &[&Node<Variant<Rebalance>>]) -> bool {
+pub(super) fn agree(nodes: &[&Node<Variant<Rebalance>>]) -> bool {
     let disks = || nodes.iter().filter_map(|node| node.durable());
     disks()
         .flat_map(|disk| disk.changes.iter())

@@ -4,9 +4,10 @@
 //! it, and the others keep it. [`ablation`] leaves out every set of the rules of a change.
 //!
 //! In most worlds one node stands for the log. Those of `log` have the replicated one that is deployed.
+//! Those of `served` have all settings of a deployment, and several keys.
 
 use quorate_protocols::storage::database::{
-    self, Conflicts, Database, Hints, Level, Placement, QuorumMode, ReadRepair, Tombstones,
+    self, Conflicts, Database, Hints, Level, Limits, Placement, QuorumMode, ReadRepair, Tombstones,
 };
 use quorate_protocols::storage::rebalance::{
     Call, Durable, Event, Log, Proposal, Rebalance, Stage, Step, Timer, View, WriteQuorum,
@@ -24,6 +25,7 @@ mod history;
 mod log;
 mod mutants;
 mod obsolete;
+mod served;
 mod transactions;
 mod worlds;
 
@@ -228,6 +230,7 @@ impl Scenario {
             tombstones: Tombstones::Kept,
             retries_max: self.retries_max,
             clients_max: 0,
+            limits: Limits::default(),
         }
     }
 
@@ -390,14 +393,24 @@ fn only_replicas_have_it<G: Ghost<Variant<Database>>>(
 
 /// Ring changes, their worlds and their mutants.
 pub fn protocol() -> Protocol {
-    let mutants = [worlds::mutants(), transactions::mutants(), log::mutants()];
+    let mutants = [
+        worlds::mutants(),
+        transactions::mutants(),
+        log::mutants(),
+        served::mutants(),
+    ];
     Protocol {
         name: "rebalance",
         summary: "ring changes: a node joins or leaves the database, and nothing is lost",
-        worlds: [worlds::worlds(), transactions::worlds(), log::worlds()]
-            .into_iter()
-            .flatten()
-            .collect(),
+        worlds: [
+            worlds::worlds(),
+            transactions::worlds(),
+            log::worlds(),
+            served::worlds(),
+        ]
+        .into_iter()
+        .flatten()
+        .collect(),
         mutants: mutants.into_iter().flatten().collect(),
         obligations: vec![
             worlds::obligation(),

@@ -299,6 +299,7 @@ fn replica(me: NodeId, members: NodeSet) -> Database {
         tombstones: database::Tombstones::Kept,
         retries_max: None,
         clients_max: 0,
+        limits: database::Limits::default(),
     }
 }
 

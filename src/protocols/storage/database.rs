@@ -45,11 +45,13 @@
 //! - **Leaves out.** Ring changes (see [`crate::storage::rebalance`]); digest reads; speculative retry. A
 //!   bound on clock drift, and with it *later writes win* (`database/slow-clock`); a session token restores
 //!   it. With siblings, only a replica coordinates writes, tombstones stay, and there are no transactions.
-//! - **Limits of the check.** Tombstones are collected only in worlds without hints and without a
-//!   ring, whereas a deployed cluster without spares has all three. No world descends a Merkle tree
-//!   below its root or lets a hint expire. A retry that competes with another client at two
-//!   coordinators is only in the deep world `database/retry-two-coordinators`, which `cargo test`
-//!   runs only with `DEEP=1`.
+//! - **Limits of the check.** The worlds of `database` turn on one or two kinds of repair at a
+//!   time. The deployed settings, with hints, anti-entropy, collection and a ring together, are
+//!   in the worlds `rebalance/served-*`: see [`crate::storage::rebalance`]. The limits of siblings
+//!   are in no world. A batch is not shown to stay whole if a fence rejects part of it; a deployed
+//!   cluster takes no batches. A retry that competes with another client at two coordinators is
+//!   only in the deep world `database/retry-two-coordinators`, which `cargo test` runs only with
+//!   `DEEP=1`.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -102,8 +104,6 @@ pub const VALUE_BYTES_MAX: usize = 768;
 pub const WRITE_BYTES_MAX: usize = 896;
 /// Most keys in one write.
 pub const WRITE_KEYS_MAX: usize = 16;
-/// Most operations that one node coordinates at once. It refuses more as [`Refusal::Busy`].
-pub const PENDING_MAX: usize = 1024;
 
 /// One node of the database.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -130,6 +130,36 @@ pub struct Database {
     pub retries_max: Option<u32>,
     /// Clients whose last command each key remembers. With 0, calls with a request id are refused.
     pub clients_max: u32,
+    /// Bounds on the work of this node.
+    pub limits: Limits,
+}
+
+/// Bounds on the memory of one node, and on the work of one step. Nodes need not agree on them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Limits {
+    /// Most operations that the node coordinates at once, at least 2. It refuses more as
+    /// [`Refusal::Busy`]. With as many hints it refuses batches, and with half as many it waits
+    /// before it hands over more cells.
+    pub pending_max: usize,
+    /// Most hints sent to one replica at a time, at least 1, so that a replica that was away for
+    /// long is not overloaded.
+    pub delivered_max: usize,
+    /// Most keys that one step examines for cells to hand over after a ring change, at least 1.
+    pub handover_keys_max: usize,
+    /// Most keys that the node examines for one chunk of a stream, at least 1.
+    pub chunk_keys_max: usize,
+}
+
+/// The limits of a deployment.
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            pending_max: 1024,
+            delivered_max: 256,
+            handover_keys_max: 256,
+            chunk_keys_max: 1024,
+        }
+    }
 }
 
 /// Placement of keys on nodes.
@@ -380,14 +410,14 @@ pub struct Volatile {
 
 impl Volatile {
     /// True if the operations under way respect their bound and have issued numbers.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self, limits: Limits) -> bool {
         let Self {
             next,
             pending,
             finished_keys,
             ..
         } = self;
-        pending.len() <= PENDING_MAX
+        pending.len() <= limits.pending_max
             && pending.keys().all(|number| number < next)
             && finished_keys.is_empty()
     }
@@ -646,11 +676,12 @@ impl Machine for Database {
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        state.volatile.is_sound() && state.volatile.trees == self.trees(&state.durable.table.cells)
+        state.volatile.is_sound(self.limits)
+            && state.volatile.trees == self.trees(&state.durable.table.cells)
     }
 
     fn still_holds(&self, _: &State<Self>, after: &State<Self>) -> bool {
-        after.volatile.is_sound()
+        after.volatile.is_sound(self.limits)
     }
 }
 

@@ -50,6 +50,15 @@
 //!   learn that the ring is settled, and no node keeps a cell that it does not replicate; and *calls return*,
 //!   at live nodes. *nodes learn the same steps*, and *answers to changes are true*. Even if a minority of
 //!   the members is gone for good, *the ring can change*, and *a change can be aborted*.
+//! - **Of a deployment**, with the settings of [`Rebalance::new`]. *answers are those of one map*,
+//!   for keys that one client changes. *nothing is lost or comes back*: the newest cell of a key is
+//!   the last acknowledged change, or a later one. *acknowledged writes are visible* to every
+//!   majority, also of replicas that have streamed. *keys are placed as specified* by the
+//!   [ring](crate::values::ring). *refusals have their reason*, and no effect. *stray messages are
+//!   ignored*: those of strangers, of earlier boots and stages, and of nodes with other settings.
+//!   *hints keep their limits*. *timers match the state*. *a healthy cluster waits for no timer*.
+//!   Once faults end *the cluster comes to rest*: each cell is at exactly its replicas, no call or
+//!   hint is left, and without spares no tombstone, unless a transaction was left undecided.
 //! - **Assumes.** Nodes crash and restart with their disks, and are not Byzantine. While the log has no
 //!   majority the ring stays in its stage. Nothing of the network or of clocks.
 //! - **Leaves out.** Aborting a change by a timeout: an operator decides that a pending replica is lost.
@@ -57,7 +66,11 @@
 //!   left and joins again could reuse a dot. Sloppy quorums.
 //! - **Limits of the check.** In most worlds a single node stands for the log;
 //!   `rebalance/replicated`, `rebalance/race`, `rebalance/race-crash` and `rebalance/dead-spare`
-//!   have the replicated log that is deployed. No world streams more than one chunk.
+//!   have the replicated log that is deployed. The worlds `rebalance/served-*` have all deployed
+//!   settings, with smaller sizes and a shorter interval between collections. None of them is
+//!   exhausted with every message and timer: each leaves the adversary those of one subject, and
+//!   the others run only in the one fair schedule that follows each state. Most begin with cells
+//!   on their disks, and none has more than five nodes.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -66,9 +79,11 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::storage::database::{
-    self, Cell, Cleanup, Database, DiskChange, Key, Placement, Promise,
+    self, Cell, Cleanup, Conflicts, Database, DiskChange, Hints, Key, Limits, Placement, Promise,
+    QuorumMode, ReadRepair, Tombstones,
 };
-use crate::values::ring::{Epoch, Move, Ring, Token};
+use crate::values::merkle::keyed::Shape;
+use crate::values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 
 mod log;
@@ -81,8 +96,10 @@ pub use streaming::Stream;
 
 /// Most bytes of keys and values in one chunk of a stream. A larger item has a chunk of its own.
 pub const CHUNK_BYTES_MAX: usize = 896;
-/// Most keys that a replica examines for one chunk.
-pub const CHUNK_KEYS_MAX: usize = 1024;
+/// The replication factor of a deployment whose initial ring has at least as many members.
+pub const FACTOR: u32 = 3;
+/// The number of virtual nodes of each member of a deployment.
+pub const VIRTUAL_NODES: u32 = 16;
 
 /// One node of the database on a changing ring.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -453,11 +470,58 @@ impl Machine for Rebalance {
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        state.volatile.database.is_sound()
+        state.volatile.database.is_sound(self.database.limits)
     }
 }
 
 impl Rebalance {
+    /// Creates a node with the settings of a deployment.
+    ///
+    /// `members` form the initial ring, and `spares` may join it. With fewer than [`FACTOR`]
+    /// members, that number is the replication factor. Without spares the ring never changes, and
+    /// only then are tombstones collected.
+    ///
+    /// # Errors
+    ///
+    /// If there is no member.
+    pub fn new(me: NodeId, members: NodeSet, spares: NodeSet) -> Result<Self, RingError> {
+        let member = |node| (node, Member::new(node, Rack(0), VIRTUAL_NODES));
+        let count = u32::try_from(members.len()).unwrap_or(FACTOR);
+        let first = Ring::new(FACTOR.min(count), members.iter().map(member))?;
+        let all = members.union(spares);
+        let may_change = !spares.is_empty();
+        let database = Database {
+            me,
+            placement: Placement::from(first.clone()),
+            nearby: all,
+            conflicts: Conflicts::LastWriterWins,
+            read_repair: ReadRepair::Blocking,
+            hints: Hints::Kept { max: 100_000 },
+            quorum_mode: QuorumMode::Strict,
+            anti_entropy: Some(Shape {
+                fan_bits: 4,
+                bucket_max: 8,
+            }),
+            tombstones: if may_change {
+                Tombstones::Kept
+            } else {
+                Tombstones::Collected
+            },
+            // A call fails after two to four seconds.
+            retries_max: Some(20),
+            // Each client takes about 60 bytes of every message that carries the key.
+            clients_max: 16,
+            limits: Limits::default(),
+        };
+        Ok(Self {
+            log: Log::Members,
+            nodes: if may_change { all } else { NodeSet::EMPTY },
+            first,
+            write_quorum: WriteQuorum::BothRings,
+            database,
+        })
+    }
+
     /// Nodes that keep the steps, and pass them on.
     fn log_nodes(&self) -> NodeSet {
         match self.log {

@@ -21,8 +21,9 @@
 //!   the replicas*: the [ranges](Ring::ranges) of a node contain exactly the keys that it replicates.
 //! - **Assumes.** No two nodes share a token, which [`Ring::new`] checks.
 //! - **Leaves out.** Several data centres. Weights of nodes, except by their number of tokens.
-//! - **Limits of the check.** The ring has no world in the model checker. `cargo test --test laws
-//!   ring` checks these guarantees on every small ring, and some of them on random larger rings.
+//! - **Limits of the check.** The model checker asks for these guarantees only of the rings that
+//!   the worlds `rebalance/served-*` reach. `cargo test --test laws ring` checks them on every
+//!   small ring, and some of them on random larger rings.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

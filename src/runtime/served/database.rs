@@ -17,30 +17,18 @@ use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::storage::database::{
-    self, Attempt, CompareAndSet, Conflicts, Database, Failure, Hints, KEY_BYTES_MAX, Level,
-    Outcome, Placement, ReadRepair, Stamp, Token, Tombstones, VALUE_BYTES_MAX, moment, physical,
+    self, Attempt, CompareAndSet, Failure, KEY_BYTES_MAX, Level, Outcome, Stamp, Token,
+    VALUE_BYTES_MAX, moment, physical,
 };
 use quorate_protocols::storage::rebalance::{
-    Call, Event, Log, Proposal, Rebalance, Refusal, Stream, WriteQuorum,
+    Call, Event, FACTOR, Proposal, Rebalance, Refusal, Stream, VIRTUAL_NODES,
 };
 use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::kv::{self, Operation};
-use quorate_protocols::values::merkle::keyed::Shape;
-use quorate_protocols::values::ring::{Member, Rack, Ring};
+use quorate_protocols::values::ring::Rack;
 
 /// The end of a key whose get or set a majority agrees on.
 pub(crate) const SERIAL: &str = "@SERIAL";
-/// The replication factor, if the initial ring has at least as many members.
-const FACTOR: u32 = 3;
-/// The number of virtual nodes per member.
-const PLACES: u32 = 16;
-/// The maximum number of hints that a member keeps.
-const HINTS_MAX: u32 = 100_000;
-/// The number of retransmissions after which a call fails: two to four seconds.
-const RETRIES_MAX: u32 = 20;
-/// The number of clients whose request ids are remembered per key. Each takes about 60 bytes of every message
-/// that carries the key.
-const CLIENTS_MAX: u32 = 16;
 /// The maximum time in milliseconds by which a request id may be ahead of this member's clock: the maximum
 /// difference between clocks.
 const LEEWAY_MS: u64 = 10_000;
@@ -52,14 +40,6 @@ pub struct Client {
     keyed: KeyedSession,
     /// The level of commands that name none.
     level: Level,
-}
-
-/// The ring of these members. If there are fewer than [`FACTOR`], each has every key.
-fn ring(members: NodeSet) -> Ring {
-    let member = |node| (node, Member::new(node, Rack(0), PLACES));
-    let count = u32::try_from(members.len()).unwrap_or(FACTOR);
-    let ring = Ring::new(FACTOR.min(count), members.iter().map(member));
-    ring.expect("the settings were checked: there is a member, and none is listed twice")
 }
 
 /// Splits a key into its name and its consistency level, if it has one.
@@ -143,40 +123,13 @@ impl Served for Rebalance {
     type Session = Client;
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
-        (cluster.quorums.members(), cluster.spares, FACTOR, PLACES)
+        let members = cluster.quorums.members();
+        (members, cluster.spares, FACTOR, VIRTUAL_NODES)
     }
 
     fn machine(cluster: &Cluster, me: NodeId) -> Self {
-        let members = cluster.quorums.members();
-        let all = members.union(cluster.spares);
-        let first = ring(members);
-        let may_change = !cluster.spares.is_empty();
-        Self {
-            log: Log::Members,
-            nodes: if may_change { all } else { NodeSet::EMPTY },
-            write_quorum: WriteQuorum::BothRings,
-            database: Database {
-                me,
-                placement: Placement::from(first.clone()),
-                nearby: all,
-                conflicts: Conflicts::LastWriterWins,
-                read_repair: ReadRepair::Blocking,
-                hints: Hints::Kept { max: HINTS_MAX },
-                quorum_mode: database::QuorumMode::Strict,
-                anti_entropy: Some(Shape {
-                    fan_bits: 4,
-                    bucket_max: 8,
-                }),
-                tombstones: if may_change {
-                    Tombstones::Kept
-                } else {
-                    Tombstones::Collected
-                },
-                retries_max: Some(RETRIES_MAX),
-                clients_max: CLIENTS_MAX,
-            },
-            first,
-        }
+        Self::new(me, cluster.quorums.members(), cluster.spares)
+            .expect("the settings were checked: there is a member, and none is listed twice")
     }
 
     fn session(unique: u64) -> Client {
@@ -278,7 +231,7 @@ impl Served for Rebalance {
                 return propose(Proposal::Join {
                     node,
                     rack: Rack(0),
-                    virtual_nodes: PLACES,
+                    virtual_nodes: VIRTUAL_NODES,
                 });
             }
             Command::Members(MemberChange::Remove(node)) => {

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::table::tick;
 use super::{
     Cell, Conflicts, Database, Event, Failure, KEY_BYTES_MAX, Key, Level, Message, OperationId,
-    PENDING_MAX, Pending, Phase, QuorumMode, ReadRepair, Refusal, Seen, Stamp, Task, Timer, Token,
+    Pending, Phase, QuorumMode, ReadRepair, Refusal, Seen, Stamp, Task, Timer, Token,
     VALUE_BYTES_MAX, Value, Version, Volatile, WRITE_BYTES_MAX, WRITE_KEYS_MAX,
 };
 use crate::values::clock::HybridTime;
@@ -96,7 +96,7 @@ impl Database {
         mut keys: impl Iterator<Item = &'a Key>,
         level: Level,
     ) -> Result<(), Refusal> {
-        if volatile.pending.len() >= PENDING_MAX {
+        if volatile.pending.len() >= self.limits.pending_max {
             return Err(Refusal::Busy);
         }
         // A suspicion refuses calls. It never lowers the number of replicas needed.

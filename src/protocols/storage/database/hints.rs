@@ -20,12 +20,6 @@ use serde::{Deserialize, Serialize};
 use super::{Cell, Database, Durable, Hints, Key, OperationId, Placement, Timer};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
-/// Most hints sent to one replica at a time, so that a replica that was away for long is not overloaded.
-const DELIVERED_MAX: usize = 256;
-
-/// Most keys that one step of [`hand_over`](Database::hand_over) examines.
-const LOOKED_AT_MAX: usize = 256;
-
 /// A write that some replicas have not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Hint {
@@ -56,7 +50,7 @@ impl Database {
         keys: usize,
     ) -> bool {
         let is_needed = keys > 1 && !self.others(replicas).is_empty();
-        !is_needed || state.durable.hints.len() < super::PENDING_MAX
+        !is_needed || state.durable.hints.len() < self.limits.pending_max
     }
 
     /// Keeps the write for the other replicas. Must precede the first send.
@@ -131,12 +125,13 @@ impl Database {
 
     /// Sends hints again, oldest first, and to each replica a bounded number.
     pub(super) fn deliver_hints(&self, state: &State<Self>, out: &mut Outbox<Self>) {
+        let delivered_max = self.limits.delivered_max;
         let mut sent: Map<NodeId, usize> = Map::new();
         for (operation, hint) in &state.durable.hints {
             let due: NodeSet = hint
                 .missing
                 .iter()
-                .filter(|node| sent.get(node).is_none_or(|count| *count < DELIVERED_MAX))
+                .filter(|node| sent.get(node).is_none_or(|count| *count < delivered_max))
                 .collect();
             if due.is_empty() {
                 continue;
@@ -191,15 +186,15 @@ impl Database {
         after: Option<&Key>,
         out: &mut Outbox<Self>,
     ) -> Cleanup {
-        if state.durable.hints.len() >= super::PENDING_MAX / 2 {
+        if state.durable.hints.len() >= self.limits.pending_max / 2 {
             return Cleanup::After(after.cloned()); // Enough hints wait for delivery.
         }
         let start = after.cloned().map_or(Bound::Unbounded, Bound::Excluded);
         let rest = state.durable.table.cells.range((start, Bound::Unbounded));
-        let some: Vec<(Key, Cell)> = (rest.take(LOOKED_AT_MAX))
+        let some: Vec<(Key, Cell)> = (rest.take(self.limits.handover_keys_max))
             .map(|(key, cell)| (key.clone(), cell.clone()))
             .collect();
-        let is_all = some.len() < LOOKED_AT_MAX;
+        let is_all = some.len() < self.limits.handover_keys_max;
         let last = some.last().map(|(key, _)| key.clone());
         for (key, cell) in some {
             if self.is_replica(&key) {

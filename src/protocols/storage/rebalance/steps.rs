@@ -182,9 +182,8 @@ impl Rebalance {
         if let Cleanup::After(after) = state.volatile.cleanup.clone() {
             let mut rest = Cleanup::Done;
             self.with_database(state, out, |database, state, out| {
-                let before = database.tracked_cells(state);
+                // The trees stay as they are: they have no key that this node does not replicate.
                 rest = database.hand_over(state, after.as_ref(), out);
-                database.update_trees(before, state);
             });
             state.volatile.cleanup = rest;
         }

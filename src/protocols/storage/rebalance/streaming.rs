@@ -4,8 +4,8 @@ use alloc::collections::BTreeSet;
 use core::ops::Bound;
 
 use super::{
-    CHUNK_BYTES_MAX, CHUNK_KEYS_MAX, Cell, Database, Deserialize, Event, Item, Key, Map, Message,
-    Move, NodeId, NodeSet, Outbox, Promise, Rebalance, Serialize, State, Token, Vec, View,
+    CHUNK_BYTES_MAX, Cell, Database, Deserialize, Event, Item, Key, Map, Message, Move, NodeId,
+    NodeSet, Outbox, Promise, Rebalance, Serialize, State, Token, Vec, View,
 };
 
 /// Progress of the stream to a pending replica.
@@ -113,6 +113,7 @@ impl View {
 pub(super) fn chunk<'a, T>(
     rest: impl Iterator<Item = (&'a Key, usize, T)>,
     given: &[Move],
+    keys_max: usize,
 ) -> (Vec<(Key, T)>, Option<Key>) {
     let mut some: Vec<(Key, T)> = Vec::new();
     let (mut bytes, mut last) = (0, None);
@@ -121,7 +122,7 @@ pub(super) fn chunk<'a, T>(
         let is_given = given.iter().any(|one| one.range.contains(token));
         let size = if is_given { size } else { 0 };
         let is_full = bytes + size > CHUNK_BYTES_MAX && !some.is_empty();
-        if is_full || seen == CHUNK_KEYS_MAX {
+        if is_full || seen == keys_max {
             return (some, last);
         }
         if is_given {
@@ -152,9 +153,10 @@ impl Rebalance {
         let (cells, promises) = (&database.table.cells, &database.promises);
         let start = || after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let range = || (start().cloned(), Bound::Unbounded);
+        let keys_max = self.database.limits.chunk_keys_max;
         // One more than are examined, to see whether any follow.
-        let with_cells = cells.range(range()).take(CHUNK_KEYS_MAX + 1);
-        let with_promises = promises.range(range()).take(CHUNK_KEYS_MAX + 1);
+        let with_cells = cells.range(range()).take(keys_max + 1);
+        let with_promises = promises.range(range()).take(keys_max + 1);
         let keys: BTreeSet<&Key> = (with_cells.map(|(key, _)| key))
             .chain(with_promises.map(|(key, _)| key))
             .collect();
@@ -162,7 +164,7 @@ impl Rebalance {
             let (cell, promise) = (cells.get(key), promises.get(key));
             (key, size(key, cell, promise), (cell, promise))
         });
-        let (some, next) = chunk(sized, &given);
+        let (some, next) = chunk(sized, &given, keys_max);
         let item = |(key, (cell, promise)): (Key, (Option<&Cell>, Option<&Promise>))| Item {
             key,
             cell: cell.cloned().unwrap_or_default(),

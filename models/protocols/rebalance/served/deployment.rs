@@ -1,0 +1,260 @@
+//! A cluster as `quorate serve` builds it, the disks that it begins with, and a world's bounds.
+
+use quorate_checker::bounded::Bound;
+use quorate_protocols::storage::database::{
+    self, Accepted, Cell, Database, Fence, Key, Promise, Stamp, Version,
+};
+use quorate_protocols::storage::rebalance::{
+    Durable, Message, Proposal, Rebalance, Timer, VIRTUAL_NODES, View, Volatile,
+};
+use quorate_protocols::values::clock::HybridTime;
+use quorate_protocols::values::ring::Rack;
+
+use super::steps;
+use crate::prelude::*;
+
+/// The stamp of everything that is on the disks when a world begins.
+pub(super) const EARLIER: Stamp = stamp(1);
+
+/// The first stamp that node 0 gives at this clock reading.
+pub(super) const fn stamp(physical: u64) -> Stamp {
+    Stamp {
+        time: HybridTime {
+            physical,
+            counter: 0,
+        },
+        writer: NodeId(0),
+    }
+}
+
+pub(super) fn nodes(ids: &[u64]) -> NodeSet {
+    ids.iter().copied().map(NodeId).collect()
+}
+
+/// The proposal that `quorate serve` makes to add a node.
+pub(super) fn join(node: NodeId) -> Proposal {
+    Proposal::Join {
+        node,
+        rack: Rack(0),
+        virtual_nodes: VIRTUAL_NODES,
+    }
+}
+
+/// The result of a call that returned before the world begins. Its hint has expired.
+#[derive(Clone, Debug)]
+pub(super) struct Stored {
+    pub(super) key: Key,
+    /// The written value. `None` is a transaction that found no value, and left only its ballot.
+    pub(super) value: Option<String>,
+    /// The nodes that took part in the call.
+    pub(super) holders: NodeSet,
+    /// The nodes that have accepted the value but not stored it, or that took part in an earlier
+    /// ballot only.
+    pub(super) lagging: NodeSet,
+}
+
+impl Stored {
+    fn put_on(&self, node: NodeId, disk: &mut database::Durable) {
+        let is_holder = self.holders.contains(node);
+        if !is_holder && !self.lagging.contains(node) {
+            return;
+        }
+        disk.time = EARLIER.time;
+        let version = self.value.is_some().then(|| Version {
+            stamp: EARLIER,
+            value: self.value.clone(),
+            completions: None,
+        });
+        let ballot = match (&version, is_holder) {
+            (Some(version), true) => {
+                disk.table.merge(&self.key, &Cell::Last(version.clone()));
+                return;
+            }
+            (Some(_), false) | (None, true) => EARLIER,
+            (None, false) => stamp(0),
+        };
+        let promise = Promise {
+            promised: ballot,
+            accepted: Some(Accepted { ballot, version }),
+        };
+        disk.promises.insert(self.key.clone(), promise);
+    }
+}
+
+/// A write of so many bytes that reached these nodes.
+pub(super) fn stored(key: &str, bytes: usize, holders: &[u64]) -> Stored {
+    Stored {
+        key: key.into(),
+        value: Some("o".repeat(bytes)),
+        holders: nodes(holders),
+        lagging: NodeSet::EMPTY,
+    }
+}
+
+/// A message on its way, with the numbers of its two ends.
+#[derive(Clone, Copy)]
+pub(super) struct Route<'a> {
+    pub(super) from: u64,
+    pub(super) to: u64,
+    pub(super) message: &'a Message,
+}
+
+impl<'a> Route<'a> {
+    pub(super) fn involves(self, node: u64) -> bool {
+        self.from == node || self.to == node
+    }
+
+    /// The message, if it is one between databases.
+    pub(super) fn of_database(self) -> Option<&'a database::Message> {
+        let Message::Database { message, .. } = self.message else {
+            return None;
+        };
+        Some(message)
+    }
+}
+
+/// The nodes of a world. Members come first, and spares after them.
+#[derive(Clone, Debug)]
+pub(super) struct Deployment {
+    pub(super) members: usize,
+    pub(super) spares: usize,
+    /// Scales down sizes, and changes nothing else.
+    pub(super) sizes: fn(Database) -> Database,
+    /// The interval at which replicas compare their trees.
+    pub(super) comparisons: Range<Duration>,
+    pub(super) stored: Vec<Stored>,
+    /// A key whose replicas have collected tombstones up to this stamp.
+    pub(super) collected: Option<(&'static str, Stamp)>,
+    /// The nodes whose disks have the ring after the first spare joined, and no record of the
+    /// steps that led to it, as after an upgrade.
+    pub(super) upgraded: NodeSet,
+    /// True of the messages that may arrive before a recovery. The others are lost.
+    pub(super) arrives: fn(Route<'_>) -> bool,
+    /// True of the timers that may fire before a recovery.
+    pub(super) fires: fn(&Timer) -> bool,
+    /// Restricts those timers to some nodes, given by their numbers, and to some states.
+    pub(super) fires_at: fn(u64, &State<Rebalance>, &Timer) -> bool,
+}
+
+impl Deployment {
+    /// Empty disks and the deployed sizes. Every message may arrive, and no timer fires before a
+    /// recovery.
+    pub(super) fn new(members: usize, spares: usize) -> Self {
+        Self {
+            members,
+            spares,
+            sizes: |database| database,
+            comparisons: Duration::from_secs(1)..Duration::from_secs(2),
+            stored: Vec::new(),
+            collected: None,
+            upgraded: NodeSet::EMPTY,
+            arrives: |_| true,
+            fires: |_| false,
+            fires_at: |_, _, _| true,
+        }
+    }
+
+    pub(super) fn nodes(&self) -> NodeSet {
+        NodeSet::first(self.members + self.spares)
+    }
+
+    pub(super) fn machines(&self, make: Make<'_, Rebalance>) -> Vec<Variant<Rebalance>> {
+        let members = NodeSet::first(self.members);
+        let spares = self.nodes().difference(members);
+        let machine = |me| {
+            let served = Rebalance::new(me, members, spares).expect("there is a member");
+            let scaled = Rebalance {
+                database: (self.sizes)(served.database),
+                ..served
+            };
+            let host = Host {
+                me,
+                deployment: self.clone(),
+            };
+            make(scaled).within(host.clone()).bounded(host)
+        };
+        self.nodes().iter().map(machine).collect()
+    }
+}
+
+/// The surroundings of one node: its first disk, its timers and its network. The host also
+/// [watches](steps::watch) every step.
+#[derive(Clone, Debug)]
+struct Host {
+    me: NodeId,
+    deployment: Deployment,
+}
+
+impl Bound<Rebalance> for Host {
+    fn is_beyond(&self, state: &State<Rebalance>, timer: &Timer) -> bool {
+        !(self.deployment.fires_at)(self.me.0, state, timer)
+    }
+
+    fn is_lost(&self, from: NodeId, message: &Message) -> bool {
+        !(self.deployment.arrives)(Route {
+            from: from.0,
+            to: self.me.0,
+            message,
+        })
+    }
+}
+
+impl Host {
+    fn fill(&self, disk: &mut Durable) {
+        let deployment = &self.deployment;
+        let members = NodeSet::first(deployment.members);
+        let served = Rebalance::new(self.me, members, NodeSet::EMPTY).expect("there is a member");
+        for stored in &deployment.stored {
+            stored.put_on(self.me, &mut disk.database);
+        }
+        if let Some((key, upto)) = deployment.collected {
+            let group = served.database.placement.replicas(key);
+            if group.contains(self.me) {
+                let swept = Some(upto);
+                disk.database.fences.insert(group, Fence { upto, swept });
+                disk.database.time = upto.time;
+            }
+        }
+        if deployment.upgraded.contains(self.me) {
+            let ring = join(NodeId(members.len() as u64)).after(&served.first);
+            disk.view = Some(View::Settled(ring.expect("the spare is no member")));
+        }
+    }
+}
+
+impl Mutation<Rebalance> for Host {
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut Durable, &mut Outbox<Rebalance>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Rebalance>,
+    ) -> Volatile {
+        if durable.database.incarnation == 0 {
+            self.fill(durable);
+        }
+        correct(durable, out)
+    }
+
+    fn mutate_output(
+        &self,
+        correct: &Rebalance,
+        before: &State<Rebalance>,
+        state: &mut State<Rebalance>,
+        outputs: Vec<Output<Rebalance>>,
+    ) -> Vec<Output<Rebalance>> {
+        steps::watch(correct, before, state, &outputs);
+        outputs
+    }
+
+    fn delay(&self, correct: &Rebalance, timer: &Timer) -> Range<Duration> {
+        if matches!(timer, Timer::Database(database::Timer::Compare(_))) {
+            self.deployment.comparisons.clone()
+        } else if *timer == Timer::Database(database::Timer::Collect) {
+            // A fifth of the deployed interval, so that fewer polls pass until a cluster rests.
+            let deployed = correct.delay(timer);
+            deployed.start / 5..deployed.end / 5
+        } else {
+            correct.delay(timer)
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Assertions about single steps of a node.
+//!
+//! The properties of a world see no step, and no state within a recovery. These assertions see
+//! both. One that fails violates *no machine panics*.
+
+use quorate_protocols::storage::database::{
+    self, Cell, Database, Hint, KEY_BYTES_MAX, Key, Phase, Promise, Task, WRITE_BYTES_MAX,
+    WRITE_KEYS_MAX,
+};
+use quorate_protocols::storage::rebalance::{
+    CHUNK_BYTES_MAX, Event, Item, Message, Rebalance, Stream, Vote,
+};
+use quorate_protocols::values::merkle::keyed::Place;
+
+use crate::prelude::*;
+
+/// Panics unless the step from `before` to `after` keeps the rules of every step.
+pub(super) fn watch(
+    machine: &Rebalance,
+    before: &State<Rebalance>,
+    after: &State<Rebalance>,
+    outputs: &[Output<Rebalance>],
+) {
+    let me = machine.database.me;
+    for output in outputs {
+        if let Output::Send { to, message } = output {
+            assert_ne!(*to, me, "a node sends itself a message");
+            assert!(fits(machine, message), "a message is too large");
+            assert!(
+                is_backed(&after.durable.database, message),
+                "a message claims a fence that is not on the disk"
+            );
+        }
+    }
+    let is_streamed = |it: &Output<_>| matches!(it, Output::Event(Event::Streamed { .. }));
+    if after.volatile.stream == Stream::Done && before.volatile.stream != Stream::Done {
+        assert!(
+            outputs.iter().any(is_streamed),
+            "the end of a stream is not reported"
+        );
+    }
+    if before.durable == after.durable {
+        return;
+    }
+    let (old, new) = (&before.durable.database, &after.durable.database);
+    assert!(
+        only_advances(old, new),
+        "a clock, a fence or a promise goes back"
+    );
+    let database = machine.database_for(&machine.view(&after.durable));
+    assert!(is_tidy(&database, new), "the disk is not tidy");
+    let has_new_view = before.durable.view != after.durable.view;
+    if has_new_view {
+        let earlier = machine.database_for(&machine.view(&before.durable));
+        let mut hints = old.hints.iter();
+        assert!(
+            hints.all(|(id, hint)| is_redirected(
+                &earlier,
+                &database,
+                hint,
+                new.hints.get(id),
+                new
+            )),
+            "a hint is not for the replicas that lack its write"
+        );
+        assert!(
+            begins_anew(me, after),
+            "an answer or a vote outlives its stage"
+        );
+    }
+    if has_new_view || old.table != new.table {
+        let shape = database.anti_entropy.expect("deployed replicas compare");
+        let is_large = |keys: usize| keys > shape.bucket_max as usize;
+        let mut trees = after.volatile.database.trees.values();
+        assert!(
+            trees.all(|it| it.branches(shape, Place::ROOT) == is_large(it.len())),
+            "a tree does not have its shape"
+        );
+        // A deployment cannot afford to check this invariant of the database.
+        let inner = State {
+            durable: new.clone(),
+            volatile: after.volatile.database.clone(),
+        };
+        assert!(
+            database.holds(&inner),
+            "the trees are not those of the cells"
+        );
+    }
+}
+
+/// True if, after a change of the ring, a hint is for exactly those replicas that have not
+/// acknowledged its write. `kept` is the hint after the change.
+fn is_redirected(
+    before: &Database,
+    after: &Database,
+    hint: &Hint,
+    kept: Option<&Hint>,
+    disk: &database::Durable,
+) -> bool {
+    let mut lacking = NodeSet::EMPTY;
+    for (key, cell) in &hint.writes {
+        let acknowledged = before.placement.replicas(key).difference(hint.missing);
+        let mut replicas = after.placement.replicas(key);
+        if replicas.remove(after.me) && !disk.table.cell(key).covers(cell) {
+            return false;
+        }
+        lacking = lacking.union(replicas.difference(acknowledged));
+    }
+    kept.map(|it| it.missing) == (!lacking.is_empty()).then_some(lacking)
+}
+
+/// True if the node counts no other node's answer, and has no vote.
+fn begins_anew(me: NodeId, state: &State<Rebalance>) -> bool {
+    let counted = |task: &Task| match task {
+        Task::Write { stored, .. } => *stored,
+        Task::Read { answered, .. } => *answered,
+        Task::Repair { holders, .. } => *holders,
+        Task::Transact(transaction) => match transaction.phase {
+            Phase::Wait => NodeSet::EMPTY,
+            Phase::Prepare { promised, .. } => promised,
+            Phase::Propose { accepted, .. } => accepted,
+            Phase::Commit { stored, .. } => stored,
+        },
+    };
+    let pending = state.volatile.database.pending.values();
+    let sets = pending
+        .map(|it| counted(&it.task))
+        .chain([state.volatile.ready]);
+    sets.flat_map(NodeSet::iter).all(|node| node == me)
+        && state.durable.vote == Vote::default()
+        && state.volatile.round.is_none()
+}
+
+/// True unless the message tells of a fence or a collection that the disk does not have.
+fn is_backed(disk: &database::Durable, message: &Message) -> bool {
+    let Message::Database { message, .. } = message else {
+        return true;
+    };
+    if let database::Message::Fence { group, upto }
+    | database::Message::Fenced { group, upto, .. } = message
+    {
+        disk.fences.get(group).is_some_and(|it| *upto <= it.upto)
+    } else if let database::Message::Swept { group, upto } = message {
+        disk.fences
+            .get(group)
+            .is_some_and(|it| Some(*upto) <= it.swept)
+    } else {
+        true
+    }
+}
+
+fn only_advances(before: &database::Durable, after: &database::Durable) -> bool {
+    let mut fences = before.fences.iter();
+    let mut promises = before.promises.iter();
+    let ballot = |promise: &Promise| promise.accepted.as_ref().map(|it| it.ballot);
+    before.time <= after.time
+        && fences.all(|(group, old)| {
+            let new = after.fences.get(group);
+            new.is_some_and(|new| old.upto <= new.upto && old.swept <= new.swept)
+        })
+        && promises.all(|(key, old)| {
+            let new = after.promises.get(key);
+            new.is_some_and(|new| old.promised <= new.promised && ballot(old) <= ballot(new))
+        })
+}
+
+/// True if the clock covers all cells and fences, and nothing is kept that is collected or settled.
+fn is_tidy(database: &Database, disk: &database::Durable) -> bool {
+    let swept = |key: &str| {
+        let fence = disk.fences.get(&database.placement.replicas(key));
+        fence.and_then(|fence| fence.swept)
+    };
+    let mut fences = disk.fences.values();
+    let mut cells = disk.table.cells.iter();
+    let mut promises = disk.promises.iter();
+    fences.all(|fence| fence.upto.time <= disk.time && fence.swept <= Some(fence.upto))
+        && cells.all(|(key, cell)| {
+            cell.stamp().is_some_and(|stamp| stamp.time <= disk.time)
+                && (!cell.is_tombstone() || swept(key) < cell.stamp())
+        })
+        && promises.all(|(key, promise)| {
+            let accepted = promise.accepted.as_ref();
+            let open = accepted.and_then(|it| it.version.as_ref());
+            open.is_none_or(|it| disk.table.cell(key).stamp().max(swept(key)) < Some(it.stamp))
+        })
+}
+
+/// True if a message of several cells keeps the limits that let it fit one datagram.
+fn fits(machine: &Rebalance, message: &Message) -> bool {
+    use database::Message::{Entries, Write};
+    let bytes = |key: &Key, cell: &Cell| key.len() + cell.values().concat().len();
+    if let Message::Chunk { items, .. } = message {
+        let accepted = |item: &Item| {
+            let version = item.promise.as_ref()?.accepted.as_ref()?.version.as_ref();
+            Some(version?.value.as_ref()?.len())
+        };
+        let size = |item: &Item| bytes(&item.key, &item.cell) + accepted(item).unwrap_or(0);
+        let sum: usize = items.iter().map(size).sum();
+        return items.len() <= machine.database.limits.chunk_keys_max && sum <= CHUNK_BYTES_MAX;
+    }
+    let Message::Database { message, .. } = message else {
+        return true;
+    };
+    let (Entries { cells, .. } | Write { writes: cells, .. }) = message else {
+        return true;
+    };
+    let sum: usize = cells.iter().map(|(key, cell)| bytes(key, cell)).sum();
+    cells.len() <= WRITE_KEYS_MAX
+        && sum <= WRITE_BYTES_MAX
+        && cells.iter().all(|(key, _)| key.len() <= KEY_BYTES_MAX)
+}
