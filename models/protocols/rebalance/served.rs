@@ -520,6 +520,11 @@ fn repaired_meanwhile() -> Model<Ledger> {
 
 fn groups() -> Model<Ledger> {
     let deployment = Deployment {
+        // A proposal stays open in a group without tombstones, while the other groups collect.
+        stored: vec![Stored {
+            lagging: nodes(&[1]),
+            ..stored("f", 1, &[])
+        }],
         arrives: |route| route.involves(1),
         ..Deployment::new(4, 0)
     };
@@ -746,6 +751,11 @@ fn redirected() -> Model<Ledger> {
     let calls = [
         write("a", "A", Level::Quorum),
         command(Operation::Increment { key, by: 1 }),
+        // With its completion record this item exceeds the bytes of a chunk.
+        command(Operation::Put {
+            key: "k".repeat(KEY_BYTES_MAX),
+            value: "v".repeat(VALUE_BYTES_MAX),
+        }),
         change(join(NodeId(3))),
     ];
     let clients = vec![client(&[3], calls)];
@@ -945,7 +955,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .never("call Database Transact")
                 .never("call Database Write")
         }),
-        Check::holds(155, 325, || redirected().never("deliver Prepare")),
+        Check::holds(2_459, 7_589, || redirected().never("deliver Prepare")),
         Check::holds(98, 223, || upgraded().never("deliver Prepare")),
         Check::holds(361, 525, || {
             one_member("served-one-member", &Variant::correct)

@@ -40,7 +40,7 @@ pub(super) fn join(node: NodeId) -> Proposal {
     }
 }
 
-/// The result of a call that returned before the world begins. Its hint has expired.
+/// The result of a call from before the world begins. Its hint has expired.
 #[derive(Clone, Debug)]
 pub(super) struct Stored {
     pub(super) key: Key,

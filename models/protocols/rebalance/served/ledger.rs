@@ -56,9 +56,12 @@ impl fmt::Debug for Ledger {
 
 impl Ledger {
     pub(super) fn new(stored: &[Stored]) -> Self {
-        let values = stored
-            .iter()
-            .map(|it| (it.key.clone(), [it.value.clone()].into()));
+        let possible = |it: &Stored| {
+            // A change that no node has stored may never take effect.
+            let absent = it.holders.is_empty().then_some(None);
+            absent.into_iter().chain([it.value.clone()]).collect()
+        };
+        let values = stored.iter().map(|it| (it.key.clone(), possible(it)));
         let single = stored.iter().filter(|it| it.holders.len() == 1);
         Self {
             values: values.collect(),

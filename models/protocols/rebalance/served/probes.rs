@@ -210,18 +210,13 @@ fn malformed_calls() -> Vec<Call> {
     ]
 }
 
-/// A write at the level that a client names so.
-fn write_at(name: &str) -> Call {
-    let level: Level = name.parse().expect("a level has this name");
-    assert_eq!(level.to_string(), name, "a name stands for another level");
-    write("x", "v", level)
-}
-
 pub(super) fn refuses_rightly(node: Probed<'_>) -> bool {
+    let is_right_at = |node: Probed<'_>, name: &str| {
+        name.parse().is_ok_and(|level: Level| {
+            level.to_string() == name && node.refuses_for_its_reason(write("x", "v", level))
+        })
+    };
     let calls = [
-        write_at("TWO"),
-        write_at("LOCAL_QUORUM"),
-        write_at("ALL"),
         at_time((1 << 48) - 1, write("x", "v", Level::One)),
         at_time(1 << 48, write("x", "v", Level::One)),
         batch_of(3, Level::Quorum),
@@ -234,6 +229,9 @@ pub(super) fn refuses_rightly(node: Probed<'_>) -> bool {
         let state = &node.react(Input::Call(suspect)).state;
         let node = Probed { state, ..node };
         state.volatile.database.suspects == nodes
+            && ["TWO", "LOCAL_QUORUM", "ALL"]
+                .iter()
+                .all(|name| is_right_at(node, name))
             && calls
                 .iter()
                 .all(|it| node.refuses_for_its_reason(it.clone()))

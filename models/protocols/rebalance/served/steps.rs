@@ -4,11 +4,11 @@
 //! both. One that fails violates *no machine panics*.
 
 use quorate_protocols::storage::database::{
-    self, Cell, Database, Hint, KEY_BYTES_MAX, Key, Phase, Promise, Task, WRITE_BYTES_MAX,
-    WRITE_KEYS_MAX,
+    self, Accepted, Cell, Database, Hint, KEY_BYTES_MAX, Key, Phase, Promise, Task,
+    WRITE_BYTES_MAX, WRITE_KEYS_MAX,
 };
 use quorate_protocols::storage::rebalance::{
-    CHUNK_BYTES_MAX, Event, Item, Message, Rebalance, Stream, Vote,
+    CHUNK_BYTES_MAX, Event, Item, Message, Rebalance, Stream, Vote, Writers,
 };
 use quorate_protocols::values::merkle::keyed::Place;
 
@@ -25,6 +25,10 @@ pub(super) fn watch(
     for output in outputs {
         if let Output::Send { to, message } = output {
             assert_ne!(*to, me, "a node sends itself a message");
+            assert!(
+                leaves_nothing_out(machine, after, *to, message),
+                "a chunk leaves out a key"
+            );
             assert!(fits(machine, message), "a message is too large");
             assert!(
                 is_backed(&after.durable.database, message),
@@ -49,6 +53,10 @@ pub(super) fn watch(
     );
     let database = machine.database_for(&machine.view(&after.durable));
     assert!(is_tidy(&database, new), "the disk is not tidy");
+    assert!(
+        keeps_proposals(&database, old, new),
+        "an open proposal is forgotten"
+    );
     let has_new_view = before.durable.view != after.durable.view;
     if has_new_view {
         let earlier = machine.database_for(&machine.view(&before.durable));
@@ -208,4 +216,54 @@ fn fits(machine: &Rebalance, message: &Message) -> bool {
     cells.len() <= WRITE_KEYS_MAX
         && sum <= WRITE_BYTES_MAX
         && cells.iter().all(|(key, _)| key.len() <= KEY_BYTES_MAX)
+}
+
+/// True unless the message is a chunk that lacks a key which its receiver gains.
+fn leaves_nothing_out(
+    machine: &Rebalance,
+    state: &State<Rebalance>,
+    to: NodeId,
+    message: &Message,
+) -> bool {
+    let Message::Chunk {
+        after, items, next, ..
+    } = message
+    else {
+        return true;
+    };
+    let view = machine.view(&state.durable);
+    let is_due = |key: &&Key| {
+        let Writers { old, new } = view.writers(key);
+        after.as_ref() < Some(*key)
+            && next.as_ref().is_none_or(|last| *key <= last)
+            && old.contains(machine.database.me)
+            && new.difference(old).contains(to)
+    };
+    let disk = &state.durable.database;
+    let keys = disk.table.cells.keys().chain(disk.promises.keys());
+    keys.filter(is_due)
+        .all(|key| items.iter().any(|it| it.key == *key))
+}
+
+/// True if each accepted version is still there, unless a later ballot, a cell or a collection of
+/// its own group supersedes it.
+fn keeps_proposals(
+    database: &Database,
+    before: &database::Durable,
+    after: &database::Durable,
+) -> bool {
+    before.promises.iter().all(|(key, old)| {
+        let Some(Accepted {
+            ballot,
+            version: Some(version),
+        }) = &old.accepted
+        else {
+            return true;
+        };
+        let new = after.promises.get(key).and_then(|it| it.accepted.as_ref());
+        let fence = after.fences.get(&database.placement.replicas(key));
+        let swept = fence.and_then(|fence| fence.swept);
+        new.is_some_and(|new| *ballot < new.ballot || new.version.is_some())
+            || Some(version.stamp) <= after.table.cell(key).stamp().max(swept)
+    })
 }
