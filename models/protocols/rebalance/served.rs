@@ -567,6 +567,23 @@ fn slow_clock() -> Model<Ledger> {
         .describe("four members, one cut off; a client writes twice by a clock behind a fence")
 }
 
+fn fast_clock() -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |route| route.involves(2),
+        ..Deployment::new(3, 0)
+    };
+    let calls = [
+        at_time(500, write("x", "A", Level::Quorum)),
+        compare_and_set("x", Some("A"), Some("B")),
+    ];
+    let clients = vec![client(&[0, 1], calls)];
+    ledgered("served-fast-clock", &deployment, clients, &Variant::correct)
+        .sometimes_observed("the change is applied", |seen| {
+            seen.ghost.calls.values.get("x") == Some(&[Some("B".into())].into())
+        })
+        .describe("three members; a write by a fast clock, and a change at one that missed it")
+}
+
 fn undecided() -> Model<Ledger> {
     let deployment = Deployment {
         fires: |timer| *timer == COLLECT,
@@ -932,6 +949,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .never("call Database Transact")
         }),
         Check::holds(155, 399, slow_clock),
+        Check::holds(99, 143, fast_clock),
         Check::holds(1_552, 4_305, undecided),
         Check::holds_by_subsumption(294, 294, || {
             collected_change("served-collected-change", &Variant::correct)

@@ -22,27 +22,7 @@ pub(super) fn watch(
     outputs: &[Output<Rebalance>],
 ) {
     let me = machine.database.me;
-    for output in outputs {
-        if let Output::Send { to, message } = output {
-            assert_ne!(*to, me, "a node sends itself a message");
-            assert!(
-                leaves_nothing_out(machine, after, *to, message),
-                "a chunk leaves out a key"
-            );
-            assert!(fits(machine, message), "a message is too large");
-            assert!(
-                is_backed(&after.durable.database, message),
-                "a message claims a fence that is not on the disk"
-            );
-        }
-    }
-    let is_streamed = |it: &Output<_>| matches!(it, Output::Event(Event::Streamed { .. }));
-    if after.volatile.stream == Stream::Done && before.volatile.stream != Stream::Done {
-        assert!(
-            outputs.iter().any(is_streamed),
-            "the end of a stream is not reported"
-        );
-    }
+    watch_outputs(machine, before, after, outputs);
     if before.durable == after.durable {
         return;
     }
@@ -92,6 +72,55 @@ pub(super) fn watch(
         assert!(
             database.holds(&inner),
             "the trees are not those of the cells"
+        );
+    }
+}
+
+fn watch_outputs(
+    machine: &Rebalance,
+    before: &State<Rebalance>,
+    after: &State<Rebalance>,
+    outputs: &[Output<Rebalance>],
+) {
+    let me = machine.database.me;
+    for output in outputs {
+        if let Output::Send { to, message } = output {
+            assert_ne!(*to, me, "a node sends itself a message");
+            assert!(
+                leaves_nothing_out(machine, after, *to, message),
+                "a chunk leaves out a key"
+            );
+            assert!(fits(machine, message), "a message is too large");
+            assert!(
+                is_backed(&after.durable.database, message),
+                "a message claims a fence that is not on the disk"
+            );
+        }
+    }
+    let is_streamed = |it: &Output<_>| matches!(it, Output::Event(Event::Streamed { .. }));
+    if after.volatile.stream == Stream::Done && before.volatile.stream != Stream::Done {
+        assert!(
+            outputs.iter().any(is_streamed),
+            "the end of a stream is not reported"
+        );
+    }
+    let is_step = |it: &Output<_>| {
+        matches!(
+            it,
+            Output::Send {
+                message: Message::Learn { .. },
+                ..
+            }
+        )
+    };
+    if before.durable.view != after.durable.view && outputs.iter().any(is_step) {
+        let old = machine.view(&before.durable).old().clone();
+        let has_ended = machine.view(&after.durable).old().members() != old.members();
+        // This step has brought at most one more report.
+        let reports = before.volatile.ready.len() + 1;
+        assert!(
+            !has_ended || old.quorum() <= reports,
+            "the old ring is given up too early"
         );
     }
 }
