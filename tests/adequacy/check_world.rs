@@ -76,11 +76,15 @@ fn verdict(check: &Check) -> String {
         Ok(Verdict::Exhausted) => "holds".to_owned(),
         Ok(Verdict::Refuted { property }) => format!("violates {property}"),
         Ok(bounded @ Verdict::Bounded { .. }) => format!("no-verdict {bounded}"),
-        // This rule is a property in all but name: every distinct step of every world must keep it.
+        // These rules are properties in all but name: every distinct step of every world must keep them.
         Err(CheckError::Broken {
             rule: Rule::Journaled,
             ..
         }) => "violates the journal restores the disk".to_owned(),
+        Err(CheckError::Broken {
+            rule: Rule::Encodable,
+            ..
+        }) => "violates values survive their encoding".to_owned(),
         Err(error) => format!("no-verdict {}", error.to_string().replace('\n', " ")),
     }
 }
