@@ -222,7 +222,8 @@ fn broadcast_worlds() -> Vec<Check> {
             with_series(with_answers(world))
                 .describe("three nodes; one client puts twice, another once")
                 .symmetric(THREE.all())
-        }),
+        })
+        .deep(),
         Check::holds(48_565, 301_423, || {
             with_conflicts(correct("conflicts", THREE, &["xA", "xB"]))
                 .describe("three nodes; two clients put to one key")

@@ -159,7 +159,8 @@ fn worlds() -> Vec<Check> {
                 "three nodes, one of which may crash: a heartbeat in two ticks, messages that take \
                  one or two, and a first timeout of three",
             )
-        }),
+        })
+        .deep(),
         Check::holds(5_982, 9_903, || {
             correct("published", PUBLISHED).describe(
                 "the published numbers: three nodes, one of which may crash, a heartbeat in two ticks \

@@ -411,7 +411,8 @@ fn safe_worlds() -> Vec<Check> {
                 .except(FINISHED)
                 .except(ABORTED)
                 .except(SEEN)
-        }),
+        })
+        .deep(),
     ]
 }
 
