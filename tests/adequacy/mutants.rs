@@ -16,7 +16,7 @@ use crate::subjects::{self, Kind, Subject};
 use crate::worlds::{Program, Verdict, World};
 use crate::{Scope, percent, switched};
 
-/// The least percentage of the harmful mutants that must be caught.
+/// The least percentage of the mutants that are not equivalent which must be caught.
 const BAR: f64 = 90.0;
 
 /// The choice of mutants.
@@ -201,11 +201,11 @@ impl Mutant<'_> {
     fn describe(&self, fate: &Fate) -> String {
         let Mutation { name, line, .. } = self.mutation;
         let (word, detail) = match (fate, self.explanation()) {
-            (Fate::Caught(world, property), _) if self.is_excused() => (
+            (Fate::Caught(world, property), Some(_)) => (
                 "MISJUDGED".to_owned(),
                 format!("recorded as a survivor, but {world} violates {property:?}"),
             ),
-            (Fate::Caught(world, property), _) => {
+            (Fate::Caught(world, property), None) => {
                 ("caught".to_owned(), format!("{world}: {property}"))
             }
             (Fate::Survived(..), Some(survivor)) => (
@@ -266,12 +266,12 @@ fn print_score(subjects: &[Subject], results: &[(&Mutant, bool)]) -> bool {
     let all = Tally::of(results.iter());
     all.print("all");
     let harmful = all.caught + all.missed + all.unexplained;
-    let score = percent(all.caught, harmful);
+    let score = percent(all.caught, harmful + all.harmless);
     println!(
-        "\nCaught: {:.1} % of all mutants, {:.1} % without the equivalent ones, {score:.1} % \
-         without the harmless ones too (bar: {BAR} %).",
+        "\nCaught: {:.1} % of all mutants, {score:.1} % of those that are not equivalent (bar: \
+         {BAR} %), and {:.1} % of those that are not harmless either.",
         percent(all.caught, results.len()),
-        percent(all.caught, harmful + all.harmless),
+        percent(all.caught, harmful),
     );
     if 0 < all.unexplained {
         println!(
@@ -279,6 +279,6 @@ fn print_score(subjects: &[Subject], results: &[(&Mutant, bool)]) -> bool {
              the reason in tests/adequacy/subjects."
         );
     }
-    let is_misjudged = (results.iter()).any(|(it, is_caught)| *is_caught && it.is_excused());
+    let is_misjudged = (results.iter()).any(|(it, is_caught)| *is_caught && it.explanation().is_some());
     BAR <= score && all.unexplained == 0 && !is_misjudged
 }

@@ -13,7 +13,7 @@ use serde::Deserialize;
 pub struct Subject {
     #[serde(skip)]
     pub name: String,
-    /// True if `quorate serve` runs this code, so that the bars apply to it.
+    /// True of a protocol that `quorate serve` runs, so that the bars apply to it.
     pub served: bool,
     /// Modules of `src/protocols`, such as `consensus/raft`, each with its submodules. A file
     /// belongs to the subject that names the longest part of its path.

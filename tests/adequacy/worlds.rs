@@ -1,9 +1,9 @@
 //! Builds `check_world.rs`, and runs it once for each world.
 
 use std::collections::BTreeSet;
-use std::io::Read as _;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -117,10 +117,13 @@ impl Program {
         let mut command = self.command();
         command.args([&world.protocol, &world.number]);
         command.envs(mutant.map(|number| ("MUTANT", number.to_string())));
-        command.stdout(Stdio::piped()).stderr(Stdio::null());
+        // One pipe for both, since the checker's watchdog reports on the standard error.
+        let (mut pipe, writer) = io::pipe()?;
+        command.stdout(writer.try_clone()?).stderr(writer);
         let start = Instant::now();
         let mut child = command.spawn()?;
-        let mut pipe = child.stdout.take().context("no output")?;
+        // The command has the writing end, too, and would keep the pipe from ending.
+        drop(command);
         // The pipe is read meanwhile, or the search would stop when the pipe is full.
         let reader = thread::spawn(move || {
             let mut text = String::new();
@@ -132,24 +135,25 @@ impl Program {
             child.wait()?;
         }
         let text = reader.join().ok().context("cannot read the output")??;
-        let (reached, others): (Vec<&str>, Vec<&str>) =
-            text.lines().partition(|line| line.starts_with("reached "));
-        let verdict = match (status, others.last().map(|line| line.split_once(' '))) {
-            (None, _) => Verdict::None("the search does not end".to_owned()),
-            // The checker's watchdog exits so when it has found an endless loop within one step.
-            (Some(status), None) if status.code() == Some(2) => {
-                Verdict::Violates("every handler returns".to_owned())
+        let after = |word: &str| text.lines().find_map(|line| line.strip_prefix(word));
+        let verdict = if let Some(property) = after("violates ") {
+            Verdict::Violates(property.to_owned())
+        } else if after("A handler does not return").is_some() {
+            Verdict::Violates("every handler returns".to_owned())
+        } else if let Some(why) = after("no-verdict ") {
+            Verdict::None(why.to_owned())
+        } else {
+            match status {
+                None => Verdict::None("the search does not end".to_owned()),
+                Some(status) if status.success() && after("holds") == Some("") => Verdict::Holds,
+                Some(status) => Verdict::None(format!("the search dies with {status}")),
             }
-            (Some(status), None) => Verdict::None(format!("the search dies with {status}")),
-            (_, Some(None)) => Verdict::Holds,
-            (_, Some(Some(("violates", property)))) => Verdict::Violates(property.to_owned()),
-            (_, Some(Some((_, why)))) => Verdict::None(why.to_owned()),
         };
-        let number = |line: &&str| line.strip_prefix("reached ")?.parse().ok();
+        let number = |line: &str| line.strip_prefix("reached ")?.parse().ok();
         Ok(Run {
             verdict,
             time: start.elapsed(),
-            reached: reached.iter().filter_map(number).collect(),
+            reached: text.lines().filter_map(number).collect(),
         })
     }
 }

@@ -9,10 +9,10 @@ use std::fmt::Debug;
 use quorate_checker::check::Check;
 use quorate_checker::mutant::Variant;
 use quorate_checker::world::AnyWorld;
-use quorate_machine::{Machine, NodeId};
+use quorate_machine::{Machine, NodeId, NodeSet, Quorums};
 use quorate_models::{causal, pbft::Symbolic, raft};
 use quorate_protocols::clients::{batch::Batch, cache::Cache};
-use quorate_protocols::consensus::{pbft::Pbft, raft::server::Server};
+use quorate_protocols::consensus::{pbft::Pbft, pbft::Sizes, raft::server::Server};
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::{
     cap::Cap, gossip::Gossip, rebalance::Rebalance, register::Register, store,
@@ -20,11 +20,13 @@ use quorate_protocols::storage::{
 use quorate_runtime::configuration::{Cluster, Member, Protocol, Settings};
 use quorate_runtime::served::{Served, ServedVisitor, visit};
 
-/// The fields that name nodes or hold their keys. They are not compared.
+/// The fields that name nodes or hold their keys. They are not compared, but for the
+/// sizes of their quorums: see [`has_served_quorums`].
 const NODES: &str = "me members spares nodes nearby first placement quorums sizes keys authority \
                      resource holders store caches server batchers";
 
-/// The fields that hold sizes. Their numbers may differ, and nothing else about them.
+/// The fields that hold sizes. Their numbers may differ, and nothing else about them. Zero is no
+/// size: it turns a mechanism off.
 const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept kept_max \
                      pieces_max snapshot_bytes clients_max pending_max drift_ms \
                      interval window batch_requests_max page_bytes_max waiting_max \
@@ -52,12 +54,41 @@ fn settings(machine: &dyn Debug) -> String {
         inside = inside.filter(|(outer, _)| *outer <= depth);
         match inside {
             Some((_, true)) => continue,
-            Some((_, false)) => kept += &line.replace(|letter: char| letter.is_ascii_digit(), ""),
+            Some((_, false)) => kept += &without_numbers(line),
             None => kept += line,
         }
         kept += "\n";
     }
     kept
+}
+
+/// A line without its digits, unless its number is zero.
+fn without_numbers(line: &str) -> String {
+    if line.ends_with(" 0,") {
+        return line.to_owned();
+    }
+    line.replace(|letter: char| letter.is_ascii_digit(), "")
+}
+
+/// True if the quorums and the replication factor are those that `serve` gives so many members.
+fn has_served_quorums(world: &AnyWorld) -> bool {
+    if let Some(register) = correct::<Register>(world) {
+        let members = register.quorums.members();
+        Quorums::new(members, members.majority(), members.majority()) == Ok(register.quorums)
+    } else if let Some(pbft) = correct::<Pbft<Symbolic>>(world) {
+        pbft.sizes == Sizes::of(pbft.sizes.replicas.len())
+    } else if let Some(rebalance) = correct::<Rebalance>(world) {
+        let members = rebalance.database.placement.members();
+        let served = Rebalance::new(NodeId(0), members, NodeSet::EMPTY);
+        served.is_ok_and(|served| served.first.factor() == rebalance.first.factor())
+    } else {
+        true
+    }
+}
+
+/// The first machine of a world without its bounds, if it is of this type.
+fn correct<M: Machine>(world: &AnyWorld) -> Option<&M> {
+    Some(world.first_machine::<Variant<M>>()?.machine())
 }
 
 /// The settings of the first member of a cluster, as `quorate serve` builds it.
@@ -72,6 +103,9 @@ impl ServedVisitor for Build {
 }
 
 /// The settings that are served by default, and those that a lease or a spare leads to.
+///
+/// An operator can also give the register other quorums and regular reads. The worlds of `register`
+/// have those under other names.
 fn served(protocol: Protocol) -> Vec<String> {
     let member = |id| Member {
         id,
@@ -101,7 +135,7 @@ fn served(protocol: Protocol) -> Vec<String> {
 /// The first machine of a world, if that is of a kind that can be served.
 fn machine(world: &AnyWorld) -> Option<&dyn Debug> {
     fn of<M: Machine>(world: &AnyWorld) -> Option<&dyn Debug> {
-        Some(world.first_machine::<Variant<M>>()?.machine())
+        Some(correct::<M>(world)?)
     }
     let kinds = [
         of::<Register>(world),
@@ -140,6 +174,7 @@ fn served_worlds_differ_from_what_is_served_in_sizes_only() {
             if world.name().starts_with("served") {
                 let name = format!("{}/{}", protocol.name, world.name());
                 let found = settings(machine(&world).expect(&name));
+                assert!(has_served_quorums(&world), "{name} has other quorums");
                 if !expected.iter().any(|(_, served)| *served == found) {
                     wrong += &format!("{name} has settings that are not served:\n{found}");
                 }
@@ -167,5 +202,6 @@ fn a_mode_is_told_from_a_size() {
     ));
     assert!(!differs(|it| it.raft.members = (0..1).map(NodeId).collect()));
     assert!(differs(|it| it.raft.flow = Flow::StopAndWait));
+    assert!(differs(|it| it.raft.clients_max = 0));
     assert!(differs(|it| it.raft.elections = Elections::Direct));
 }
