@@ -214,7 +214,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 ..THREE
             };
             takeover("served-takeover-crash", bounds)
-                .describe("the same, and one crash of the authority or of the resource")
+                .describe("as served-takeover, with one crash of the authority or of the resource")
         })
         .deep(),
     ]

@@ -32,6 +32,7 @@ mod mutants;
 mod pipelining;
 mod properties;
 mod request_ids;
+mod rules;
 pub mod served;
 mod snapshots;
 mod transfer;
@@ -622,7 +623,7 @@ fn option_worlds() -> Vec<Check> {
                 )
         }),
         Check::holds(15_232, 67_329, || {
-            fair_runs("fair-runs", &Variant::correct)
+            rules::with_duties(fair_runs("fair-runs", &Variant::correct))
                 .except(TWO_LEADERS)
                 .except(INDIRECTLY)
                 .never("fire Election")

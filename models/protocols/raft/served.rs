@@ -310,7 +310,7 @@ fn is_new_reply(event: &Event) -> bool {
 }
 
 /// The calls of a client, written as for [`super::calls`].
-fn calls(client: u64, script: &str) -> Vec<Call> {
+pub(super) fn calls(client: u64, script: &str) -> Vec<Call> {
     let on_keyspace = |call| match call {
         raft::Call::Command {
             call_id,

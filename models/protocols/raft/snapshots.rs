@@ -140,7 +140,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(INDIRECTLY)
         }),
         Check::holds(36_427, 174_725, || {
-            under_load("snapshot-under-load", 8).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY).never("deliver Vote")
+            super::rules::with_duties(under_load("snapshot-under-load", 8)).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY).never("deliver Vote")
  .describe("three members; one receives a pipelined snapshot and may crash, while the others commit")
         }),
         Check::holds(27_014, 105_491, || {

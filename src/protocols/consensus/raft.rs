@@ -30,31 +30,34 @@
 //!     communicate in time, a member that was partitioned, crashed or unknowingly removed starts no term.
 //!   - Leases (thesis §6.4.1): *no other leader during a lease*: while a leader has a lease, no other is
 //!     elected.
-//!   - A [served member](server) besides: *each answer is due*: a call gets one answer, and a membership change
-//!     gets it only once it is committed. *calls are refused for their reasons only*: see [`Refusal`].
-//!     *snapshots and members match the log*. *memory stays within its limits* and *messages stay within their
-//!     limits*, which the settings give. *timers fit the role*. *impossible messages are ignored*: those of
-//!     strangers, and those that contradict themselves. Once faults end, *a leader without a quorum steps down*,
-//!     *a leader with a quorum stays*, *followers catch up within a few heartbeats*, and in a cluster at rest
-//!     *no call waits for a timer*.
+//!   - A [served member](server) has more. *each answer is due*: a call gets one answer, and a
+//!     membership change gets it only once it is committed. *a call has one entry*, however often it
+//!     is forwarded. *calls are refused for their reasons only*: see [`Refusal`]. *snapshots and
+//!     members match the log*. *memory stays within its limits* and *messages stay within their
+//!     limits*, which the settings give. *timers fit the role*. *each step sends what is due*: a
+//!     leader keeps its pipelines full, and sends nothing in vain. *impossible messages are ignored*:
+//!     those of strangers, and those that contradict themselves. Once faults end, *a leader without
+//!     a quorum steps down*, *a leader with a quorum stays*, *followers catch up within a few
+//!     heartbeats*, and in a cluster at rest *no call waits for a timer*.
 //! - **Assumes.** Disks keep what they acknowledged; members crash and restart, but are not
 //!   Byzantine. Safety assumes nothing about the network or about time, except with
 //!   [`Reads::Lease`]: a leader's clock may lag only as far as the configured drift, while a
 //!   follower's clock measures the shortest election timeout, and a lease timer must fire no later
 //!   than its delay allows. A process that is paused past its timers violates that. Liveness (*a
-//!   leader commits*, *a transfer ends*) needs timely messages. Without pre-votes,
-//!   a cluster can stop while one voter is down, if a learner has a later entry than the voter that has appended
-//!   its promotion. A leader accepts the removal of a voter even if the remaining
-//!   voters that run are no majority, and the cluster then stops.
+//!   leader commits*, *a transfer ends*) needs timely messages. Without pre-votes, a cluster can stop
+//!   while one voter is down, if a learner has a later entry than the voter that has appended its
+//!   promotion. A leader accepts the removal of a voter even if the remaining voters that run are no
+//!   majority, and the cluster then stops.
 //! - **Leaves out.** Refusals of votes, which nobody uses: [`Message::Stale`] reports a higher term.
 //!   Addresses: a membership change names nodes, and the runtime knows where they are. Incremental snapshots.
 //!   Learners that request their own promotion.
-//! - **Limits of the check.** The worlds `raft/served-*` have the settings of [`server::Server::new`], with
-//!   smaller sizes. No search exhausts all features at once with three members: there, most worlds begin after
-//!   the first commit, give a second term one candidate, and leave heartbeats and quorum checks to their recoveries.
-//!   Snapshots, membership changes, transfers, reads,
-//!   leases and crashes all meet only in a cluster that grows from one member to two. Five members with all of
-//!   these but leases get random walks. Joint consensus is never checked with leases.
+//! - **Limits of the check.** The worlds `raft/served-*` have the settings of
+//!   [`server::Server::new`], with smaller sizes. No search exhausts all features at once with three
+//!   members. Most of those worlds begin after the first commit, give a second term one candidate,
+//!   and leave quorum checks and often heartbeats to their recoveries. Snapshots, membership changes,
+//!   transfers, reads, leases and crashes all meet only in a cluster that grows from one member to
+//!   two. Five members with all of these but leases get random walks. Joint consensus, which is not
+//!   served, is never checked with leases.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -46,6 +46,7 @@
 //!   more than [`PUSHED_MAX`]. The worlds `causal/served-*` run [`Causal::new`] with one crash; a
 //!   full hold-back queue is checked with a limit of one. Limits and invalid messages are tried on
 //!   a copy of each state of a node in the served worlds: the run does not continue after them.
+//!   The largest worlds with three updates, such as `causal/series-and-answers`, are deep.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -58,9 +58,9 @@
 //! - **Limits of the check.** The worlds `store/served-*` run [`server::Server::new`] with all
 //!   properties, on up to three members, in two terms with a fixed order of leaders, and with one
 //!   crash. Free elections, cuts, three terms, two keys, and four or five members are checked for
-//!   a [`Store`] without its server. Request ids expire only with a limit of one client. Limits and
-//!   invalid messages are tried on a copy of each state of a member in the served worlds: the run
-//!   does not continue after them.
+//!   a [`Store`] without its server, five only in a deep world. Request ids expire only with a
+//!   limit of one client. Limits and invalid messages are tried on a copy of each state of a member
+//!   in the served worlds: the run does not continue after them.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -4,19 +4,20 @@
 
 use quorate_checker::check::Check;
 use quorate_checker::mutant::{Make, Mutation};
-use quorate_machine::{Input, NodeSet, Outbox, Output, State};
+use quorate_machine::{Input, Map, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_protocols::consensus::raft::{self, Leadership, MemberChange, Reply, Role};
 
 use super::super::properties::A_LEADER_COMMITS;
+use super::super::rules::DUE;
 use super::Model;
 use super::history::ANSWERS;
 use super::impossible::IGNORED;
 use super::progress::{CATCHES_UP, PROMPT, STAYS, STEPS_DOWN};
-use super::properties::{BOUNDED, MESSAGES, SNAPSHOTS, TIMERS};
+use super::properties::{BOUNDED, MESSAGES, ONE_ENTRY, SNAPSHOTS, TIMERS};
 use super::refusals::REFUSALS;
 use super::worlds::{
-    by_size, growing_one_by_one, lagging, promoting, quorum_checks, shrinking,
+    by_size, growing_one_by_one, inheriting, lagging, promoting, quorum_checks, shrinking,
     without_quorum_checks,
 };
 use crate::prelude::{name_of, with};
@@ -36,6 +37,8 @@ enum Bug {
     OneChunkPerHeartbeat,
     IgnoresTermOfPreVote,
     LearnerNeverCampaigns,
+    NoPipelining,
+    ForgetsForwardedCalls,
 }
 
 /// The check that a bug violates a property in so many steps of a world.
@@ -147,6 +150,20 @@ pub(in crate::raft) fn mutants() -> Vec<Check> {
             "a learner has a later entry than the voter that has appended its promotion, and \
              neither votes nor campaigns",
         ),
+        seeded(
+            Bug::NoPipelining,
+            by_size,
+            DUE,
+            9,
+            "a leader waits for each answer before it sends more",
+        ),
+        seeded(
+            Bug::ForgetsForwardedCalls,
+            inheriting,
+            ONE_ENTRY,
+            4,
+            "a leader appends a forwarded command each time that it arrives",
+        ),
     ]
 }
 
@@ -158,7 +175,9 @@ impl Bug {
             (Self::IgnoresSnapshotBytes, _) => server.snapshot_bytes = usize::MAX,
             (Self::IgnoresBatchBytes, _) => server.raft.batch_bytes_max = u32::MAX,
             (Self::TrustsStrangers, _) => server.raft.spares = NodeSet::first(64),
-            (Self::OneChunkPerHeartbeat, _) => server.raft.flow = raft::Flow::StopAndWait,
+            (Self::OneChunkPerHeartbeat | Self::NoPipelining, _) => {
+                server.raft.flow = raft::Flow::StopAndWait
+            }
             (
                 Self::IgnoresTermOfPreVote,
                 Input::Message {
@@ -194,6 +213,9 @@ impl Mutation<Server> for Bug {
             let out = if is_delayed { &mut lost } else { out };
             quorate_machine::handle(&server, state, input, out);
             return None;
+        }
+        if *self == Self::ForgetsForwardedCalls {
+            state.volatile.origins = Map::new();
         }
         let memory = &mut state.volatile.raft;
         let members = memory.members.membership;

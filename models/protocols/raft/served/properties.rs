@@ -26,6 +26,8 @@ pub(super) const BOUNDED: &str = "memory stays within its limits";
 pub(super) const TIMERS: &str = "timers fit the role";
 /// A message has no more entries, pieces and bytes than the settings allow.
 pub(super) const MESSAGES: &str = "messages stay within their limits";
+/// A call that is forwarded again, to the same leader or to the next, gets no second entry.
+pub(super) const ONE_ENTRY: &str = "a call has one entry";
 
 /// A machine that has a [`Server`] inside.
 pub(super) trait HasServer: HasRaft<Application = Keyspace> {
@@ -178,6 +180,16 @@ pub(super) fn timers_fit<M: HasServer>(node: &Node<M>) -> bool {
         }
     }
     set == needed
+}
+
+/// [`ONE_ENTRY`], for a world in which no client retries.
+pub(super) fn has_no_repeated_command(nodes: &[&Node<Member>]) -> bool {
+    let mut disks = nodes.iter().filter_map(|node| node.durable());
+    disks.all(|disk| {
+        let mut seen = BTreeSet::new();
+        let mut commands = disk.log.entries().map(|entry| &entry.command);
+        commands.all(|command| *command == Command::NoOp || seen.insert(command))
+    })
 }
 
 /// True if a message is within the limits. One entry or piece is always allowed, whatever its size.

@@ -15,11 +15,12 @@ use super::super::TWO_LEADERS;
 use super::super::leases::TICK_MS;
 use super::super::members::CHANGED;
 use super::super::properties::two_leaders;
+use super::super::rules::with_duties;
 use super::super::snapshots::INSTALLED;
 use super::super::transfer::TRANSFERRED;
 use super::impossible::with_impossible_messages;
 use super::progress::{with_catching_up, with_prompt_answers, with_quorum_checks};
-use super::properties::{MESSAGES, TIMERS, message_fits};
+use super::properties::{MESSAGES, ONE_ENTRY, TIMERS, has_no_repeated_command, message_fits};
 use super::refusals::with_refusals;
 use super::{
     Model, RESTARTED, Scenario, THREE, TimedModel, calls, changes, reading, showing, snapshots,
@@ -172,6 +173,34 @@ pub(super) fn shrinking(name: &str, make: Make<'_, Server>) -> Model {
     showing(with_refusals(world), &[CHANGED])
 }
 
+/// Node 0 leads two members, takes a command, and hands over to node 1.
+fn transferring(name: &str) -> Model {
+    let scenario = Scenario {
+        members: 2,
+        voters_min: 2,
+        ..ONE_LEADER
+    };
+    let world = with_duties(scenario.world(name, CORRECT))
+        .client_at(N0, calls(0, "A"))
+        .client_at(N0, [transfer(1)])
+        .begins_after(&FIRST_COMMIT);
+    showing(with_catching_up(world, BEFORE_ANY_TIMEOUT), &[TRANSFERRED])
+}
+
+/// Node 1 forwards a command, and may become the leader while the command is in its log.
+pub(super) fn inheriting(name: &str, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        members: 2,
+        voters_min: 2,
+        checks_quorum: true,
+        ..QUIET
+    };
+    (scenario.world(name, make))
+        .client_at(N1, calls(0, "A"))
+        .always_of_nodes(ONE_ENTRY, has_no_repeated_command)
+        .begins_after(&FIRST_COMMIT)
+}
+
 /// Three members have added node 3 as a learner. Either leader may promote it.
 pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
@@ -240,7 +269,7 @@ fn sized(name: &str, snapshot_bytes: usize, make: Make<'_, Server>) -> Model {
         .always(MESSAGES, move |state| {
             state.messages().all(|it| message_fits(&server, it.message))
         });
-    let world = showing(with_prompt_answers(world), &[CHANGED]);
+    let world = showing(with_duties(with_prompt_answers(world)), &[CHANGED]);
     without(&[HEARTBEATS, QUORUM_CHECKS, GIVING_UP], world)
 }
 
@@ -252,7 +281,7 @@ fn sessions(name: &str) -> Model {
         pending_max: 2,
         ..GROWING
     };
-    let world = with_refusals(scenario.world(name, CORRECT))
+    let world = with_duties(with_refusals(scenario.world(name, CORRECT)))
         .client(calls(0, "+*^A"))
         .client(calls(1, "1+*"))
         .client(calls(2, "2+r"))
@@ -281,7 +310,8 @@ fn forwarding(name: &str, make: Make<'_, Server>) -> Model {
     with_catching_up(with_prompt_answers(world), BEFORE_ANY_TIMEOUT)
 }
 
-/// Three members with leases and without clients or clocks, for [`with_quorum_checks`].
+/// Three members with leases, for [`with_quorum_checks`]. Nobody else campaigns, so the leader's read
+/// needs no clocks to be right.
 pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         rounds: 3,
@@ -291,7 +321,9 @@ pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
         ..ONE_LEADER
     };
     let prefix = [&["n1's timer fires: Raft(Election)"], &FIRST_COMMIT[..]].concat();
-    with_quorum_checks(scenario.world(name, make)).begins_after(&prefix)
+    with_quorum_checks(with_duties(scenario.world(name, make)))
+        .client_at(N0, calls(0, "r"))
+        .begins_after(&prefix)
 }
 
 /// Node 0 is deposed without knowing it, and removes a follower of the new leader.
@@ -423,10 +455,11 @@ fn three_members() -> Vec<Check> {
                  key that is put through its successor",
             )
         }),
-        Check::holds(1_128, 6_253, || {
+        Check::holds(3_896, 22_181, || {
             let world = quorum_checks("served-quorum-checks", CORRECT);
-            without(&[PRE_VOTES, VOTE_REQUESTS, VOTES, STALE], world)
-                .describe("as served with leases: a leader of three checks its quorum at any time")
+            without(&[PRE_VOTES, VOTE_REQUESTS, VOTES, STALE, GIVING_UP], world).describe(
+                "as served with leases: a leader of three reads, and checks its quorum at any time",
+            )
         }),
         Check::holds(1_880, 11_233, || {
             let world = without_quorum_checks("pre-vote-without-check-quorum", CORRECT);
@@ -496,11 +529,13 @@ fn fewer_members() -> Vec<Check> {
                 pending_max: 2,
                 ..ONE_LEADER
             };
-            let world = reading(scenario.world("served-concurrent-reads", CORRECT))
-                .client_at(N0, calls(0, "Ar"))
-                .client_at(N0, calls(1, "r"))
-                .client_at(N0, calls(2, "r"))
-                .begins_after(&FIRST_COMMIT);
+            let world = reading(with_duties(
+                scenario.world("served-concurrent-reads", CORRECT),
+            ))
+            .client_at(N0, calls(0, "Ar"))
+            .client_at(N0, calls(1, "r"))
+            .client_at(N0, calls(2, "r"))
+            .begins_after(&FIRST_COMMIT);
             let world = with_catching_up(
                 with_refusals(with_prompt_answers(world)),
                 BEFORE_ANY_TIMEOUT,
@@ -508,6 +543,17 @@ fn fewer_members() -> Vec<Check> {
             without(QUIET_TIMERS, without(&[ELECTIONS, VOTE_REQUESTS], world)).describe(
                 "as served: two members; a put and three reads at the leader, which share rounds, \
                  and of which it takes two at a time",
+            )
+        }),
+        Check::holds(20_326, 87_234, || {
+            let world = transferring("served-transfer");
+            without(&[ELECTIONS, QUORUM_CHECKS, GIVING_UP], world)
+                .describe("as served: a leader of two takes a put, and hands over at any time")
+        }),
+        Check::holds(1_054, 4_504, || {
+            let world = inheriting("served-inherited-command", CORRECT);
+            without(&[HEARTBEATS, RETRIES, GIVING_UP], world).describe(
+                "as served: two members; the follower forwards a put, and may become the leader",
             )
         }),
         Check::holds(103, 128, || {

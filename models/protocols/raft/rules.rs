@@ -1,0 +1,322 @@
+//! The duties of one [step](crate::trials::steps) of a member.
+//!
+//! Heartbeats make up for almost any message that a leader fails to send, and followers ignore those
+//! that it sends in vain. So no property of states notices such a mistake, although it may cost most
+//! of the throughput.
+
+use std::collections::BTreeSet;
+
+use quorate_checker::ghost::Ghost;
+use quorate_checker::mutant::Variant;
+use quorate_checker::world::World;
+use quorate_machine::{Input, Machine, NodeId};
+use quorate_protocols::consensus::raft::server::Server;
+use quorate_protocols::consensus::raft::{
+    Application, Event, Flow, Index, KeyValues, Leader, Leadership, Log, Message, Pace, Position,
+    Progress, Raft, Role, Snapshots,
+};
+use quorate_protocols::values::keyspace::Keyspace;
+
+use super::NEW_CLIENT;
+use super::properties::HasRaft;
+use crate::trials::steps::{Inputs, Rule, Step, with_rules};
+
+/// A leader keeps its pipelines full, sends nothing twice or for an answer without news, backs off as
+/// far as a conflict allows, and lets reads share rounds. A follower gives the best hint that it
+/// can, and keeps early chunks.
+pub(super) const DUE: &str = "each step sends what is due";
+
+/// Raft, or a machine around it that has its messages.
+pub(super) trait Ruled: Machine<Message = Message<<Self as Ruled>::Application>> {
+    type Application: Application;
+    const RULES: &[Rule<Self>];
+
+    fn settings(&self) -> &Raft<Self::Application>;
+
+    /// The calls that are tried in each state.
+    fn calls() -> Vec<Self::Call>;
+}
+
+impl Ruled for Raft {
+    type Application = KeyValues;
+    const RULES: &[Rule<Self>] = &[Rule {
+        name: DUE,
+        holds: sends_what_is_due,
+    }];
+
+    fn settings(&self) -> &Raft {
+        self
+    }
+
+    fn calls() -> Vec<Self::Call> {
+        super::calls(NEW_CLIENT, "Zr")
+    }
+}
+
+impl Ruled for Server {
+    type Application = Keyspace;
+    const RULES: &[Rule<Self>] = &[Rule {
+        name: DUE,
+        holds: |step| sends_what_is_due(step) && notes_forwarding(step) && waits_to_compact(step),
+    }];
+
+    fn settings(&self) -> &Raft<Keyspace> {
+        &self.raft
+    }
+
+    fn calls() -> Vec<Self::Call> {
+        super::served::calls(NEW_CLIENT, "Zr")
+    }
+}
+
+/// Adds [`DUE`]. The property reads the messages, so the world is searched state by state.
+pub(super) fn with_duties<M: Ruled, G: Ghost<Variant<M>>>(
+    world: World<Variant<M>, G>,
+) -> World<Variant<M>, G> {
+    let inputs = Inputs {
+        has_messages: true,
+        extra: |_, _| M::calls().into_iter().map(Input::Call).collect(),
+        follow_ups: |_| Vec::new(),
+    };
+    with_rules(world, M::RULES, inputs)
+}
+
+/// A server reports a command that it gives up as refused only if no leader ever got it, and as
+/// abandoned only if one did.
+fn notes_forwarding(step: &Step<'_, Server>) -> bool {
+    let (before, after) = (&step.before.volatile, &step.after.volatile);
+    let knows_leader = matches!(
+        after.raft.role,
+        Role::Leader(_) | Role::Follower { leader: Some(_) }
+    );
+    after.pending.iter().all(|(call_id, (_, is_sent))| {
+        let was_sent = before.pending.get(call_id).is_some_and(|(_, it)| *it);
+        *is_sent == (was_sent || knows_leader)
+    })
+}
+
+/// A server takes no snapshot before the number or the size of the new entries calls for one.
+fn waits_to_compact(step: &Step<'_, Server>) -> bool {
+    /// The most bytes by which a member may overestimate the encoding of an entry.
+    const SLACK: usize = 20;
+    let Snapshots::Every { entries, .. } = step.machine.raft.snapshots else {
+        return true;
+    };
+    let log = &step.after.durable.log;
+    let [old, new] = [&step.before, &step.after].map(|it| it.durable.snapshot.position.index.0);
+    let is_installed = |event: &Event<_>| matches!(event, Event::Installed { .. });
+    let size = |entry| postcard::to_allocvec(entry).map_or(0, |bytes| bytes.len()) + SLACK;
+    let bytes = (old + 1..=new)
+        .filter_map(|index| log.get(Index(index)))
+        .map(size);
+    old == new
+        || step.events.iter().any(is_installed)
+        || old + u64::from(entries) <= new
+        || step.machine.snapshot_bytes <= bytes.sum()
+}
+
+/// A step in which a node leads before and after.
+struct Leading<'a, A: Application> {
+    settings: &'a Raft<A>,
+    before: &'a Leader<A>,
+    after: &'a Leader<A>,
+    /// The log after the step, with the entries that are sent and not yet written.
+    log: &'a Log<A>,
+    /// The input, if it is a message.
+    received: Option<(NodeId, &'a Message<A>)>,
+    sent: &'a [(NodeId, Message<A>)],
+}
+
+fn sends_what_is_due<M: Ruled>(step: &Step<'_, M>) -> bool
+where
+    Variant<M>: HasRaft<Application = M::Application>,
+{
+    let before = <Variant<M>>::raft(&step.before.volatile);
+    let after = <Variant<M>>::raft(&step.after.volatile);
+    let disk = &step.after.durable;
+    let (Role::Leader(old), Role::Leader(new)) = (&before.role, &after.role) else {
+        let mut hints = step.sent.iter().map(|(_, message)| message);
+        let is_kept = |(_, message): (NodeId, &Message<_>)| {
+            let (Message::InstallSnapshot { term, chunk }, Some(receiving)) =
+                (message, &after.receiving)
+            else {
+                return true;
+            };
+            let is_early = *term == disk.term
+                && chunk.position == receiving.snapshot.position
+                && receiving.offset < chunk.offset;
+            !is_early
+                || messages_max(step.machine.settings()) <= receiving.early.len() + 1
+                || receiving.early.iter().any(|it| it.offset == chunk.offset)
+        };
+        return hints.all(|message| is_best_hint(&disk.log, message))
+            && step.message().is_none_or(is_kept);
+    };
+    let is_of_term = |(_, message): &(NodeId, &Message<_>)| {
+        matches!(message, Message::Appended { term, .. } | Message::Conflict { term, .. }
+            | Message::Received { term, .. } if *term == disk.term)
+    };
+    let leading = Leading {
+        settings: step.machine.settings(),
+        before: old,
+        after: new,
+        log: <Variant<M>>::unwritten(&step.after.volatile).unwrap_or(&disk.log),
+        received: step.message().filter(is_of_term),
+        sent: &step.sent,
+    };
+    let is_read = matches!(step.input, Input::Call(_)) && old.reads.len() < new.reads.len();
+    let has_lease = old.lease.held.is_some();
+    let is_waiting = old.reads.iter().any(|read| !read.confirmed);
+    let mut distinct = BTreeSet::new();
+    step.sent.iter().all(|sent| distinct.insert(sent))
+        && leading.has_full_pipelines()
+        && leading.reacts_to_answer()
+        && leading.serves_reads()
+        // Frequent reads would otherwise restart the round for ever.
+        && !(is_read && (has_lease || is_waiting) && old.round != new.round)
+}
+
+fn messages_max<A: Application>(settings: &Raft<A>) -> usize {
+    match settings.flow {
+        Flow::StopAndWait => 1,
+        Flow::Pipelined { messages_max } => messages_max as usize,
+    }
+}
+
+/// True unless the message is a conflict whose hint is not the end of a log that is too short, or
+/// the last entry before the conflicting term.
+fn is_best_hint<A: Application>(log: &Log<A>, message: &Message<A>) -> bool {
+    let Message::Conflict { at, hint, .. } = message else {
+        return true;
+    };
+    let Some(conflicting) = log.position(*at) else {
+        return *hint == log.last();
+    };
+    let mut earlier = (0..at.0)
+        .rev()
+        .filter_map(|index| log.position(Index(index)));
+    *hint
+        == earlier
+            .find(|it| it.term < conflicting.term)
+            .unwrap_or(log.base())
+}
+
+impl<A: Application> Leading<'_, A> {
+    fn sent_to(&self, follower: NodeId) -> impl Iterator<Item = &Message<A>> {
+        let sent = self.sent.iter().filter(move |(to, _)| *to == follower);
+        sent.map(|(_, message)| message)
+    }
+
+    /// True if flow control allows no further message with entries to any follower.
+    fn has_full_pipelines(&self) -> bool {
+        let is_full = |progress: &Progress<A>| {
+            let allowed = match progress.pace {
+                Pace::Probing => 1,
+                Pace::Streaming => messages_max(self.settings),
+            };
+            let needs_snapshot =
+                progress.sending.is_some() || progress.next <= self.log.base().index;
+            needs_snapshot
+                || self.log.last().index < progress.next
+                || allowed <= progress.in_flight.len()
+        };
+        self.settings.flow == Flow::StopAndWait || self.after.progress.values().all(is_full)
+    }
+
+    /// True if a read that is not confirmed has a round in progress to wait for.
+    fn serves_reads(&self) -> bool {
+        let waiting = || self.after.reads.iter().filter(|read| !read.confirmed);
+        waiting().next().is_none() || waiting().any(|read| read.round <= self.after.round)
+    }
+
+    fn reacts_to_answer(&self) -> bool {
+        let Some((from, message)) = self.received else {
+            return true;
+        };
+        let (Some(before), Some(after)) = (
+            self.before.progress.get(&from),
+            self.after.progress.get(&from),
+        ) else {
+            return true;
+        };
+        let is_heard =
+            self.settings.leadership == Leadership::UntilDeposed || self.after.heard.contains(from);
+        if let Message::Appended {
+            matching, round, ..
+        } = message
+            && before.first_round <= *round
+        {
+            is_heard && self.reacts_to_match(from, before.matching < *matching, after)
+        } else if let Message::Conflict {
+            at, hint, round, ..
+        } = message
+            && before.first_round <= *round
+        {
+            is_heard && self.backs_off(from, *at, *hint, before)
+        } else if let Message::Received { offset, .. } = message {
+            self.streams(*offset, before, after)
+        } else {
+            true
+        }
+    }
+
+    /// An old confirmation brings no entries. A new one ends probing, and if it completes the log of
+    /// a transferee, it brings the request to campaign.
+    fn reacts_to_match(&self, follower: NodeId, is_new: bool, after: &Progress<A>) -> bool {
+        let has_entries = |message: &Message<A>| matches!(message, Message::AppendEntries { entries, .. } if !entries.is_empty());
+        let is_transferee = self.after.transfer.is_some_and(|it| it.to == follower);
+        let is_due = is_new && is_transferee && after.matching == self.log.last().index;
+        let is_asked = (self.sent_to(follower)).any(|it| matches!(it, Message::TimeoutNow { .. }));
+        let is_pipelined = self.settings.flow != Flow::StopAndWait;
+        is_asked == is_due
+            && !(is_new && is_pipelined && after.pace == Pace::Probing)
+            && (is_new || !self.sent_to(follower).any(has_entries))
+    }
+
+    /// After a conflict, the first message with entries follows the last entry that can match.
+    fn backs_off(&self, follower: NodeId, at: Index, hint: Position, before: &Progress<A>) -> bool {
+        let is_current = before.matching < at
+            && match self.settings.flow {
+                Flow::StopAndWait => before.next == at.next(),
+                Flow::Pipelined { .. } => at < before.next,
+            };
+        let previous = self.sent_to(follower).find_map(|message| {
+            let Message::AppendEntries {
+                previous, entries, ..
+            } = message
+            else {
+                return None;
+            };
+            (!entries.is_empty()).then_some(previous.index)
+        });
+        if !is_current || before.sending.is_some() {
+            return previous.is_none();
+        }
+        let can_match = |index: &Index| {
+            let own = self.log.position(*index);
+            *index <= before.matching
+                || *index <= hint.index && own.is_none_or(|it| it.term <= hint.term)
+        };
+        // If that entry is compacted, a snapshot is sent instead.
+        let best = (0..at.0).rev().map(Index).find(can_match);
+        previous == best.filter(|best| self.log.base().index <= *best)
+    }
+
+    /// After progress in a snapshot, only later chunks are in flight, and as many as are allowed.
+    /// Without progress nothing is sent.
+    fn streams(&self, offset: u64, before: &Progress<A>, after: &Progress<A>) -> bool {
+        let (Some(old), Some(new)) = (&before.sending, &after.sending) else {
+            return true;
+        };
+        if new.offset == old.offset {
+            return self.sent.is_empty();
+        }
+        let store = &new.snapshot.store;
+        let pieces = (store.values.len() + store.sessions.len()) as u64;
+        let last_start = new.ahead.last().map_or(offset, |(start, _)| *start);
+        // No world has chunks of more than two pieces.
+        let may_have_ended = pieces <= last_start + 2;
+        new.ahead.iter().all(|(start, _)| offset < *start)
+            && (may_have_ended || new.ahead.len() + 1 == messages_max(self.settings))
+    }
+}
