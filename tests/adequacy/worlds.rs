@@ -16,7 +16,7 @@ use crate::subjects::Subject;
 const MEMORY_MAX: u64 = 8 << 20;
 
 /// The time that a world without a mutation gets.
-const TIME_MAX: Duration = Duration::from_secs(1800);
+const TIME_MAX: Duration = Duration::from_secs(1_000);
 
 /// The command that builds the program from this workspace into this target folder.
 pub fn build(workspace: &Path, target: &Path) -> Command {

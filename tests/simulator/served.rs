@@ -64,7 +64,8 @@ fn settings(machine: &dyn Debug) -> String {
 
 /// A line without its digits, unless its number is zero.
 fn without_numbers(line: &str) -> String {
-    if line.ends_with(" 0,") {
+    // The one exception: in `gossip/served-partial*`, the first timeout ends a repair.
+    if line.ends_with(" 0,") && line.trim() != "retries_max: 0," {
         return line.to_owned();
     }
     line.replace(|letter: char| letter.is_ascii_digit(), "")
@@ -102,7 +103,7 @@ impl ServedVisitor for Build {
     }
 }
 
-/// The settings that are served by default, and those that a lease or a spare leads to.
+/// The settings that are served by default, and those that a lease, a spare or many members lead to.
 ///
 /// An operator can also give the register other quorums and regular reads. The worlds of `register`
 /// have those under other names.
@@ -127,7 +128,13 @@ fn served(protocol: Protocol) -> Vec<String> {
         spares: Some(vec![4]),
         ..default.clone()
     };
-    let clusters = [default, with_lease, with_spare].map(|settings| settings.cluster());
+    // Gossip has partial views from 65 members on.
+    let count = if protocol == Protocol::Gossip { 65 } else { 5 };
+    let large = Settings {
+        members: Some((0..count).map(member).collect()),
+        ..default.clone()
+    };
+    let clusters = [default, with_lease, with_spare, large].map(|settings| settings.cluster());
     let valid = clusters.into_iter().flatten();
     valid.map(|it| visit(protocol, Build(it))).collect()
 }
@@ -163,9 +170,12 @@ fn served_worlds_differ_from_what_is_served_in_sizes_only() {
         assert!(!variants.is_empty(), "{} has no cluster", protocol.name());
         expected.extend(variants.into_iter().map(|it| (protocol.name(), it)));
     }
-    // SWIM is served as a part of `membership`, and has worlds of its own.
-    let membership = Membership::new(NodeId(0), &(0..5).map(NodeId).collect());
-    expected.push(("swim", settings(&membership.swim)));
+    // SWIM is served as a part of `membership`. Its settings change with the number of workers, and
+    // only its own worlds have those of larger groups.
+    for workers in [3, 10, 65] {
+        let membership = Membership::new(NodeId(0), &(0..workers + 2).map(NodeId).collect());
+        expected.push(("swim", settings(&membership.swim)));
+    }
 
     let mut checked = BTreeSet::new();
     let mut wrong = String::new();

@@ -10,12 +10,10 @@ use quorate_checker::ghost::Ghost;
 use quorate_checker::mutant::Variant;
 use quorate_checker::world::World;
 use quorate_machine::{Input, Machine, NodeId};
-use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::consensus::raft::{
-    Application, Event, Flow, Index, KeyValues, Leader, Leadership, Log, Message, Pace, Position,
-    Progress, Raft, Role, Snapshots,
+    Application, Flow, Index, KeyValues, Leader, Leadership, Log, Message, Pace, Position,
+    Progress, Raft, Role,
 };
-use quorate_protocols::values::keyspace::Keyspace;
 
 use super::NEW_CLIENT;
 use super::properties::HasRaft;
@@ -53,22 +51,6 @@ impl Ruled for Raft {
     }
 }
 
-impl Ruled for Server {
-    type Application = Keyspace;
-    const RULES: &[Rule<Self>] = &[Rule {
-        name: DUE,
-        holds: |step| sends_what_is_due(step) && notes_forwarding(step) && waits_to_compact(step),
-    }];
-
-    fn settings(&self) -> &Raft<Keyspace> {
-        &self.raft
-    }
-
-    fn calls() -> Vec<Self::Call> {
-        super::served::calls(NEW_CLIENT, "Zr")
-    }
-}
-
 /// Adds [`DUE`]. The property reads the messages, so the world is searched state by state.
 pub(super) fn with_duties<M: Ruled, G: Ghost<Variant<M>>>(
     world: World<Variant<M>, G>,
@@ -79,40 +61,6 @@ pub(super) fn with_duties<M: Ruled, G: Ghost<Variant<M>>>(
         follow_ups: |_| Vec::new(),
     };
     with_rules(world, M::RULES, inputs)
-}
-
-/// A server reports a command that it gives up as refused only if no leader ever got it, and as
-/// abandoned only if one did.
-fn notes_forwarding(step: &Step<'_, Server>) -> bool {
-    let (before, after) = (&step.before.volatile, &step.after.volatile);
-    let knows_leader = matches!(
-        after.raft.role,
-        Role::Leader(_) | Role::Follower { leader: Some(_) }
-    );
-    after.pending.iter().all(|(call_id, (_, is_sent))| {
-        let was_sent = before.pending.get(call_id).is_some_and(|(_, it)| *it);
-        *is_sent == (was_sent || knows_leader)
-    })
-}
-
-/// A server takes no snapshot before the number or the size of the new entries calls for one.
-fn waits_to_compact(step: &Step<'_, Server>) -> bool {
-    /// The most bytes by which a member may overestimate the encoding of an entry.
-    const SLACK: usize = 20;
-    let Snapshots::Every { entries, .. } = step.machine.raft.snapshots else {
-        return true;
-    };
-    let log = &step.after.durable.log;
-    let [old, new] = [&step.before, &step.after].map(|it| it.durable.snapshot.position.index.0);
-    let is_installed = |event: &Event<_>| matches!(event, Event::Installed { .. });
-    let size = |entry| postcard::to_allocvec(entry).map_or(0, |bytes| bytes.len()) + SLACK;
-    let bytes = (old + 1..=new)
-        .filter_map(|index| log.get(Index(index)))
-        .map(size);
-    old == new
-        || step.events.iter().any(is_installed)
-        || old + u64::from(entries) <= new
-        || step.machine.snapshot_bytes <= bytes.sum()
 }
 
 /// A step in which a node leads before and after.
@@ -127,7 +75,7 @@ struct Leading<'a, A: Application> {
     sent: &'a [(NodeId, Message<A>)],
 }
 
-fn sends_what_is_due<M: Ruled>(step: &Step<'_, M>) -> bool
+pub(super) fn sends_what_is_due<M: Ruled>(step: &Step<'_, M>) -> bool
 where
     Variant<M>: HasRaft<Application = M::Application>,
 {

@@ -11,6 +11,7 @@ mod mutants;
 mod progress;
 mod properties;
 mod refusals;
+mod rules;
 mod worlds;
 
 use std::time::Duration;
@@ -310,7 +311,7 @@ fn is_new_reply(event: &Event) -> bool {
 }
 
 /// The calls of a client, written as for [`super::calls`].
-pub(super) fn calls(client: u64, script: &str) -> Vec<Call> {
+fn calls(client: u64, script: &str) -> Vec<Call> {
     let on_keyspace = |call| match call {
         raft::Call::Command {
             call_id,

@@ -176,7 +176,7 @@ impl Bug {
             (Self::IgnoresBatchBytes, _) => server.raft.batch_bytes_max = u32::MAX,
             (Self::TrustsStrangers, _) => server.raft.spares = NodeSet::first(64),
             (Self::OneChunkPerHeartbeat | Self::NoPipelining, _) => {
-                server.raft.flow = raft::Flow::StopAndWait
+                server.raft.flow = raft::Flow::StopAndWait;
             }
             (
                 Self::IgnoresTermOfPreVote,

@@ -63,7 +63,7 @@ pub(super) fn with_prompt_answers(world: Model) -> Model {
                 && (leader.progress.values()).all(|it| it.matching == disk.log.last().index)
         })
     };
-    let is_calm = |state: &State<'_>| {
+    let is_idle = |state: &State<'_>| {
         let knows_leader =
             |role: &Role<_>| matches!(role, Role::Leader(_) | Role::Follower { leader: Some(_) });
         let mut members = running(state)
@@ -73,7 +73,7 @@ pub(super) fn with_prompt_answers(world: Model) -> Model {
             && members.all(|(.., memory)| knows_leader(&memory.role))
     };
     world.recovers_with(PROMPT, Duration::from_millis(1), is_done, |it| {
-        it.without_history().without_messages().when(is_calm)
+        it.without_history().without_messages().when(is_idle)
     })
 }
 
