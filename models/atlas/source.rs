@@ -13,6 +13,9 @@ use crate::data::{Result, is_in_name};
 /// The enums whose variants are seeded bugs, besides all those of a `mutants.rs`.
 const ENUMS: [&str; 5] = ["Mutant", "Bug", "Rule", "Early", "Encoding"];
 
+/// The file with the bugs that can be seeded into any machine.
+const SHARED_BUGS: &str = "models/protocols/trials.rs";
+
 #[derive(Clone, Default)]
 pub(crate) struct Sources(Vec<File>);
 
@@ -42,7 +45,8 @@ impl Sources {
         Ok(Self(files))
     }
 
-    /// The folder of a protocol's model, and after it the machine's file of the same name.
+    /// The folder of a protocol's model, the bugs that any model may seed, and the machine's file
+    /// of the same name.
     pub(crate) fn of(&self, protocol: &str) -> Self {
         let entry = format!("name: {protocol:?},");
         let registers =
@@ -57,6 +61,7 @@ impl Sources {
         };
         let belongs = |path: &Path| {
             path.starts_with(folder)
+                || path == Path::new(SHARED_BUGS)
                 || path.starts_with("src") && path.file_stem() == folder.file_name()
         };
         Self(
@@ -130,7 +135,9 @@ impl Sources {
             word.split_at_checked(1)
                 .map(|(first, rest)| first.to_uppercase() + rest)
         };
-        let variant: String = name.split('-').filter_map(capital).collect();
+        // The bugs of Raft's server have a prefix, by which the kit knows to leave them out.
+        let unprefixed = name.strip_prefix("server-").unwrap_or(name);
+        let variant: String = unprefixed.split('-').filter_map(capital).collect();
         let is_unnamed =
             |code: &str| !code.contains(".named(") && words(code).any(|word| word == variant);
         let named = self.checks(&format!("{name:?}")).next();
@@ -167,7 +174,8 @@ impl Sources {
 }
 
 fn is_check(code: &str) -> bool {
-    code.contains("::violates(") || code.contains(" .violates(")
+    let is_listed = code.trim_start().starts_with("seeded(") && code.ends_with("),");
+    is_listed || code.contains("::violates(") || code.contains(" .violates(")
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
@@ -261,7 +269,7 @@ impl File {
         };
         let functions: Vec<Range<usize>> = self.find("fn ").map(|at| self.statement(at)).collect();
         let functions = functions.iter().filter(|lines| {
-            !["violates(", "Obligation::"]
+            !["violates(", "Obligation::", "-> Vec<Check>"]
                 .iter()
                 .any(|list| self.text(lines).contains(list))
         });

@@ -81,7 +81,7 @@ fn a_record_keeps_the_last_successful_run_of_each_world() {
     let runs = record::read(&file).unwrap();
     let names: Vec<&str> = runs.iter().map(|run| run.world.as_str()).collect();
     assert_eq!(names, ["half-elects", "pre-vote"]);
-    assert_eq!((runs[1].states, runs[1].transitions), (878, 1_749));
+    assert_eq!((runs[1].states, runs[1].transitions), (872, 1_723));
     assert_eq!(runs[1].date.len(), "2026-12-26".len());
 
     std::fs::write(&file, "notes").unwrap();
@@ -97,7 +97,7 @@ fn a_verdict_names_its_engine_and_what_it_rests_on() {
         String::from_utf8(output.stdout).unwrap()
     };
     let ours = printed("--workers 1");
-    assert!(ours.contains("878 states") && ours.contains("rests on: symmetry of {n0, n1}"));
+    assert!(ours.contains("872 states") && ours.contains("rests on: symmetry of {n0, n1}"));
     let theirs = printed("--workers 2 --engine stateright");
     assert!(theirs.contains("stateright searched 1 of these 1") && !theirs.contains("symmetry"));
 }

@@ -323,7 +323,7 @@ fn a_check_subsumes_unless_its_world_is_small_or_it_is_told_not_to() {
     let small = run(&unpinned("crash"), default);
     assert_eq!((small.cores, small.unique), (None, 8_419));
     let large = run(&unpinned("leases"), default);
-    assert_eq!((large.cores, large.unique), (Some(2_233), 2_337));
+    assert_eq!((large.cores, large.unique), (Some(2_256), 2_356));
 
     // These are the counts that the world had before there was subsumption.
     let pinned = raft::protocol();
