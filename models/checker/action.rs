@@ -73,7 +73,19 @@ pub enum Cut {
         /// The node that both sides reach.
         bridge: NodeId,
     },
+    /// This node receives nothing, but what it sends arrives.
+    Deaf(NodeId),
+    /// These two nodes do not reach each other. Both reach all other nodes.
+    Link(NodeId, NodeId),
+    /// One direction of one link is down.
+    OneWay {
+        /// The node whose messages are lost.
+        from: NodeId,
+        /// The node that does not receive them.
+        to: NodeId,
+    },
 }
+
 impl Cut {
     /// True if nothing gets from `from` to `to`.
     pub fn blocks(&self, from: NodeId, to: NodeId) -> bool {
@@ -84,11 +96,70 @@ impl Cut {
             Self::Bridge { side, bridge } => {
                 from != *bridge && to != *bridge && side.contains(from) != side.contains(to)
             }
+            Self::Deaf(node) => to == *node && from != *node,
+            Self::Link(one, other) => [(*one, *other), (*other, *one)].contains(&(from, to)),
+            Self::OneWay {
+                from: sender,
+                to: receiver,
+            } => from == *sender && to == *receiver,
         }
     }
 
-    /// Every cut of `count` nodes of the four kinds, each once: what a world lists when it leaves
-    /// the choice to the adversary. A split and a bridge are the same seen from both sides; cutting
+    /// True if messages get through between the two nodes in both directions.
+    pub fn connects(&self, one: NodeId, other: NodeId) -> bool {
+        !self.blocks(one, other) && !self.blocks(other, one)
+    }
+
+    /// The `members` that are [connected](Cut::connects) to a majority of them, in which they
+    /// count themselves. These are the nodes that could lead, or gather a quorum.
+    pub fn with_majority(&self, members: NodeSet) -> NodeSet {
+        let has_majority = |node: &NodeId| {
+            let connected = members.iter().filter(|other| self.connects(*node, *other));
+            connected.count() >= members.majority()
+        };
+        members.iter().filter(has_majority).collect()
+    }
+
+    /// Of the members [with a majority](Cut::with_majority), those that are connected to all
+    /// others of them. Whichever node leads, these nodes can follow it.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// let [a, b, c] = [0, 1, 2].map(NodeId);
+    /// let members = NodeSet::first(3);
+    /// assert_eq!(Cut::Link(a, b).with_majority(members), members);
+    /// assert_eq!(Cut::Link(a, b).well_connected(members), NodeSet::from_iter([c]));
+    /// assert_eq!(Cut::Deaf(a).well_connected(members), NodeSet::from_iter([b, c]));
+    /// ```
+    pub fn well_connected(&self, members: NodeSet) -> NodeSet {
+        let able = self.with_majority(members);
+        let reaches_all = |node: &NodeId| able.iter().all(|other| self.connects(*node, other));
+        able.iter().filter(reaches_all).collect()
+    }
+
+    /// Every fault of one node's or one link's connectivity among these nodes: each link down,
+    /// each direction of a link down, and each node deaf, mute or cut off. That is 18 cuts of
+    /// three nodes, and 45 of five. For [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
+    pub fn partial(nodes: NodeSet) -> Vec<Self> {
+        let mut cuts = Vec::new();
+        for node in nodes {
+            cuts.push(Self::Deaf(node));
+            cuts.push(Self::Mute(NodeSet::from_iter([node])));
+            cuts.push(Self::Isolate(node));
+        }
+        for from in nodes {
+            for to in nodes.iter().filter(|to| *to != from) {
+                cuts.push(Self::OneWay { from, to });
+                if from < to {
+                    cuts.push(Self::Link(from, to));
+                }
+            }
+        }
+        cuts
+    }
+
+    /// Every split, mute side and bridge of `count` nodes, each once: what a world lists when it
+    /// leaves the choice to the adversary. A split and a bridge are the same seen from both sides; cutting
     /// one node off is a split of it.
     ///
     /// Fewer than two nodes have no cuts. More than 16 have millions, and get an empty list too,
@@ -138,6 +209,9 @@ impl fmt::Display for Cut {
                     "{side} and the others reach each other through {bridge} alone"
                 )
             }
+            Self::Deaf(node) => write!(f, "{node} receives nothing"),
+            Self::Link(one, other) => write!(f, "{one} and {other} do not reach each other"),
+            Self::OneWay { from, to } => write!(f, "{to} receives nothing from {from}"),
         }
     }
 }

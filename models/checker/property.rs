@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::Hash;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_machine::{Machine, NodeSet};
 
+use crate::action::Cut;
 use crate::ghost::Ghost;
 use crate::input::AnyEnvelope;
 use crate::node::{AnyNode, Node};
 use crate::state::{Client, Observed, Parts, Snapshot, WithoutMessages};
-use crate::value::AnyValue;
+use crate::value::{AnyValue, fingerprint};
 use crate::watchdog::{Code, Running};
 
 /// The kind of a property.
@@ -144,6 +146,11 @@ impl Condition {
         }
     }
 
+    pub(crate) fn any_of(conditions: Vec<Self>) -> Self {
+        let any = move |parts: &Parts<'_>| conditions.iter().any(|it| it.holds(parts));
+        Self::Of(Scope::Whole, Arc::new(any))
+    }
+
     pub(crate) fn clients(condition: impl Fn(&[Client]) -> bool + Send + Sync + 'static) -> Self {
         Self::Clients(Arc::new(condition))
     }
@@ -191,9 +198,27 @@ pub struct Property {
     pub(crate) condition: Condition,
     /// The recoveries of [`Kind::Recovers`].
     pub(crate) plan: Plan,
+    /// If the property is asked while cuts last, the goal and the plan under each cut.
+    pub(crate) under_cuts: Vec<Property>,
 }
 
 impl Property {
+    /// The goals and plans that a [`Kind::Recovers`] consists of. All of them must succeed.
+    pub(crate) fn recoveries(&self) -> &[Property] {
+        if self.under_cuts.is_empty() {
+            std::slice::from_ref(self)
+        } else {
+            &self.under_cuts
+        }
+    }
+
+    /// The cuts under which the goal must be reached:
+    /// [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
+    pub fn lasting_cuts(&self) -> Vec<Cut> {
+        let cuts = self.under_cuts.iter().map(|case| case.plan.cut.clone());
+        cuts.flatten().collect()
+    }
+
     /// The sets of nodes without which the goal must be reached, too: [`Recovery::despite`].
     pub fn failures(&self) -> &[NodeSet] {
         &self.plan.failures
@@ -225,6 +250,9 @@ impl fmt::Debug for Property {
 pub(crate) struct Plan {
     pub(crate) when: Option<Condition>,
     pub(crate) failures: Vec<NodeSet>,
+    /// The cut that lasts throughout the recovery.
+    pub(crate) cut: Option<Cut>,
+    pub(crate) steadiness: Option<Steadiness>,
     pub(crate) probe: Option<Probe>,
     pub(crate) has_history: bool,
     pub(crate) has_calls: bool,
@@ -237,12 +265,29 @@ impl Default for Plan {
         Self {
             when: None,
             failures: Vec::new(),
+            cut: None,
+            steadiness: None,
             probe: None,
             has_history: true,
             has_calls: true,
             delivers: true,
             restarts: false,
         }
+    }
+}
+
+/// The demand that a goal stays reached, and that a value stays the same: [`Recovery::then_keeps`].
+#[derive(Clone)]
+pub(crate) struct Steadiness {
+    pub(crate) period: Within,
+    value: Arc<dyn Fn(&Parts<'_>) -> u64 + Send + Sync>,
+}
+
+impl Steadiness {
+    /// The hash of the value in a state.
+    pub(crate) fn value(&self, parts: &Parts<'_>) -> u64 {
+        let _running = Running::new(Code::Property);
+        (self.value)(parts)
     }
 }
 
@@ -270,6 +315,24 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// the recovery starts, whatever the budget of crashes, and the messages on their way are lost.
     pub fn despite(mut self, count: usize, nodes: NodeSet) -> Self {
         self.plan.failures.extend(subsets(count, nodes));
+        self
+    }
+
+    /// Counts the goal as reached only if it then stays true for this `period`, during which the
+    /// `value` does not change. With the term as the value, a cluster fails that elects one leader
+    /// after another, though it has a leader now and then.
+    ///
+    /// The period does not count towards the bound of the recovery. It is finite, so choose one
+    /// that is several times the longest timeout of the protocol.
+    pub fn then_keeps<V: Hash>(
+        mut self,
+        period: impl Into<Within>,
+        value: impl Fn(&Snapshot<'_, M, G>) -> V + Send + Sync + 'static,
+    ) -> Self {
+        self.plan.steadiness = Some(Steadiness {
+            period: period.into(),
+            value: Arc::new(move |parts| fingerprint(&value(&Snapshot::new(parts)))),
+        });
         self
     }
 
@@ -312,13 +375,18 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         serves: Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>,
         until: Option<Condition>,
     ) -> Self {
+        let call = AnyValue::new(call);
+        let known = self.probes.iter().position(|other| *other == call);
+        let call = known.unwrap_or_else(|| {
+            self.probes.push(call);
+            self.probes.len() - 1
+        });
         self.plan.probe = Some(Probe {
             contacts,
-            call: self.probes.len(),
+            call,
             serves,
             until,
         });
-        self.probes.push(AnyValue::new(call));
         self
     }
 

@@ -12,8 +12,10 @@
 //! 4. Clients go on with their scripts, and call their contacts in turn. A call that is
 //!    [refused](crate::ghost::Ghost::is_refusal) goes to the next contact, and after the last one waits for a timer.
 //!
-//! [`Recovery`](crate::property::Recovery) asks for more: the same while some nodes are down for good, and service
-//! for a new call afterwards.
+//! [`Recovery`](crate::property::Recovery) asks for more: the same while some nodes are down for good, that the goal
+//! stays reached, and service for a new call afterwards.
+//! [`World::tolerates_cuts`](crate::world::World::tolerates_cuts) asks for the same schedule while a cut lasts: the
+//! messages that the cut blocks are lost.
 //!
 //! This is one fair schedule, not all of them: a goal that it reaches can be reached from
 //! everywhere, and where it fails a cluster stands still though nothing is wrong any more. stateright's `eventually` would
@@ -30,7 +32,7 @@ use crate::action::Action;
 use crate::input::NodeInput;
 use crate::narration::{deviation, failure, sentence_in};
 use crate::node::Status;
-use crate::property::{Kind, Plan, Probe, Property, Within};
+use crate::property::{Condition, Kind, Plan, Probe, Property, Steadiness, Within};
 use crate::state::{AnyEnvelope, Client, WorldState};
 use crate::step::Step;
 use crate::value::{AnyValue, Shared, fingerprint};
@@ -44,21 +46,44 @@ const DELAY_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The beginning of a recovery.
 #[derive(Clone, Copy)]
-pub(crate) struct Start {
+pub(crate) struct Start<'a> {
+    /// The goal and the plan: one of the [recoveries](Property::recoveries) of a property.
+    pub(crate) case: &'a Property,
     /// The messages on their way arrive. Otherwise they are lost.
     pub(crate) delivers: bool,
     /// The nodes that are down for good.
     pub(crate) failed: NodeSet,
 }
 
+/// The end of the period in which a goal must stay reached.
+pub(crate) enum Watched {
+    /// The goal held throughout, and the value was the same.
+    Steady,
+    /// The goal was left or the value changed, after timers of this cost. Any period that begins
+    /// before the change contains it, so the recovery goes on from here.
+    Changed { cost: u64 },
+    /// A machine failed, or messages caused each other without end.
+    Failed,
+}
+
 /// The first recovery from `state` that does not reach the goal within `limit`.
-pub(crate) fn failing(
+pub(crate) fn failing<'a>(
     world: &AnyWorld,
     state: &WorldState,
     limit: Within,
-    property: &Property,
-) -> Option<Start> {
-    let plan = &property.plan;
+    property: &'a Property,
+) -> Option<Start<'a>> {
+    let mut cases = property.recoveries().iter();
+    cases.find_map(|case| failing_start(world, state, limit, case))
+}
+
+fn failing_start<'a>(
+    world: &AnyWorld,
+    state: &WorldState,
+    limit: Within,
+    case: &'a Property,
+) -> Option<Start<'a>> {
+    let plan = &case.plan;
     if (plan.when.as_ref()).is_some_and(|when| !when.holds(&state.parts())) {
         return None;
     }
@@ -68,8 +93,12 @@ pub(crate) fn failing(
         .into_iter()
         .chain(arrive)
         .chain(failures);
-    let mut starts = starts.map(|(delivers, failed)| Start { delivers, failed });
-    starts.find(|start| !Schedule::new(world, state, plan, *start, None).recovers(limit, property))
+    let mut starts = starts.map(|(delivers, failed)| Start {
+        case,
+        delivers,
+        failed,
+    });
+    starts.find(|start| !Schedule::new(world, state, *start, None).recovers(limit))
 }
 
 /// The steps of a recovery, as lines for a trace.
@@ -77,13 +106,12 @@ pub(crate) fn lines(
     world: &AnyWorld,
     state: &WorldState,
     limit: Within,
-    property: &Property,
-    start: Start,
+    start: Start<'_>,
 ) -> Vec<String> {
     let fate = if start.delivers { "arrive" } else { "are lost" };
     let log = vec![format!("The messages on their way {fate}.")];
-    let mut schedule = Schedule::new(world, state, &property.plan, start, Some(log));
-    schedule.recovers(limit, property);
+    let mut schedule = Schedule::new(world, state, start, Some(log));
+    schedule.recovers(limit);
     schedule.log.unwrap_or_default()
 }
 
@@ -95,6 +123,9 @@ pub(crate) struct Recorded {
     delivers: bool,
     /// The nodes that stay down.
     down: Vec<u64>,
+    /// The cut that lasts throughout the schedule, as a sentence without its full stop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cut: Option<String>,
     /// The first steps of the schedule.
     steps: Vec<Step>,
     /// The number of further steps.
@@ -127,11 +158,12 @@ pub(crate) fn record(
         return None;
     };
     let start = failing(world, state, within, property)?;
-    let mut schedule = Schedule::new(world, state, &property.plan, start, Some(Vec::new()));
-    schedule.recovers(within, property);
+    let mut schedule = Schedule::new(world, state, start, Some(Vec::new()));
+    schedule.recovers(within);
     Some(Recorded {
         delivers: start.delivers,
         down: start.failed.iter().map(|node| node.0).collect(),
+        cut: start.case.plan.cut.as_ref().map(ToString::to_string),
         end: schedule.log?.pop()?,
         failure: schedule.state.environment.failure.as_deref().map(failure),
         ..schedule.recorded
@@ -196,9 +228,12 @@ impl Attempts {
 /// One place in a recovery. The network of the state is empty: messages are `in_flight`, in the order of sending.
 struct Schedule<'a> {
     world: &'a AnyWorld,
+    goal: &'a Condition,
     plan: &'a Plan,
     state: WorldState,
     now: Duration,
+    /// The number of timers that have fired on the way to the present goal.
+    fired: u32,
     due: Vec<(Duration, NodeId, AnyValue)>,
     in_flight: VecDeque<Shared<AnyEnvelope>>,
     /// The new call, once it is made.
@@ -214,16 +249,18 @@ impl<'a> Schedule<'a> {
     fn new(
         world: &'a AnyWorld,
         state: &WorldState,
-        plan: &'a Plan,
-        start: Start,
+        start: Start<'a>,
         log: Option<Vec<String>>,
     ) -> Self {
+        let plan = &start.case.plan;
         let in_flight = state.network.iter().filter(|_| start.delivers);
         let mut schedule = Self {
             world: world.recovering(),
+            goal: &start.case.condition,
             plan,
             state: state.clone().without_messages(),
             now: Duration::ZERO,
+            fired: 0,
             due: Vec::new(),
             in_flight: in_flight.cloned().collect(),
             probe: None,
@@ -259,10 +296,8 @@ impl<'a> Schedule<'a> {
     }
 
     /// True if the goal is reached, and the new call is served then.
-    fn recovers(&mut self, limit: Within, property: &Property) -> bool {
-        if !self.run(limit, |at| {
-            at.refused().is_empty() && property.condition.holds(&at.state.parts())
-        }) {
+    fn recovers(&mut self, limit: Within) -> bool {
+        if !self.run(limit, self.plan.steadiness.as_ref(), Self::is_at_goal) {
             return false;
         }
         let Some(probe) = &self.plan.probe else {
@@ -287,25 +322,41 @@ impl<'a> Schedule<'a> {
                 }
             }
         }
-        self.run(limit, |at| {
+        self.run(limit, None, |at| {
             at.is_served
                 || (probe.until.as_ref()).is_some_and(|until| until.holds(&at.state.parts()))
         })
     }
 
     /// Runs until the goal is reached. False if that takes more than `limit`.
-    fn run(&mut self, limit: Within, goal: impl Fn(&Self) -> bool) -> bool {
+    fn run(
+        &mut self,
+        limit: Within,
+        steadiness: Option<&Steadiness>,
+        goal: impl Fn(&Self) -> bool,
+    ) -> bool {
         let mut seen = HashMap::new();
-        let (mut spent, mut round) = (0, 0);
+        let mut spent = 0;
+        let mut changes = 0;
+        self.fired = 0;
         while spent <= limit.budget() {
             if !self.settle() {
                 return false;
             }
             if goal(self) {
-                return true;
+                match steadiness.map_or(Watched::Steady, |it| self.watch(limit, it)) {
+                    Watched::Steady => return true,
+                    Watched::Failed => return false,
+                    Watched::Changed { cost } => {
+                        self.note(|| "The goal was reached, but does not last.".to_owned());
+                        spent = spent.saturating_add(cost);
+                        changes += 1;
+                        continue;
+                    }
+                }
             }
             if self.log.is_some()
-                && let Some(before) = seen.insert(self.fingerprint(), round)
+                && let Some(before) = seen.insert(self.fingerprint(), self.fired)
             {
                 self.note(|| format!("The same again from timer {} on, for ever.", before + 1));
                 return false;
@@ -316,13 +367,46 @@ impl<'a> Schedule<'a> {
                 return false;
             }
             spent += limit.cost(self.now.saturating_sub(before));
-            round += 1;
         }
         let now = self.now;
         self.note(|| {
-            format!("Not {limit}: given up at {now:.1?}. If it only takes longer, raise the bound.")
+            let unsteady = match changes {
+                0 => String::new(),
+                1 => " The goal was reached once, but did not last.".to_owned(),
+                _ => format!(" The goal was reached {changes} times, but never lasted."),
+            };
+            format!(
+                "Not {limit}: given up at {now:.1?}.{unsteady} If it only takes longer, raise the \
+                 bound."
+            )
         });
         false
+    }
+
+    fn is_at_goal(&self) -> bool {
+        self.refused().is_empty() && self.goal.holds(&self.state.parts())
+    }
+
+    /// Goes on from the goal for the period in which the goal and the value must stay.
+    fn watch(&mut self, limit: Within, steadiness: &Steadiness) -> Watched {
+        let first = steadiness.value(&self.state.parts());
+        let (mut kept, mut cost) = (0, 0);
+        while kept < steadiness.period.budget() {
+            let before = self.now;
+            if !self.fire() {
+                break;
+            }
+            let waited = self.now.saturating_sub(before);
+            kept += steadiness.period.cost(waited);
+            cost += limit.cost(waited);
+            if !self.settle() {
+                return Watched::Failed;
+            }
+            if !self.is_at_goal() || steadiness.value(&self.state.parts()) != first {
+                return Watched::Changed { cost };
+            }
+        }
+        Watched::Steady
     }
 
     fn refused(&self) -> Vec<(usize, u32, NodeId)> {
@@ -394,7 +478,10 @@ impl<'a> Schedule<'a> {
         self.state.environment.failure.clone_from(&effect.failure);
         self.state.nodes[usize::try_from(id.0).expect("a node of this world")] =
             effect.after.clone();
-        self.in_flight.extend(effect.sent.iter().cloned());
+        let cut = self.plan.cut.as_ref();
+        let passes = |to| !cut.is_some_and(|cut| cut.blocks(id, to));
+        let sent = effect.sent.iter().filter(|envelope| passes(envelope.to));
+        self.in_flight.extend(sent.cloned());
         self.set(id, &effect.timers);
     }
 
@@ -456,6 +543,7 @@ impl<'a> Schedule<'a> {
         };
         let (when, node, timer) = self.due.remove(first);
         self.now = when;
+        self.fired += 1;
         self.attempts.on_timer(&self.state.environment.clients);
         self.act(&Action::Fire { node, timer });
         true

@@ -294,8 +294,15 @@ fn schedule(world: &AnyWorld, end: &WorldState, within: Within, property: &Prope
     let Some(start) = recovery::failing(world, end, within, property) else {
         return page.0;
     };
-    let lines = recovery::lines(world, end, within, property, start);
-    let heading = if start.failed.is_empty() {
+    let lines = recovery::lines(world, end, within, start);
+    let heading = if let Some(cut) = &start.case.plan.cut {
+        let down = if start.failed.is_empty() {
+            "Every node runs".to_owned()
+        } else {
+            format!("Every node but {} runs", start.failed)
+        };
+        format!("From here on, {cut}. {down}, and every other message arrives. Still:")
+    } else if start.failed.is_empty() {
         "All faults end here: the network is whole, every node runs, every message arrives. Still:"
             .to_owned()
     } else {

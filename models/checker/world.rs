@@ -40,6 +40,10 @@ use crate::state::{
 use crate::value::{AnyValue, Shared};
 use crate::watchdog::{Code, Running};
 
+/// Completes the plan of a recovery under one cut, and gives its goal. The list holds the new calls
+/// of all recoveries of the world.
+type UnderCut<'a> = dyn Fn(Cut, Plan, Vec<AnyValue>) -> (Condition, Plan, Vec<AnyValue>) + 'a;
+
 /// The knowledge of a Byzantine node: the protocol's messages and its signatures.
 ///
 /// A Byzantine node sends in its own name only, as in any authenticated network. It may repeat and reassemble what
@@ -658,6 +662,43 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             .with(|world| world.set_plan(recovery.plan, recovery.probes))
     }
 
+    /// From every reachable state, a fair schedule reaches `goal` `within` the bound although one
+    /// of these `cuts` begins there and never heals. Each cut is tried, whatever the budget of
+    /// faults. All nodes run, the messages on their way are lost, and the scripts of the clients
+    /// stop.
+    ///
+    /// The goal and the options get the cut, so that they can ask for progress where it is
+    /// possible, such as at the nodes that are [well connected](Cut::well_connected). Use
+    /// [`Recovery::then_serves`] to ask that a call is served there, and [`Recovery::then_keeps`]
+    /// to ask that leaders do not change without end.
+    ///
+    /// Each cut costs a recovery from every distinct list of node states, so ask this of small
+    /// worlds. `models/examples/README.md` has an example.
+    #[must_use]
+    pub fn tolerates_cuts(
+        self,
+        name: &'static str,
+        within: impl Into<Within>,
+        cuts: Vec<Cut>,
+        goal: impl Fn(&Snapshot<'_, M, G>, &Cut) -> bool + Send + Sync + 'static,
+        options: impl Fn(Recovery<M, G>, &Cut) -> Recovery<M, G>,
+    ) -> Self {
+        let goal = Arc::new(goal);
+        let case = |cut: Cut, plan, probes| {
+            let recovery = Recovery {
+                plan,
+                probes,
+                types: PhantomData,
+            };
+            let Recovery { plan, probes, .. } = options(recovery, &cut);
+            let goal = Arc::clone(&goal);
+            let goal = Condition::whole(move |state| goal(state, &cut));
+            (goal, plan, probes)
+        };
+        let within = within.into();
+        self.with(|world| world.add_lasting_cuts(name, within, cuts, &case))
+    }
+
     /// Runs recoveries with these machines: for bounds that are settings, or are otherwise not lifted by themselves.
     #[must_use]
     pub fn recovery_machines(self, machines: Vec<M>) -> Self {
@@ -859,7 +900,61 @@ impl AnyWorld {
                 ..Plan::default()
             },
             condition,
+            under_cuts: Vec::new(),
         });
+    }
+
+    /// Adds the property of [`World::tolerates_cuts`].
+    fn add_lasting_cuts(
+        &mut self,
+        name: &'static str,
+        within: Within,
+        cuts: Vec<Cut>,
+        case: &UnderCut<'_>,
+    ) {
+        let kind = Kind::Recovers { within };
+        let common = Plan {
+            has_calls: false,
+            delivers: false,
+            ..Plan::default()
+        };
+        if cuts.is_empty() {
+            self.mistakes.push(format!(
+                "{name:?} lists no cut to tolerate: give it some, such as `Cut::partial(nodes)`"
+            ));
+        }
+        let mut under_cuts = Vec::new();
+        for cut in cuts {
+            let plan = Plan {
+                cut: Some(cut.clone()),
+                ..common.clone()
+            };
+            let (condition, plan, probes) = case(cut, plan, std::mem::take(&mut self.probes));
+            self.probes = probes;
+            under_cuts.push(Property {
+                name,
+                kind,
+                condition,
+                plan,
+                under_cuts: Vec::new(),
+            });
+        }
+        // The goal under one cut is not symmetric, but the goals under all cuts together are.
+        let goals = under_cuts.iter().map(|case| case.condition.clone());
+        let conditions = under_cuts.iter().filter_map(|case| case.plan.when.clone());
+        let conditions: Vec<Condition> = conditions.collect();
+        let condition = Condition::any_of(goals.collect());
+        self.properties.push(Property {
+            name,
+            kind,
+            condition,
+            plan: common,
+            under_cuts,
+        });
+        if !conditions.is_empty() {
+            let name = precondition_of(name).leak();
+            self.add_property(name, Kind::Sometimes, Condition::any_of(conditions));
+        }
     }
 
     /// Sets the options of the last property.

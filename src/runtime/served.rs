@@ -143,6 +143,11 @@ pub trait Served: Operated {
     /// The node's state as operators see it, in `INFO` and the metrics.
     fn status(state: &State<Self>) -> Vec<(&'static str, String)>;
 
+    /// What the node keeps besides live data, in `INFO` and the metrics.
+    fn stored(&self, _: &State<Self>) -> Vec<Stored> {
+        Vec::new()
+    }
+
     /// The machine's own counters, for operators.
     fn counters(&self) -> Vec<(&'static str, String)> {
         Vec::new()
@@ -155,6 +160,49 @@ pub trait Served: Operated {
             revision: Self::REVISION,
             ..Identity::new(cluster.id, Self::VERSION, &parameters, node)
         }
+    }
+}
+
+/// The number of items of one kind that a node keeps besides live data, such as its tombstones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stored {
+    /// A plural in snake case. `INFO` and the metrics show it after `stored_`.
+    pub name: &'static str,
+    /// The number of items now.
+    pub count: usize,
+    /// What keeps the number from growing without end.
+    pub limit: Limit,
+}
+
+/// What keeps the number of some [`Stored`] items from growing without end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// The protocol frees them: none is left in an idle cluster whose members all run and reach
+    /// each other.
+    Freed,
+    /// Some may stay in an idle cluster, but never more than this.
+    AtMost(usize),
+    /// Nothing frees them. Each key that was ever written may keep a bounded number of them.
+    PerKey,
+}
+
+impl Stored {
+    /// Items that are [freed](Limit::Freed).
+    pub fn freed(name: &'static str, count: usize) -> Self {
+        let limit = Limit::Freed;
+        Self { name, count, limit }
+    }
+
+    /// Items of which [at most](Limit::AtMost) `bound` stay.
+    pub fn at_most(name: &'static str, count: usize, bound: usize) -> Self {
+        let limit = Limit::AtMost(bound);
+        Self { name, count, limit }
+    }
+
+    /// Items that stay [for each key](Limit::PerKey).
+    pub fn per_key(name: &'static str, count: usize) -> Self {
+        let limit = Limit::PerKey;
+        Self { name, count, limit }
     }
 }
 

@@ -59,9 +59,12 @@ impl<'w> Evaluator<'w> {
             match (property.kind, &property.condition) {
                 // Checked on runs, in `cycles.rs`.
                 (Kind::Eventually, _) => {}
-                (Kind::Recovers { within }, _) => new
-                    .recoveries
-                    .push((place, Recoveries::new(within, property))),
+                (Kind::Recovers { within }, _) => {
+                    for case in property.recoveries() {
+                        let recoveries = Recoveries::new(within, case, world.len());
+                        new.recoveries.push((place, recoveries));
+                    }
+                }
                 (_, Condition::Of(Scope::Observed, _)) => new.of_environment |= 1 << place,
                 _ if exact => new.of_state |= 1 << place,
                 (_, Condition::OneValue(pairs)) => new.of_pairs.push((place, PairSets::new(pairs))),
@@ -195,8 +198,8 @@ impl<'w> Evaluator<'w> {
         };
         let mut failed = 0;
         for (recovery, (place, recoveries)) in self.recoveries.iter_mut().enumerate() {
-            let plan = &self.properties[*place].plan;
-            if self.open >> *place & 1 == 0 {
+            let plan = recoveries.plan();
+            if (self.open & !failed) >> *place & 1 == 0 {
                 continue;
             }
             if let Some(when) = &plan.when {

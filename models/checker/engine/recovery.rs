@@ -13,15 +13,15 @@ use std::time::Duration;
 use quorate_machine::{NodeId, NodeSet};
 use smallvec::{SmallVec, smallvec};
 
-use super::interner::NodeStatus;
+use super::interner::{Barrier, NodeStatus};
 use super::memo::{Cache, pair, scale};
 use super::numbers::{
     ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, low, mix, places, select, short,
 };
 use super::space::Space;
 use super::symmetry::Symmetry;
-use crate::property::{Condition, Plan, Probe, Property, Within};
-use crate::recovery::{Attempts, DELIVERIES_MAX};
+use crate::property::{Condition, Plan, Probe, Property, Steadiness, Within};
+use crate::recovery::{Attempts, DELIVERIES_MAX, Watched};
 use crate::state::{Client, Parts};
 use crate::world::AnyWorld;
 
@@ -187,6 +187,8 @@ pub(super) struct Recoveries<'w> {
     known: Cache<u64, 4>,
     /// Whether the goal is reached, by the hash of the nodes and the history.
     reached: Cache<bool, 7>,
+    /// The hash of the value that must stay the same, by the same hash.
+    values: Cache<u64, 4>,
     schedule: Schedule<'w>,
     /// The places that the recovery has passed, with the cost up to each.
     path: Vec<(u64, u64)>,
@@ -222,6 +224,8 @@ impl History {
 /// A place in a recovery.
 struct Schedule<'w> {
     plan: &'w Plan,
+    /// The cut that lasts.
+    barrier: Option<Barrier>,
     nodes: Vec<u32>,
     history: History,
     /// In the order of sending.
@@ -238,9 +242,11 @@ struct Schedule<'w> {
 const WAITING: History = History::Probe { is_served: false };
 
 impl<'w> Recoveries<'w> {
-    pub(super) fn new(limit: Within, property: &'w Property) -> Self {
+    pub(super) fn new(limit: Within, property: &'w Property, node_count: usize) -> Self {
+        let cut = property.plan.cut.as_ref();
         let schedule = Schedule {
             plan: &property.plan,
+            barrier: cut.map(|cut| Barrier::new(cut, node_count)),
             nodes: Vec::new(),
             history: WAITING,
             in_flight: Vec::new(),
@@ -256,6 +262,7 @@ impl<'w> Recoveries<'w> {
             good: Cache::default(),
             known: Cache::default(),
             reached: Cache::default(),
+            values: Cache::default(),
             schedule,
             path: Vec::new(),
             arrivals: Vec::new(),
@@ -263,6 +270,10 @@ impl<'w> Recoveries<'w> {
             bounds: Vec::new(),
             failures: &[],
         }
+    }
+
+    pub(super) fn plan(&self) -> &'w Plan {
+        &self.property.plan
     }
 
     /// True if the recovery in which the messages of the start arrive succeeds; if there are none, that with each
@@ -398,22 +409,28 @@ impl<'w> Recoveries<'w> {
                 break spent.saturating_add(rest);
             }
             self.path.push((spent, hash));
-            let goal = &self.property.condition;
-            if refused.is_empty()
-                && self
-                    .reached
-                    .get(state)
-                    .unwrap_or_else(|| self.reached.insert(state, schedule.reaches(space, goal)))
-            {
-                if let Some(probe) = &self.property.plan.probe
-                    && !matches!(schedule.history, History::Probe { .. })
+            if refused.is_empty() && self.is_reached(space, state) {
+                if matches!(self.schedule.history, History::Probe { .. }) {
+                    break spent;
+                }
+                if let Some(steadiness) = &self.plan().steadiness {
+                    match self.watch(space, steadiness) {
+                        Watched::Steady => {}
+                        Watched::Changed { cost } => {
+                            spent = spent.saturating_add(cost);
+                            continue;
+                        }
+                        Watched::Failed => return false,
+                    }
+                }
+                if let Some(probe) = &self.plan().probe
                     && !self.serves(space, probe)
                 {
                     return false;
                 }
                 break spent;
             }
-            let Some(waited) = schedule.fire(space) else {
+            let Some(waited) = self.schedule.fire(space) else {
                 return false;
             };
             spent += self.limit.cost(Duration::from_nanos(waited));
@@ -422,6 +439,47 @@ impl<'w> Recoveries<'w> {
             self.known.insert(hash, total - spent);
         }
         total <= budget
+    }
+
+    /// True if the goal holds now. `state` is the [hash](Schedule::hash) of the schedule.
+    #[inline]
+    fn is_reached(&mut self, space: &Space<'_>, state: u64) -> bool {
+        self.reached.get(state).unwrap_or_else(|| {
+            let holds = self.schedule.reaches(space, &self.property.condition);
+            self.reached.insert(state, holds)
+        })
+    }
+
+    /// Goes on from a goal for the period in which the goal and the value must stay.
+    fn watch(&mut self, space: &mut Space<'_>, steadiness: &Steadiness) -> Watched {
+        let first = self.value(space, steadiness);
+        let (mut kept, mut cost) = (0, 0);
+        while kept < steadiness.period.budget() {
+            let Some(waited) = self.schedule.fire(space).map(Duration::from_nanos) else {
+                break;
+            };
+            kept += steadiness.period.cost(waited);
+            cost += self.limit.cost(waited);
+            if !self.schedule.settle(space) {
+                return Watched::Failed;
+            }
+            let refused = self.schedule.attempts.refused(self.schedule.callers(space));
+            if !refused.is_empty()
+                || !self.is_reached(space, self.schedule.hash())
+                || self.value(space, steadiness) != first
+            {
+                return Watched::Changed { cost };
+            }
+        }
+        Watched::Steady
+    }
+
+    fn value(&mut self, space: &Space<'_>, steadiness: &Steadiness) -> u64 {
+        let state = self.schedule.hash();
+        self.values.get(state).unwrap_or_else(|| {
+            let value = self.schedule.look(space, |parts| steadiness.value(parts));
+            self.values.insert(state, value)
+        })
     }
 
     /// True if those of the nodes that run serve the new call.
@@ -520,27 +578,27 @@ impl Schedule<'_> {
     }
 
     fn reaches(&mut self, space: &Space<'_>, goal: &Condition) -> bool {
-        let (interner, until) = (
-            &space.interner,
-            self.plan
-                .probe
-                .as_ref()
-                .and_then(|probe| probe.until.as_ref()),
-        );
-        let (goal, environment) = match (self.history, until) {
-            (History::Clients(clients), _) => {
-                (goal, &interner.without_history(space.clients(clients)))
-            }
-            (History::Environment(environment), _) => {
-                (goal, interner.environment_content(environment))
-            }
-            (WAITING, Some(until)) => (until, &interner.without_history(&[])),
+        let until = (self.plan.probe.as_ref()).and_then(|probe| probe.until.as_ref());
+        let goal = match (self.history, until) {
+            (History::Clients(_) | History::Environment(_), _) => goal,
+            (WAITING, Some(until)) => until,
             (History::Probe { is_served }, _) => return is_served,
         };
+        self.look(space, |parts| goal.holds(parts))
+    }
+
+    /// Shows the nodes and the history to a function of the world.
+    fn look<T>(&mut self, space: &Space<'_>, function: impl FnOnce(&Parts<'_>) -> T) -> T {
+        let interner = &space.interner;
+        let environment = match self.history {
+            History::Clients(clients) => &interner.without_history(space.clients(clients)),
+            History::Environment(environment) => interner.environment_content(environment),
+            History::Probe { .. } => &interner.without_history(&[]),
+        };
         let parts = Parts::new(interner.node_contents(&self.nodes), [], environment);
-        let holds = goal.holds(&parts);
+        let result = function(&parts);
         self.sees_down |= parts.were_all_read.get();
-        holds
+        result
     }
 
     /// The hash of the history and of the nodes that matter. Hashes without the others are not used again once a goal has seen them.
@@ -601,8 +659,13 @@ impl Schedule<'_> {
             }
         }
         let [sent, set, ended] = space.effects(step);
-        sent.iter()
-            .for_each(|envelope| self.in_flight.push(*envelope));
+        match &self.barrier {
+            None => self.in_flight.extend_from_slice(sent),
+            Some(barrier) => {
+                let passes = |envelope: &&u32| !barrier.blocks(place, space.receiver(**envelope));
+                self.in_flight.extend(sent.iter().filter(passes));
+            }
+        }
         for timer in set.iter().chain(ended) {
             if let Some(at) = self
                 .due

@@ -115,10 +115,18 @@ impl AnyWorld {
             format!("there are {count} properties: keep at most {PROPERTIES_MAX}, or join some")
         })?;
         let (all, mut names) = (NodeSet::first(self.len()), BTreeSet::new());
-        for Property { name, plan, .. } in &self.properties {
+        for Property { name, .. } in &self.properties {
             require(names.insert(name), || {
                 format!("two properties are called {name:?}: rename or remove one")
             })?;
+        }
+        for Property { name, plan, .. } in self.properties.iter().flat_map(Property::recoveries) {
+            if let Some(cut) = &plan.cut {
+                let blocks = |from| all.iter().any(|to| cut.blocks(from, to));
+                require(all.iter().any(blocks), || {
+                    format!("{name:?} lists {cut:?}, which cuts no link among {all}: remove it")
+                })?;
+            }
             require(self.len() == 1 || !plan.failures.contains(&all), || {
                 format!("{name:?} lets all nodes stay down: leave one for the clients")
             })?;
@@ -189,13 +197,15 @@ impl AnyWorld {
                         )
                     })?;
                 }
-                let cuts = &self.faults.cuts;
-                let lacks_image = |cut: &&Cut| swap.find_cut(cuts, cut).is_none();
-                if let Some(cut) = cuts.iter().find(lacks_image) {
-                    return Err(format!(
-                        "{one} and {other} are declared symmetric, but {cut:?} is not listed with \
-                         the two swapped: add that cut, or declare fewer nodes"
-                    ));
+                let lasting = self.properties.iter().map(Property::lasting_cuts);
+                for cuts in lasting.chain([self.faults.cuts.clone()]) {
+                    let lacks_image = |cut: &&Cut| swap.find_cut(&cuts, cut).is_none();
+                    if let Some(cut) = cuts.iter().find(lacks_image) {
+                        return Err(format!(
+                            "{one} and {other} are declared symmetric, but {cut:?} is not listed \
+                             with the two swapped: add that cut, or declare fewer nodes"
+                        ));
+                    }
                 }
             }
         }

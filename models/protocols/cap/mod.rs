@@ -161,7 +161,12 @@ fn cp(setting: Setting, scripts: Scripts, faults: Faults) -> Model {
     let isolated: Vec<Option<NodeId>> = (world.listed_cuts().iter())
         .map(|cut| match cut {
             Cut::Isolate(node) => Some(*node),
-            Cut::Split(_) | Cut::Mute(_) | Cut::Bridge { .. } => None,
+            Cut::Split(_)
+            | Cut::Mute(_)
+            | Cut::Bridge { .. }
+            | Cut::Deaf(_)
+            | Cut::Link(..)
+            | Cut::OneWay { .. } => None,
         })
         .collect();
     world.sometimes_observed("a minority refuses", move |seen| {
