@@ -10,6 +10,7 @@ use quorate_histories::{
 use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
 use quorate_machine::{CallId, NodeId, NodeSet, Value};
 
+use crate::action::Cut;
 use crate::ghost::Ghost;
 use crate::mutant::Variant;
 use crate::permutation::Permutation;
@@ -30,6 +31,11 @@ pub const REPLIES: &str = "some call gets a reply";
 pub const LINEARIZABLE: &str = "linearizable";
 /// See [`World::tolerates`].
 pub const TOLERATES: &str = "every call returns though nodes stay down";
+/// See [`World::serves_despite`].
+pub const SERVES_WHILE_CUT: &str = "serves while a cut lasts";
+
+/// The id of the call of [`World::serves_despite`]. The calls of scripts count from 1.
+const NEW_CALL: CallId = 1_000_000;
 
 /// The time in which calls return unless a world says otherwise.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -210,6 +216,41 @@ impl<P: Protocol> WorldOf<P> {
                     .despite(count, nodes)
                     .without_history()
                     .without_messages()
+            },
+        )
+    }
+
+    /// Asks that the protocol serves while any one of these `cuts` lasts, such as those of
+    /// [`Cut::partial`]. From every reachable state, the cut begins, and the nodes get the time
+    /// `to_settle`. Then a new client makes this `call` at each node that is still
+    /// [connected to a majority](Cut::with_majority), and one of them must reply within a minute.
+    /// A refusal is no reply, nor is giving up.
+    ///
+    /// [`World::tolerates_cuts`] asks for other goals, such as a leader that stays the same.
+    #[must_use]
+    pub fn serves_despite(self, cuts: Vec<Cut>, to_settle: Duration, call: P::Call) -> Self {
+        let all = NodeSet::first(self.len());
+        let world = self.with(|world| {
+            if let Some(cut) = cuts.iter().find(|cut| cut.with_majority(all).is_empty()) {
+                world.note_mistake(format!(
+                    "{cut:?} leaves no node with a majority: remove it from `.serves_despite(..)`"
+                ));
+            }
+        });
+        let is_reply = |Numbered(id, answer): &Numbered<Answer<P::Reply>>| {
+            *id == NEW_CALL && matches!(answer, Answer::Reply(_))
+        };
+        world.tolerates_cuts(
+            SERVES_WHILE_CUT,
+            PATIENCE,
+            cuts,
+            |_, _| true,
+            |recovery, cut| {
+                let call = Numbered(NEW_CALL, call.clone());
+                recovery
+                    .without_history()
+                    .then_keeps(to_settle, |_| ())
+                    .then_serves(cut.with_majority(all), call, is_reply)
             },
         )
     }

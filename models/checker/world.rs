@@ -673,7 +673,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// to ask that leaders do not change without end.
     ///
     /// Each cut costs a recovery from every distinct list of node states, so ask this of small
-    /// worlds. `models/examples/README.md` has an example.
+    /// worlds. [`World::serves_despite`] is a shorthand for protocols of calls and replies.
     #[must_use]
     pub fn tolerates_cuts(
         self,

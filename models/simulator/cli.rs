@@ -57,6 +57,13 @@ pub enum Command {
         #[arg(long)]
         live: bool,
     },
+    /// Cut the network of real processes for good, and measure the time without service.
+    ///
+    /// Each cut gets a new cluster, and hits its leader, or else its first member that has a
+    /// substitute. More than five seconds without service are a violation.
+    #[cfg(feature = "built-in")]
+    #[command(after_help = "Example: cargo simulator lasting-cuts store --cut 0 --rounds 20")]
+    LastingCuts(CutArguments),
     /// Replay the recordings of a cluster, and check the history of its clients.
     #[command(
         after_help = "Example: cargo simulator check-history n0.recording n1.recording n2.recording"
@@ -140,18 +147,49 @@ pub struct NemesisArguments {
     upgrade_from: Option<PathBuf>,
 }
 
+#[cfg(feature = "built-in")]
+#[derive(Args)]
+pub struct CutArguments {
+    /// The protocol, as in `quorate serve --protocol`.
+    #[arg(value_parser = Protocol::from_name)]
+    protocol: Protocol,
+    /// The number of members [default: 3; for pbft 4; for membership 5]
+    #[arg(long, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
+    members: Option<usize>,
+    /// Try only this cut, by the number that the report gives it [default: all]
+    #[arg(long)]
+    cut: Option<usize>,
+    /// How often each cut is tried.
+    #[arg(long, default_value = "1")]
+    rounds: std::num::NonZeroU64,
+    /// Run each member in a network namespace. Needs root, `ip` and `nft`.
+    #[arg(long)]
+    namespaces: bool,
+    /// The members' program [default: the `quorate` beside this program]
+    #[arg(long)]
+    program: Option<PathBuf>,
+}
+
 impl Command {
     /// Runs the command; `registry` has the traces that processes may replay. Exit codes: 0 for success, 1 for a
     /// violation, 2 for anything else that went wrong.
     pub fn run(self, registry: &[check::Protocol]) -> ExitCode {
         // Ends quietly when the reader of a pipe is gone, where Rust would panic. The nemesis writes to killed members.
-        if !matches!(self, Self::Nemesis(_)) {
+        if !self.kills_members() {
             let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
         }
         run(self, registry).unwrap_or_else(|problem| {
             eprintln!("{}: {problem}", program());
             ExitCode::from(2)
         })
+    }
+
+    fn kills_members(&self) -> bool {
+        #[cfg(feature = "built-in")]
+        if matches!(self, Self::LastingCuts(_)) {
+            return true;
+        }
+        matches!(self, Self::Nemesis(_))
     }
 }
 
@@ -174,6 +212,8 @@ fn run(command: Command, registry: &[check::Protocol]) -> Result<ExitCode, Strin
             log,
         } => return Ok(run_scenarios(scenarios, seed, log)),
         Command::Nemesis(arguments) => return run_nemesis(arguments),
+        #[cfg(feature = "built-in")]
+        Command::LastingCuts(arguments) => return run_lasting_cuts(arguments),
         Command::Replay { files, live: true } => {
             (files.iter()).try_for_each(|trace| replay_trace(registry, trace))?;
         }
@@ -279,22 +319,62 @@ fn run_scenarios(mut scenarios: Vec<cluster::Scenario>, seed: u64, log: bool) ->
     status
 }
 
+/// The program that the members run: the given one, or the one that serves this protocol.
+fn members_program(protocol: Protocol, given: Option<PathBuf>) -> Result<PathBuf, String> {
+    let here = std::env::current_exe().map_err(|error| error.to_string())?;
+    let beside = if Protocol::ALL.contains(&protocol) {
+        here.with_file_name("quorate")
+    } else {
+        here
+    };
+    let beside = Some(beside).filter(|path| path.exists());
+    let missing = "the members' program is missing: run `cargo build`, or give --program";
+    given.or(beside).ok_or_else(|| missing.to_owned())
+}
+
+#[cfg(feature = "built-in")]
+fn run_lasting_cuts(arguments: CutArguments) -> Result<ExitCode, String> {
+    let CutArguments { protocol, cut, .. } = arguments;
+    let program = members_program(protocol, arguments.program)?;
+    let mut plan = nemesis::Plan {
+        protocol,
+        members: arguments.members.unwrap_or(cluster::size(protocol)),
+        clients: 1,
+        pause: Duration::ZERO,
+        seed: 0,
+        fault_phase: Duration::ZERO,
+        lose_journals: false,
+        namespaces: arguments.namespaces,
+        upgrade_from: None,
+    };
+    let count = nemesis::cuts(&plan).map_err(|it| it.to_string())?.len();
+    if cut.is_some_and(|cut| cut >= count) {
+        return Err(format!("--cut takes a number below {count}"));
+    }
+    let mut status = ExitCode::SUCCESS;
+    for number in cut.map_or(0..count, |cut| cut..cut + 1) {
+        for seed in 0..arguments.rounds.get() {
+            plan.seed = seed;
+            match nemesis::outage(&program, &plan, number) {
+                Ok((cut, time)) => println!("cut {number}: {time:.2?} without service while {cut}"),
+                Err(nemesis::Failure::Violation(why)) => {
+                    println!("cut {number}: violation: {why}");
+                    status = ExitCode::from(1);
+                }
+                Err(error @ nemesis::Failure::Environment(_)) => return Err(error.to_string()),
+            }
+        }
+    }
+    Ok(status)
+}
+
 /// The length of a round's fault phase.
 const FAULT_PHASE: Duration = Duration::from_secs(12);
 
 fn run_nemesis(arguments: NemesisArguments) -> Result<ExitCode, String> {
     let time = Duration::try_from_secs_f64(arguments.minutes * 60.0)
         .map_err(|_| "--minutes takes a number such as 10 or 0.5".to_owned())?;
-    let here = std::env::current_exe().map_err(|error| error.to_string())?;
-    let is_built_in = Protocol::ALL.contains(&arguments.protocol);
-    let beside = if is_built_in {
-        here.with_file_name("quorate")
-    } else {
-        here
-    };
-    let beside = Some(beside).filter(|path| path.exists());
-    let program = (arguments.program.or(beside))
-        .ok_or("the members' program is missing: run `cargo build`, or give --program")?;
+    let program = members_program(arguments.protocol, arguments.program)?;
     // The first Ctrl-C ends after the current round, the second one at once.
     let stopped = Arc::new(AtomicBool::new(false));
     (flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&stopped)))

@@ -8,6 +8,10 @@
 //! duplicated, reordered, corrupted and misrouted, and disks fail. In the recovery that follows, every client
 //! must be served again. Then one more member fails for good, every client must be served within five
 //! seconds, and the history of the clients is checked. Members with terms or views begin with different ones.
+//!
+//! Two of every four seeds end otherwise. In one, a link or a direction fails for good before the further
+//! failure, and the clients must be served while it does. In the other, all keys are deleted in place of the
+//! further failure, and every member must free its storage.
 //! A [`Scenario`] is a run whose faults are scripted.
 //!
 //! This tests the code between a machine and its environment: no message leaves before the state it depends
@@ -34,6 +38,7 @@ use quorate_runtime::served::{Command, Served, ServedVisitor};
 
 mod clients;
 mod disk;
+mod endings;
 mod faults;
 mod flush;
 #[cfg(feature = "built-in")]
@@ -70,6 +75,8 @@ const CLIENT_TIMEOUT: Duration = Duration::from_millis(800);
 const KEYS: [&str; 3] = ["a", "b", "c"];
 /// The key that increments go to, where the protocol has them.
 const COUNTER: &str = "n";
+/// The key that a member is asked to write while it runs alone.
+const ALONE: &str = "alone";
 /// The key that the service of [`Protocol::Membership`] writes.
 const SERVICE: &str = "service";
 
@@ -110,6 +117,8 @@ pub enum Violation {
     Stopped(String),
     /// The cluster does not serve again after the last fault.
     Unavailable(String),
+    /// A member keeps something that it should have freed.
+    Uncollected(String),
 }
 
 impl fmt::Display for Violation {
@@ -118,6 +127,7 @@ impl fmt::Display for Violation {
             Self::History(why) => write!(f, "the history of the clients is invalid: {why}"),
             Self::Stopped(why) => write!(f, "a member stopped: {why}"),
             Self::Unavailable(why) => write!(f, "the cluster does not recover: {why}"),
+            Self::Uncollected(why) => write!(f, "the cluster does not clean up: {why}"),
         }
     }
 }
@@ -266,6 +276,8 @@ struct Simulation<M: Served> {
     clients: Vec<Client>,
     /// Links that drop everything, as sender and receiver.
     cut: BTreeSet<(usize, usize)>,
+    /// The members that clients turn to, unless they are referred to another.
+    contacts: Vec<usize>,
     phase: Phase,
     /// The least delay of a datagram outside the fault phase.
     latency: Duration,
@@ -307,12 +319,16 @@ impl ServedVisitor for Runner {
 
     fn visit<M: Served>(self) -> Self::Output {
         |plan| {
-            // Three candidates for the service, beside the lease authority and the resource.
-            let more = 2 * usize::from(plan.protocol == Protocol::Membership);
-            let settings = settings(plan.protocol, plan.protocol.usual_size() + more);
+            let settings = settings(plan.protocol, size(plan.protocol));
             Simulation::<M>::new(plan, settings).run(Simulation::survive_faults)
         }
     }
+}
+
+/// The number of members of a simulated cluster.
+pub(crate) fn size(protocol: Protocol) -> usize {
+    // Three candidates for the service, beside the lease authority and the resource.
+    protocol.usual_size() + 2 * usize::from(protocol == Protocol::Membership)
 }
 
 fn address(node: usize) -> SocketAddr {
@@ -384,6 +400,7 @@ impl<M: Served> Simulation<M> {
                 .map(client)
                 .collect(),
             cut: BTreeSet::new(),
+            contacts: (0..size).collect(),
             phase: Phase::Scripted,
             latency: Duration::ZERO,
             values: 0,
@@ -401,7 +418,7 @@ impl<M: Served> Simulation<M> {
         let ended =
             std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| script(&mut self).err()));
         let violation = ended.unwrap_or_else(|_| Some(Violation::Stopped("it panicked".into())));
-        if let Some(Violation::Unavailable(_)) = violation {
+        if let Some(Violation::Unavailable(_) | Violation::Uncollected(_)) = violation {
             self.log_states();
         }
         for node in &self.nodes {
@@ -432,6 +449,14 @@ impl<M: Served> Simulation<M> {
         self.recover();
         self.finish_scripts(RECOVERY_MAX)?;
         self.check()?;
+        let is_whole = !self.nodes.iter().any(|node| node.excluded);
+        if is_whole && self.workload.is_none() {
+            match self.plan.seed % 4 {
+                1 => self.endure_any_cut()?,
+                3 => return self.clean_up(),
+                _ => {}
+            }
+        }
         if !self.fail_one_more() {
             return Ok(());
         }

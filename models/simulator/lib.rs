@@ -15,6 +15,7 @@
 pub mod cli;
 pub mod cluster;
 mod history;
+mod lasting_cuts;
 #[cfg(feature = "built-in")]
 pub mod many;
 pub mod nemesis;

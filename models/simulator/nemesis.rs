@@ -4,8 +4,9 @@
 //! and paused, clocks jump, and datagrams between members are lost, duplicated, reordered and cut off: in
 //! halves, into a ring, with a bridge, in one direction, or one member from all. Several faults, drawn from a
 //! seed, happen at once. After the last fault every member has to serve again, and to have the
-//! keys that one client wrote only once, whatever the consistency of the store. Then the
-//! [recordings](crate::recordings) of all members are checked.
+//! keys that one client wrote only once, whatever the consistency of the store. Then a link or a
+//! direction fails for good, and the cluster has to serve within five seconds. After it heals, all keys are
+//! deleted, and every member has to free its storage. At last the [recordings](crate::recordings) of all members are checked.
 //!
 //! [Hosts](hosts) fail too: journals are cut short, swapped and lost, connections exceed the file descriptors,
 //! and an older program is upgraded. No member may end by itself, or be down for more than ten seconds.
@@ -34,11 +35,13 @@ use tempfile::TempDir;
 use crate::recordings::check_upgrade;
 use crate::workload::Workload;
 
+mod endings;
 mod faults;
 mod hosts;
 mod namespaces;
 mod proxies;
 
+pub use endings::{cuts, outage};
 use faults::NetworkFaults;
 use namespaces::Namespaces;
 use proxies::Proxies;
@@ -113,6 +116,10 @@ pub struct Tally {
     pub downtime: Duration,
     /// The longest time from the last fault until all members served.
     pub recovery: Duration,
+    /// The longest time without service while a cut lasted.
+    pub outage: Duration,
+    /// The longest time from the first delete until all members had freed their storage.
+    pub cleanup: Duration,
     /// Keys that were written once, and read back after the faults.
     pub kept: usize,
     /// Injected faults by kind.
@@ -126,6 +133,8 @@ impl Tally {
         self.failed += other.failed;
         self.kept += other.kept;
         self.recovery = self.recovery.max(other.recovery);
+        self.outage = self.outage.max(other.outage);
+        self.cleanup = self.cleanup.max(other.cleanup);
         self.downtime = self.downtime.max(other.downtime);
         for (fault, count) in &other.faults {
             *self.faults.entry(fault).or_default() += count;
@@ -142,8 +151,10 @@ impl fmt::Display for Tally {
         let (answered, failed) = (self.answered, self.failed);
         write!(
             f,
-            "{answered} commands answered, {failed} failed, {} keys read back, down for at most {:.1?}, recovered within {:.1?}",
-            self.kept, self.downtime, self.recovery
+            "{answered} commands answered, {failed} failed, {} keys read back, down for at most \
+             {:.1?}, recovered within {:.1?}, served under a lasting cut within {:.1?}, cleaned \
+             up within {:.1?}",
+            self.kept, self.downtime, self.recovery, self.outage, self.cleanup
         )?;
         (self.faults.iter()).try_for_each(|(fault, count)| write!(f, ", {count} {fault}"))
     }
@@ -185,9 +196,18 @@ pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
             tally.kept = client.join().expect("a client does not panic")?;
         }
         tally.recovery = served?;
+        let mut keys: Vec<String> = (0..KEYS).map(|number| format!("k{number}")).collect();
+        keys.extend(["recovered", "endured"].map(String::from));
         if let Some(client) = written {
-            tally.kept = members.read_back(client.join().expect("a client does not panic"))?;
+            let (attempts, written) = client.join().expect("a client does not panic");
+            tally.kept = members.read_back(written)?;
+            keys.extend((0..attempts).map(key_written_once));
         }
+        Ok(keys)
+    });
+    let served = served.and_then(|keys| {
+        members.endure_any_cut(&mut tally)?;
+        tally.cleanup = members.clean_up(&keys)?;
         Ok(())
     });
     tally.answered = answered.into_inner();
@@ -325,24 +345,36 @@ fn overwrite(
     Ok(kept)
 }
 
-/// Writes new keys at one member after the other.
-fn write_once(servers: &[SocketAddr], protocol: Protocol, stop: &AtomicBool) -> Vec<Written> {
-    let write = |count: usize| {
+fn key_written_once(number: usize) -> String {
+    format!("once{number}")
+}
+
+/// Writes new keys at one member after the other. Returns the number of keys that it tried to
+/// write, and the writes that were acknowledged.
+fn write_once(
+    servers: &[SocketAddr],
+    protocol: Protocol,
+    stop: &AtomicBool,
+) -> (usize, Vec<Written>) {
+    let mut attempts = 0;
+    let mut written = Vec::new();
+    while !stop.load(Ordering::Relaxed) {
         thread::sleep(10 * RETRY_PAUSE);
-        let (key, member) = (format!("once{count}"), count % servers.len());
+        let key = key_written_once(attempts);
+        let member = attempts % servers.len();
+        attempts += 1;
         let began = Instant::now();
         let reply = ask(servers[member], &write(protocol, &key, &key));
-        (!matches!(reply, Value::Error(_))).then_some(Written {
-            key,
-            member,
-            began,
-            reply,
-        })
-    };
-    (0..usize::MAX)
-        .take_while(|_| !stop.load(Ordering::Relaxed))
-        .filter_map(write)
-        .collect()
+        if !matches!(reply, Value::Error(_)) {
+            written.push(Written {
+                key,
+                member,
+                began,
+                reply,
+            });
+        }
+    }
+    (attempts, written)
 }
 
 enum Network {
@@ -591,9 +623,7 @@ impl<'a> Members<'a> {
                 continue;
             }
             if began.elapsed() > RECOVERY_MAX {
-                let status =
-                    |at: &SocketAddr| display(&ask(*at, &["INFO"])).replace("\r\n", " ") + "\n";
-                let all: String = self.client_addresses.iter().map(status).collect();
+                let all = self.all_info();
                 return Err(format!(
                     "after {RECOVERY_MAX:?} without faults n{id} answers {words:?} with {reply:?}\n{all}"
                 ));

@@ -33,3 +33,22 @@ impl Workload {
         contacts.filter_map(|node| node.0.try_into().ok()).collect()
     }
 }
+
+/// True if the clients of a built-in protocol can delete keys.
+pub(crate) fn has_deletes(protocol: Protocol) -> bool {
+    match protocol {
+        Protocol::Raft
+        | Protocol::Pbft
+        | Protocol::Store
+        | Protocol::CapCp
+        | Protocol::CapAp
+        | Protocol::Gossip
+        | Protocol::Causal
+        | Protocol::Database => true,
+        Protocol::Register
+        | Protocol::Membership
+        | Protocol::Cache
+        | Protocol::Log
+        | Protocol::Registered(_) => false,
+    }
+}

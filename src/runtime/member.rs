@@ -14,7 +14,7 @@ use super::projection;
 use super::requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use super::resp::Value;
 use super::roster::Roster;
-use super::served::{Command, Served};
+use super::served::{Command, Served, Stored};
 use super::transport::{Chaos, MEMBERS_MAX, Socket};
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::values::{bytes::Bytes, keyspace::Keyspace, kv};
@@ -500,6 +500,11 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         for (what, value) in numbers {
             page.value("quorate_state", "gauge", &[("what", what)], value);
         }
+        let stored = self.stored();
+        for Stored { name, count, .. } in &stored {
+            page.value("quorate_stored", "gauge", &[("what", name)], count);
+        }
+        page.value("quorate_uncollected", "gauge", &[], uncollected(&stored));
         for (what, value) in words {
             let labels = [("what", what), ("value", value.as_str())];
             page.value("quorate_state_info", "gauge", &labels, 1);
@@ -526,8 +531,22 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let counts = counts.map(|(what, count)| (what, count.to_string()));
         let settings = self.states().into_iter().chain(counts);
         let lines = settings.map(|(what, value)| format!("{what}:{value}\r\n"));
-        format!("# {}\r\n", M::NAME) + &lines.collect::<String>()
+        let stored = self.stored();
+        let stored_lines = (stored.iter())
+            .map(|Stored { name, count, .. }| format!("stored_{name}:{count}\r\n"))
+            .chain([format!("uncollected:{}\r\n", uncollected(&stored))]);
+        format!("# {}\r\n", M::NAME) + &lines.chain(stored_lines).collect::<String>()
     }
+
+    /// What the machine keeps besides live data.
+    fn stored(&self) -> Vec<Stored> {
+        self.event_loop.machine().stored(self.state())
+    }
+}
+
+/// The number of items of all kinds that cleaning up has yet to free.
+fn uncollected(stored: &[Stored]) -> usize {
+    stored.iter().map(Stored::uncollected).sum()
 }
 
 /// Keys, each followed by its value, or by its value and deadline.

@@ -27,6 +27,8 @@
 //! | `quorate_client_connections_max` | gauge | | places for clients |
 //! | `quorate_calls_waiting` | gauge | | calls of clients without an answer yet |
 //! | `quorate_state` | gauge | `what` | numbers of the protocol's state, such as `term` |
+//! | `quorate_stored` | gauge | `what` | items that the node keeps besides live data, such as `tombstones` |
+//! | `quorate_uncollected` | gauge | | those of them that it has yet to free: 0 in an idle, healthy cluster |
 //! | `quorate_state_info` | gauge | `what`, `value` | words of the protocol's state, such as `role`; 1 |
 //!
 //! Machines do not know of metrics: messages and events are counted by the names of their variants. With

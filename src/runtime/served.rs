@@ -187,6 +187,15 @@ pub enum Limit {
 }
 
 impl Stored {
+    /// The number of items that the protocol has yet to free.
+    pub fn uncollected(&self) -> usize {
+        match self.limit {
+            Limit::Freed => self.count,
+            Limit::AtMost(bound) => self.count.saturating_sub(bound),
+            Limit::PerKey => 0,
+        }
+    }
+
     /// Items that are [freed](Limit::Freed).
     pub fn freed(name: &'static str, count: usize) -> Self {
         let limit = Limit::Freed;

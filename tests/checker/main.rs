@@ -5,6 +5,7 @@ mod causality;
 mod collections;
 mod engine;
 mod histories;
+mod lasting_cuts;
 mod liveness;
 mod mistakes;
 mod own_protocol;

@@ -324,12 +324,44 @@ impl Plan {
             })
     }
 
+    /// Adds a goal that must last, and where there are links, one under cuts.
+    fn with_lasting_cuts(world: World<RandomMachine, Digest>) -> World<RandomMachine, Digest> {
+        let all = NodeSet::first(world.len());
+        let first_value = |state: &Snapshot<'_, RandomMachine, Digest>| {
+            state.running().next().map(|(_, it)| it.volatile.value)
+        };
+        let world = world.recovers_with(
+            "the goal lasts",
+            3,
+            |state| state.ghost.0 != 2,
+            |recovery| recovery.then_keeps(2, first_value),
+        );
+        if all.len() < 2 {
+            return world;
+        }
+        let one_way = Cut::OneWay {
+            from: NodeId(1),
+            to: NodeId(0),
+        };
+        world.tolerates_cuts(
+            "while a cut lasts",
+            4,
+            vec![Cut::Deaf(NodeId(1)), one_way],
+            |state, cut| state.ghost.0 != u64::from(cut.blocks(NodeId(0), NodeId(1))),
+            |recovery, _| {
+                recovery
+                    .then_keeps(1, first_value)
+                    .then_serves(all, 0, |_| true)
+            },
+        )
+    }
+
     fn with_recoveries(
         world: World<RandomMachine, Digest>,
         when: fn(&Snapshot<'_, RandomMachine, Digest>) -> bool,
     ) -> World<RandomMachine, Digest> {
         let all = NodeSet::first(world.len());
-        world
+        Self::with_lasting_cuts(world)
             .recovers_for_clients(RETURNS, 2, nobody_waits)
             .recovers(RETURNS_BY_SNAPSHOT, 2, |state| nobody_waits(state.clients))
             .recovers_with(

@@ -13,6 +13,7 @@
 //!
 //! `DEEP=1` adds the worlds that take minutes each.
 
+mod cuts;
 mod second_opinion;
 mod served;
 mod subsumption;
@@ -155,6 +156,11 @@ fn documents(registry: &Arc<Vec<Protocol>>) -> Vec<Trial> {
     trials.push(Trial::test(
         "documents::every world recovers, or says why not",
         move || every_world_recovers(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    trials.push(Trial::test(
+        "documents::every protocol tolerates lasting cuts, or says why not",
+        move || between(&root().join("models/CUTS.md"), &cuts::table(&shared)?),
     ));
     let shared = Arc::clone(registry);
     trials.push(Trial::test("documents::README.md", move || {

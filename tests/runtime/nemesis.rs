@@ -3,8 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_checker::action::Cut;
+use quorate_machine::NodeId;
 use quorate_runtime::configuration::Protocol;
-use quorate_simulator::nemesis::{Failure, Plan, round};
+use quorate_simulator::nemesis::{Failure, Plan, cuts, outage, round};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 const PLAN: Plan = Plan {
@@ -38,4 +40,26 @@ fn a_cluster_in_network_namespaces_keeps_its_guarantees_under_faults() {
         Err(Failure::Environment(why)) => eprintln!("skipped: {why}"),
         Err(Failure::Violation(why)) => panic!("{why}"),
     }
+}
+
+/// Requires that a new cluster serves within five seconds of this cut, in which n0 stands for
+/// the leader.
+fn serves_despite(protocol: Protocol, members: usize, cut: &Cut) {
+    let plan = Plan {
+        protocol,
+        members,
+        ..PLAN
+    };
+    let index = cuts(&plan).unwrap().iter().position(|it| it == cut);
+    outage(Path::new(PROGRAM), &plan, index.unwrap()).unwrap();
+}
+
+#[test]
+fn a_store_serves_while_its_leader_is_deaf() {
+    serves_despite(Protocol::Store, 3, &Cut::Deaf(NodeId(0)));
+}
+
+#[test]
+fn the_service_moves_from_a_worker_that_does_not_reach_the_lease_authority() {
+    serves_despite(Protocol::Membership, 5, &Cut::Link(NodeId(0), NodeId(3)));
 }

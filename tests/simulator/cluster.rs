@@ -49,6 +49,8 @@ fn survives_faults(protocol: Protocol) {
         "disk failures",
         "datagrams lost",
         "second failures",
+        "lasting cuts",
+        "cleanups",
     ] {
         assert!(report.tally.of(what) > 0, "{name} had no {what}");
     }

@@ -401,9 +401,9 @@ impl<M: Served> Simulation<M> {
     }
 
     /// Lets the client continue after a moment, at the given node or at a random one.
-    fn change_node(&mut self, client: usize, to: Option<usize>) {
+    pub(super) fn change_node(&mut self, client: usize, to: Option<usize>) {
         self.disconnect(client);
-        let random = self.rng.usize(..self.nodes.len());
+        let random = self.contacts[self.rng.usize(..self.contacts.len())];
         self.clients[client].node = to.unwrap_or(random);
         let delay = random_duration(&mut self.rng, Duration::from_millis(20));
         self.schedule(delay, Event::ClientCall { client });

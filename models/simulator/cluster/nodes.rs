@@ -22,7 +22,8 @@ use super::disk::SimulatedDisk;
 use super::faults::{Fault, chance, random_duration};
 use super::flush::SimulatedFlush;
 use super::network::{SimulatedSocket, correct_checksum, flip_bit, readdress};
-use super::{Event, Mutant, Phase, Running, Simulation, Violation, address, id};
+use super::{ALONE, Event, Mutant, Phase, Running, Simulation, Violation, address, id};
+use crate::lasting_cuts::dispensable;
 
 /// The longest time for which a member runs alone before the others start.
 const ALONE_MAX: Duration = Duration::from_secs(20);
@@ -457,7 +458,7 @@ impl<M: Served> Simulation<M> {
         for node in 0..self.nodes.len() {
             self.start(node);
             if self.rng.bool() {
-                let write = self.set("alone");
+                let write = self.set(ALONE);
                 self.submit(node, write);
                 self.run_batch(node);
                 let time = random_duration(&mut self.rng, ALONE_MAX);
@@ -478,15 +479,10 @@ impl<M: Served> Simulation<M> {
         if self.nodes.iter().any(|node| node.excluded) {
             return false;
         }
-        // Not replicated: the store behind caches, the log, the lease authority and its resource.
-        let first = usize::from(matches!(
-            self.plan.protocol,
-            Protocol::Cache | Protocol::Log
-        ));
-        let end = self.nodes.len() - 2 * usize::from(self.plan.protocol == Protocol::Membership);
+        let dispensable = dispensable(self.plan.protocol, self.nodes.len());
         // A member with a damaged journal is lost at its next start anyhow, and two would be too many.
         let damaged = self.nodes.iter().position(|node| node.bit_flipped);
-        let node = damaged.unwrap_or_else(|| self.rng.usize(first..end));
+        let node = damaged.unwrap_or_else(|| self.rng.usize(dispensable));
         if self
             .workload
             .is_some_and(|it| !it.dispensable.contains(id(node)))

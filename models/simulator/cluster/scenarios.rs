@@ -4,13 +4,16 @@ use std::fmt;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use quorate_checker::action::Cut;
 use quorate_protocols::clients::batch::Batch;
 use quorate_protocols::clients::cache::Cache;
 use quorate_protocols::consensus::pbft::Pbft;
 use quorate_protocols::consensus::raft::MemberChange::{AddLearner, Remove};
 use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::membership::Membership;
+use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::rebalance::Rebalance;
+use quorate_protocols::storage::store::server::Server as Store;
 use quorate_runtime::configuration::{Protocol, Settings};
 use quorate_runtime::journal::GROWTH_BYTES_MIN;
 use quorate_runtime::requests::{CALL_TIMEOUT, Reply};
@@ -50,6 +53,16 @@ pub enum Scenario {
     CacheLostDisk,
     /// log: the only batcher returns with an empty disk
     BatcherLostDisk,
+    /// store: the leader receives nothing any more
+    DeafLeader,
+    /// membership: the worker that runs the service loses its link to the lease authority
+    AuthorityUnreachable,
+    /// raft: one of three members is dead, and an operator removes another
+    FatalRemoval,
+    /// database: the coordinator of an increment is killed at one moment after the other
+    OrphanedIncrement,
+    /// gossip: keys are deleted while one link is down
+    DeletesWhileCut,
 }
 
 /// The name on the command line.
@@ -87,6 +100,11 @@ impl Scenario {
             Self::BatcherLostDisk => {
                 cluster::<Batch>(plan(Protocol::Log), 2, &[]).run(|run| lost_disk(run, 1))
             }
+            Self::DeafLeader => cluster::<Store>(plan(Protocol::Store), 3, &[]).run(deaf_leader),
+            Self::AuthorityUnreachable => membership().run(authority_unreachable),
+            Self::FatalRemoval => raft(3).run(fatal_removal),
+            Self::OrphanedIncrement => database(&[]).run(orphaned_increment),
+            Self::DeletesWhileCut => cluster(plan(Protocol::Gossip), 3, &[]).run(deletes_while_cut),
         }
     }
 }
@@ -140,7 +158,7 @@ fn snapshot_under_load(run: &mut Simulation<Server>) -> Verdict {
     require(false, format!("n{follower} has not caught up after 150s"))
 }
 
-fn leader(run: &mut Simulation<Server>) -> Result<usize, Violation> {
+fn leader<M: Served>(run: &mut Simulation<M>) -> Result<usize, Violation> {
     run.serves()?;
     let leader = (0..run.nodes.len()).find(|node| run.status(*node, "role") == "leader");
     leader.ok_or_else(|| Violation::Unavailable("no member leads".into()))
@@ -248,6 +266,53 @@ fn lost_disk<M: Served>(run: &mut Simulation<M>, node: usize) -> Verdict {
     }
     run.replace_disk(node);
     run.serves()
+}
+
+fn deaf_leader(run: &mut Simulation<Store>) -> Verdict {
+    let leader = leader(run)?;
+    run.endure(&Cut::Deaf(id(leader)))
+}
+
+/// The first worker runs the service, and the fourth member is the authority.
+fn authority_unreachable(run: &mut Simulation<Membership>) -> Verdict {
+    run.serves()?;
+    run.endure(&Cut::Link(id(0), id(3)))
+}
+
+/// The two voters that would remain, of which one is dead, could never elect a leader.
+fn fatal_removal(run: &mut Simulation<Server>) -> Verdict {
+    let leader = leader(run)?;
+    run.fail((leader + 1) % 3);
+    run.wait(2 * SECOND)?;
+    for living in [(leader + 2) % 3, leader] {
+        let answer = run.ask(leader, Command::Members(Remove(id(living))))?;
+        let why = format!("the removal of n{living} is answered with {answer:?}");
+        require(matches!(answer, Answer::Refused(_)), why)?;
+    }
+    run.serves()
+}
+
+/// Each increment has a key of its own, so that no later command finishes an earlier one.
+fn orphaned_increment(run: &mut Simulation<Rebalance>) -> Verdict {
+    run.latency = Duration::from_millis(2);
+    run.serves()?;
+    let keys = (0..40).map(|number: u32| format!("n{number}"));
+    for (milliseconds, key) in (0..).zip(keys) {
+        run.submit(0, Command::Add { key, by: 1 });
+        run.run_batch(0);
+        run.wait(Duration::from_millis(milliseconds))?;
+        run.fail(0);
+        run.restart(0);
+        run.wait(SECOND / 2)?;
+    }
+    run.expect(1, Command::Delete { key: "a".into() }, Answer::Done)?;
+    run.await_cleanup(false)
+}
+
+fn deletes_while_cut(run: &mut Simulation<Gossip>) -> Verdict {
+    run.serves()?;
+    run.endure(&Cut::Link(id(0), id(1)))?;
+    run.clean_up()
 }
 
 /// A write of a value of so many bytes.

@@ -1,0 +1,120 @@
+//! What a cluster must do after it has recovered: serve while a cut lasts, and free its storage.
+
+use std::time::Duration;
+
+use quorate_checker::action::Cut;
+use quorate_runtime::served::{Command, Served};
+
+use super::{
+    ALONE, COUNTER, Event, FAILOVER_MAX, KEYS, Phase, RECOVERY_MAX, Simulation, Violation,
+};
+use crate::lasting_cuts::{contacts, cuts_of, dispensable, links};
+use crate::workload::has_deletes;
+
+/// The time for which the leader must stay the same while a cut lasts.
+const STEADY: Duration = Duration::from_secs(3);
+/// The time after the last delete by which the members must have cleaned up.
+const CLEANUP_MAX: Duration = Duration::from_secs(60);
+/// The time between two looks at what the members store.
+const CLEANUP_POLL: Duration = Duration::from_millis(500);
+
+impl<M: Served> Simulation<M> {
+    /// Draws a partial cut, requires progress while it lasts, and heals it.
+    pub(super) fn endure_any_cut(&mut self) -> Result<(), Violation> {
+        let size = self.nodes.len();
+        let member = self.rng.usize(dispensable(self.plan.protocol, size));
+        let mut cuts = cuts_of(member, size);
+        let cut = cuts.swap_remove(self.rng.usize(..cuts.len()));
+        self.tally.count("lasting cuts");
+        self.endure(&cut)?;
+        self.log(|| "all links work again".into());
+        self.cut.clear();
+        self.contacts = (0..size).collect();
+        self.serves()
+    }
+
+    /// Cuts the network. Every client must be served within [`FAILOVER_MAX`] at the members that
+    /// are still well connected, and these must then keep their leader.
+    pub(super) fn endure(&mut self, cut: &Cut) -> Result<(), Violation> {
+        self.log(|| format!("from now on, {cut}"));
+        self.phase = Phase::Scripted;
+        self.cut.extend(links(cut, self.nodes.len()));
+        self.contacts = contacts(self.plan.protocol, self.nodes.len(), cut);
+        for client in 0..self.clients.len() {
+            self.change_node(client, None);
+        }
+        let explained = |violation| match violation {
+            Violation::Unavailable(why) => Violation::Unavailable(format!("while {cut}: {why}")),
+            Violation::History(_) | Violation::Stopped(_) | Violation::Uncollected(_) => violation,
+        };
+        let began = self.now;
+        self.serves().map_err(explained)?;
+        // A cluster may serve at first, and only later notice that its leader is badly connected.
+        self.wait((began + FAILOVER_MAX).saturating_sub(self.now))?;
+        let before = self.epochs();
+        self.wait(STEADY)?;
+        self.serves().map_err(explained)?;
+        let after = self.epochs();
+        if before != after {
+            let why = format!("the leader still changes: from {before:?} to {after:?}");
+            return Err(explained(Violation::Unavailable(why)));
+        }
+        Ok(())
+    }
+
+    /// The term of each contact, or its view. Empty where the protocol has neither.
+    fn epochs(&self) -> Vec<String> {
+        let epoch = |node: &usize| self.status(*node, "term") + &self.status(*node, "view");
+        let epochs = self.contacts.iter().map(epoch);
+        epochs
+            .filter(|epoch| epoch.parse::<u64>().is_ok())
+            .collect()
+    }
+
+    /// Deletes all keys, where the protocol can. Then every member must free what it keeps besides
+    /// live data, down to the [limits](quorate_runtime::served::Limit) that the protocol states.
+    pub(super) fn clean_up(&mut self) -> Result<(), Violation> {
+        self.phase = Phase::Scripted;
+        self.tally.count("cleanups");
+        if has_deletes(self.plan.protocol) {
+            // Where writes may conflict, a delete supersedes only the values that its client has read.
+            let read_and_delete = |key: &str| {
+                let key = key.to_owned();
+                [Command::Get { key: key.clone() }, Command::Delete { key }]
+            };
+            let keys = KEYS.into_iter().chain([COUNTER, ALONE]);
+            self.clients[0].script = keys.flat_map(read_and_delete).collect();
+            self.schedule(Duration::ZERO, Event::ClientCall { client: 0 });
+            self.finish_scripts(RECOVERY_MAX)?;
+        }
+        self.await_cleanup(has_deletes(self.plan.protocol))
+    }
+
+    /// Requires that soon no member has anything left to free, nor any key if `are_keys_deleted`.
+    pub(super) fn await_cleanup(&mut self, are_keys_deleted: bool) -> Result<(), Violation> {
+        let end = self.now + CLEANUP_MAX;
+        while let Some(leftover) = self.leftover(are_keys_deleted) {
+            if self.now >= end {
+                return Err(Violation::Uncollected(format!(
+                    "{CLEANUP_MAX:?} after the last command, {leftover}"
+                )));
+            }
+            self.wait(CLEANUP_POLL)?;
+        }
+        Ok(())
+    }
+
+    /// Describes something that a member should have freed.
+    fn leftover(&self, are_keys_deleted: bool) -> Option<String> {
+        (0..self.nodes.len()).find_map(|node| {
+            let keys = self.status(node, "keys");
+            if are_keys_deleted && !matches!(keys.as_str(), "" | "0") {
+                return Some(format!("n{node} has {keys} keys"));
+            }
+            let event_loop = self.nodes[node].running.as_ref()?.member.event_loop();
+            let stored = event_loop.machine().stored(event_loop.state());
+            let stored = stored.into_iter().find(|it| it.uncollected() > 0)?;
+            Some(format!("n{node} keeps {} {}", stored.count, stored.name))
+        })
+    }
+}

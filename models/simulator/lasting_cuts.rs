@@ -1,0 +1,73 @@
+//! The cuts that a served protocol must tolerate for as long as they last, and the members at
+//! which it must then serve. The simulated cluster and the nemesis share them.
+
+use std::ops::Range;
+
+use quorate_checker::action::Cut;
+use quorate_machine::{NodeId, NodeSet};
+use quorate_runtime::configuration::Protocol;
+
+/// The members of which a built-in protocol can do without any one.
+///
+/// The others are not replicated: the store behind caches, the log, and the lease authority with
+/// its resource.
+pub(crate) fn dispensable(protocol: Protocol, members: usize) -> Range<usize> {
+    let first = usize::from(matches!(protocol, Protocol::Cache | Protocol::Log));
+    let last_two = 2 * usize::from(protocol == Protocol::Membership);
+    first..members.saturating_sub(last_two)
+}
+
+/// The fewest members with which a built-in protocol tolerates the loss of one.
+pub(crate) fn members_min(protocol: Protocol) -> usize {
+    if matches!(protocol, Protocol::Pbft | Protocol::Membership) {
+        4
+    } else {
+        3
+    }
+}
+
+fn id(member: usize) -> NodeId {
+    NodeId(member as u64)
+}
+
+/// Every partial cut that hits `member`: it is deaf, mute or cut off, or one of its links is down
+/// in one direction or in both.
+pub(crate) fn cuts_of(member: usize, members: usize) -> Vec<Cut> {
+    let node = id(member);
+    let mut cuts = vec![
+        Cut::Deaf(node),
+        Cut::Mute(NodeSet::from_iter([node])),
+        Cut::Isolate(node),
+    ];
+    for peer in (0..members).map(id).filter(|peer| *peer != node) {
+        cuts.push(Cut::Link(node, peer));
+        for (from, to) in [(node, peer), (peer, node)] {
+            cuts.push(Cut::OneWay { from, to });
+        }
+    }
+    cuts
+}
+
+/// The links that a cut blocks, as sender and receiver.
+pub(crate) fn links(cut: &Cut, members: usize) -> Vec<(usize, usize)> {
+    let pairs = (0..members).flat_map(|from| (0..members).map(move |to| (from, to)));
+    pairs
+        .filter(|(from, to)| cut.blocks(id(*from), id(*to)))
+        .collect()
+}
+
+/// The members at which clients must be served while a cut lasts, or be referred to one that
+/// serves them.
+pub(crate) fn contacts(protocol: Protocol, members: usize, cut: &Cut) -> Vec<usize> {
+    let dispensable = dispensable(protocol, members);
+    let well_connected = cut.well_connected(NodeSet::first(members));
+    let is_replicated = dispensable.len() == members;
+    let can_serve = |member: &usize| {
+        if is_replicated {
+            return well_connected.contains(id(*member));
+        }
+        let mut indispensable = (0..members).filter(|other| !dispensable.contains(other));
+        indispensable.all(|other| cut.connects(id(*member), id(other)))
+    };
+    dispensable.clone().filter(can_serve).collect()
+}

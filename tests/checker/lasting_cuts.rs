@@ -1,0 +1,221 @@
+//! Progress while a cut lasts, and goals that must stay reached.
+
+use quorate_checker::calls::SERVES_WHILE_CUT;
+use quorate_checker::check::{Report, Settings};
+use quorate_checker::engine::ignore_progress;
+use quorate_checker::prelude::*;
+use quorate_checker::world::AnyWorld;
+
+const SECOND: Duration = Duration::from_secs(1);
+const RESTS: &str = "the epoch comes to rest";
+
+state! {
+    /// A node answers a call once `quorum` nodes have echoed it. Every 100 ms each node sends a
+    /// heartbeat, and if `is_restless`, it counts an epoch unless it has heard from all others.
+    struct Poll { quorum: usize, is_restless: bool }
+    enum Message { Ask(CallId), Echo(CallId), Heartbeat }
+    #[derive(Default)]
+    struct Memory { call: Option<CallId>, echoes: NodeSet, heard: NodeSet, epoch: u8, has_ticked: bool }
+}
+
+impl Protocol for Poll {
+    type Call = ();
+    type Reply = ();
+    type Message = Message;
+    type Timer = ();
+    type Disk = ();
+    type Memory = Memory;
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        node.set_timer(());
+    }
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        node.memory.call = Some(id);
+        node.memory.echoes = NodeSet::EMPTY;
+        for member in node.members {
+            node.send(member, Message::Ask(id));
+        }
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
+        match message {
+            Message::Ask(id) => node.send(from, Message::Echo(id)),
+            Message::Echo(id) if node.memory.call == Some(id) => {
+                node.memory.echoes.insert(from);
+                if node.memory.echoes.len() >= self.quorum {
+                    node.memory.call = None;
+                    node.reply(id, ());
+                }
+            }
+            Message::Echo(_) => {}
+            Message::Heartbeat => {
+                node.memory.heard.insert(from);
+            }
+        }
+    }
+
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        let heard = std::mem::take(&mut node.memory.heard);
+        if self.is_restless && heard != node.members {
+            node.memory.epoch = (node.memory.epoch + 1) % 3;
+        }
+        for member in node.members {
+            node.send(member, Message::Heartbeat);
+            if let Some(id) = node.memory.call {
+                node.send(member, Message::Ask(id));
+            }
+        }
+        node.memory.has_ticked = true;
+        node.set_timer(());
+    }
+
+    fn delay(&self, (): &()) -> Range<Duration> {
+        SECOND / 10..SECOND / 10 + Duration::from_micros(1)
+    }
+}
+
+/// Timers fire only in recoveries, which keeps the world tiny.
+fn world(quorum: usize, is_restless: bool) -> WorldOf<Poll> {
+    let poll = Poll {
+        quorum,
+        is_restless,
+    };
+    World::of("poll", 3, poll)
+        .client_at(NodeId(0), [()])
+        .timers_fire_if(|_, ()| false)
+}
+
+fn partial() -> Vec<Cut> {
+    Cut::partial(NodeSet::first(3))
+}
+
+/// Checks a world with the engine, and with the definition of recoveries under stateright.
+fn check(world: impl Into<AnyWorld>) -> Result<Report, String> {
+    let world: AnyWorld = world.into();
+    let check = Check::unpinned(move || world.clone());
+    let report = check.run("poll", &Settings::default(), &mut ignore_progress)?;
+    let theirs = check.run_by_stateright("poll", &Settings::default(), &mut ignore_progress)?;
+    assert_eq!(theirs.refuted, report.refuted);
+    Ok(report)
+}
+
+#[test]
+fn a_majority_serves_under_every_partial_cut_and_a_quorum_of_all_does_not() {
+    let under_cuts = |quorum| check(world(quorum, false).serves_despite(partial(), SECOND, ()));
+    assert_eq!(under_cuts(2).unwrap().refuted, None);
+    assert_eq!(check(world(3, false)).unwrap().refuted, None);
+    let report = under_cuts(3).unwrap();
+    assert_eq!(report.refuted, Some(SERVES_WHILE_CUT));
+    let trace = report.trace.unwrap();
+    assert!(
+        trace.contains("From here on, n0 receives nothing."),
+        "{trace}"
+    );
+    assert!(!trace.contains("n0 receives from n1"), "{trace}");
+}
+
+/// The node in the middle still reaches all.
+#[test]
+fn each_cut_blocks_only_its_own_links() {
+    let [a, b] = [0, 1].map(NodeId);
+    for cut in [Cut::Link(a, b), Cut::OneWay { from: a, to: b }] {
+        let report = check(world(3, false).serves_despite(vec![cut], SECOND, ()));
+        assert_eq!(report.unwrap().refuted, None);
+    }
+}
+
+#[test]
+fn a_goal_that_is_reached_but_does_not_last_is_refuted() {
+    let asked = |is_restless, period: Duration| {
+        let world = world(2, is_restless).tolerates_cuts(
+            RESTS,
+            2 * SECOND,
+            partial(),
+            |_, _| true,
+            |recovery, _| {
+                recovery.then_keeps(period, |state| {
+                    let epochs = state.running().map(|(_, node)| node.volatile.epoch);
+                    epochs.collect::<Vec<_>>()
+                })
+            },
+        );
+        check(world).unwrap()
+    };
+    assert_eq!(asked(false, SECOND).refuted, None);
+    assert_eq!(asked(true, Duration::ZERO).refuted, None);
+    let report = asked(true, SECOND);
+    assert_eq!(report.refuted, Some(RESTS));
+    let trace = report.trace.unwrap();
+    assert!(trace.contains("but never lasted"), "{trace}");
+}
+
+/// The value changes once, when the first timers fire.
+#[test]
+fn the_time_before_a_goal_lasts_counts_towards_the_bound() {
+    let within = |bound: Duration| {
+        let world = world(2, false).recovers_with(
+            RESTS,
+            bound,
+            |_| true,
+            |recovery| {
+                recovery.then_keeps(10 * SECOND, |state| {
+                    state.running().all(|(_, node)| node.volatile.has_ticked)
+                })
+            },
+        );
+        check(world).unwrap().refuted
+    };
+    assert_eq!(within(SECOND / 20), Some(RESTS));
+    assert_eq!(within(SECOND / 5), None);
+}
+
+#[test]
+fn a_mistake_in_the_cuts_gets_one_sentence() {
+    let under = |cuts| world(2, false).serves_despite(cuts, SECOND, ());
+    let [a, b, c] = [0, 1, 2].map(NodeId);
+    for (world, sentence) in [
+        (under(Vec::new()), "lists no cut"),
+        (under(vec![Cut::Deaf(NodeId(7))]), "cuts no link"),
+        (
+            under(vec![Cut::Link(a, b)]).symmetric(NodeSet::from_iter([b, c])),
+            "is not listed with the two swapped",
+        ),
+        (
+            World::of(
+                "poll",
+                2,
+                Poll {
+                    quorum: 2,
+                    is_restless: false,
+                },
+            )
+            .serves_despite(vec![Cut::Link(a, b)], SECOND, ()),
+            "leaves no node with a majority",
+        ),
+    ] {
+        let error = check(world).err().unwrap();
+        assert!(error.contains(sentence), "{error}");
+    }
+}
+
+#[test]
+fn the_partial_cuts_are_distinct_and_leave_a_well_connected_node() {
+    for (count, expected) in [(3, 18), (4, 30), (5, 45)] {
+        let all = NodeSet::first(count);
+        let blocked = |cut: &Cut| {
+            let pairs = all
+                .iter()
+                .flat_map(|from| all.iter().map(move |to| (from, to)));
+            pairs
+                .filter(|(from, to)| cut.blocks(*from, *to))
+                .collect::<Vec<_>>()
+        };
+        let cuts = Cut::partial(all);
+        assert_eq!(
+            cuts.iter().map(blocked).collect::<BTreeSet<_>>().len(),
+            expected
+        );
+        assert!(cuts.iter().all(|cut| !cut.well_connected(all).is_empty()));
+    }
+}

@@ -1,0 +1,73 @@
+//! The table of the protocols that are asked for progress while a cut lasts.
+
+use std::fmt::Write as _;
+
+use quorate_checker::action::Cut;
+use quorate_checker::check::{Depth, Protocol};
+use quorate_checker::property::Property;
+use quorate_machine::NodeSet;
+
+/// Why a protocol has no default world that is asked under every partial cut of its nodes.
+const EXCEPTIONS: &[(&str, &str)] = &[];
+
+/// A default world that is asked under lasting cuts.
+struct Asked {
+    name: String,
+    /// The number of partial cuts that some property of the world lists, and the number of all.
+    listed: usize,
+    all: usize,
+}
+
+fn asked_worlds(protocol: &Protocol) -> Vec<Asked> {
+    let checks = protocol.worlds.iter();
+    let worlds = checks.filter(|check| check.depth == Depth::Default);
+    let asked = worlds.map(|check| {
+        let world = check.world();
+        let properties = world.properties().iter();
+        let cuts: Vec<Cut> = properties.flat_map(Property::lasting_cuts).collect();
+        let partial = Cut::partial(NodeSet::first(world.len()));
+        Asked {
+            name: world.name().to_owned(),
+            listed: partial.iter().filter(|cut| cuts.contains(cut)).count(),
+            all: partial.len(),
+        }
+    });
+    asked.filter(|world| world.listed > 0).collect()
+}
+
+/// The table, unless a protocol lacks a world or an exception, or has an exception in vain.
+pub(crate) fn table(registry: &[Protocol]) -> Result<String, String> {
+    let mut table = "| protocol | worlds, with the cuts that each lists | exception |\n".to_owned();
+    table.push_str("|---|---|---|\n");
+    let mut wrong = String::new();
+    for protocol in registry {
+        let name = protocol.name;
+        let worlds = asked_worlds(protocol);
+        let exception = EXCEPTIONS.iter().find(|(of, _)| *of == name);
+        let has_all_cuts = worlds.iter().any(|world| world.listed == world.all);
+        if has_all_cuts == exception.is_some() {
+            let _ = writeln!(
+                wrong,
+                "{name} needs either a world with all partial cuts or an exception"
+            );
+        }
+        let is_served = |name: &str| name.starts_with("served");
+        if protocol
+            .worlds
+            .iter()
+            .any(|it| is_served(it.world().name()))
+            && !worlds.iter().any(|world| is_served(&world.name))
+        {
+            let _ = writeln!(wrong, "no served world of {name} is asked under cuts");
+        }
+        let cell = |world: &Asked| format!("`{}` ({} of {})", world.name, world.listed, world.all);
+        let worlds: Vec<String> = worlds.iter().map(cell).collect();
+        let reason = exception.map_or("", |(_, reason)| reason);
+        let _ = writeln!(table, "| `{name}` | {} | {reason} |", worlds.join(", "));
+    }
+    if wrong.is_empty() {
+        Ok(table)
+    } else {
+        Err(wrong)
+    }
+}
