@@ -8,7 +8,7 @@ use quorate::protocols::values::kv::Operation;
 
 fn main() -> ExitCode {
     let key = "x".into();
-    World::of("vsr", 3, Vsr)
+    World::of("vsr", 3, Vsr::ON_TIMEOUT)
         .client([Operation::Increment { key, by: 1 }])
         .timers_fire_if(|state, timer| *timer == Timer::Resend || state.volatile.view == 0)
         .tolerates(0..3, 1)

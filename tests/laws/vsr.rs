@@ -16,7 +16,7 @@ fn get() -> Operation {
 
 fn member(id: u64, count: usize) -> Member<Vsr> {
     Member {
-        protocol: Vsr,
+        protocol: Vsr::default(),
         id: NodeId(id),
         members: NodeSet::first(count),
     }
@@ -42,6 +42,8 @@ fn message() -> impl Strategy<Value = Message> {
             Message::DoViewChange { view, last_normal: nonce, log: log.clone() },
             Message::StartView { view, log: log.clone() },
             Message::Recovery { nonce },
+            Message::Suspect { view },
+            Message::Following { view },
             Message::RecoveryResponse { view, nonce, crashes, log: Some(log) },
         ])
     })

@@ -6,14 +6,16 @@ mod mutants;
 use quorate_checker::calls::{LINEARIZABLE, RETURNS, RETURNS_ONCE};
 use quorate_checker::check::{Check, Obligation, Protocol};
 use quorate_checker::world::{AnyWorld, World};
+use quorate_protocols::consensus::vsr::ViewChanges;
 
-use model::{AGREE, Bounds, PROGRESS, SURVIVE, has_majority};
+use model::{AGREE, Bounds, PROGRESS, SERVES, SURVIVE, has_majority};
 use mutants::Bug;
 
 const ONE_CALL: Bounds = Bounds {
     replicas: 3,
     clients: &[(0, 1)],
     last_view: 0,
+    view_changes: ViewChanges::OnTimeout,
     crashes: 0,
     can_crash: &[],
     heartbeats: true,
@@ -58,6 +60,10 @@ pub fn protocol() -> Protocol {
     let in_turn = Bounds { crashes: 2, can_crash: &[1, 2], prefix: FORGOTTEN, ..view_change };
     let five = Bounds { replicas: 5, can_crash: &[2, 3], prefix: STALE_VOTE, ..two_crashes };
     let conflict = Bounds { last_view: 2, ..view_change };
+    let view_changes = ViewChanges::ByMajority;
+    let by_majority = Bounds { view_changes, heartbeats: false, ..ONE_CALL };
+    let cuts = Bounds { last_view: 1, ..by_majority };
+    let cuts_five = Bounds { replicas: 5, ..by_majority };
 
     let holds = |name, states, transitions, bounds: Bounds| Check::holds(states, transitions, move || bounds.world(name));
     let subsumed = |name, cores, maximal, bounds: Bounds| Check::holds_by_subsumption(cores, maximal, move || bounds.world(name));
@@ -65,6 +71,9 @@ pub fn protocol() -> Protocol {
         // No trace may blame more than f failures at once.
         let world = AnyWorld::from(bounds.world(name).describe(summary).with_bug(bug).within(has_majority));
         if bug.reads_obsolete_messages() { world.with_obsolete() } else { world }
+    };
+    let under_cuts = |name, bug: Bug, summary| move || {
+        cuts.world_with_cuts(name).describe(summary).with_bug(bug)
     };
     Protocol {
         name: "vsr",
@@ -83,6 +92,11 @@ pub fn protocol() -> Protocol {
             subsumed("crash-with-heartbeats", 8_388, 19_508, Bounds { last_view: 1, ..restart }),
             subsumed("primary-crash", 43_346, 76_343, Bounds { crashes: 1, can_crash: &[0], ..view_change }),
             subsumed("conflicting-logs", 115_262, 144_375, conflict),
+            Check::holds_by_subsumption(644, 674, move || cuts.world_with_cuts("cuts")),
+            Check::holds(60, 178, move || cuts_five.world_with_cuts("cuts-five-replicas")),
+            Check::holds_by_subsumption(7_073, 11_352, move || {
+                Bounds { crashes: 1, can_crash: &[0, 1, 2], ..cuts }.world("crash-by-majority")
+            }),
             Check::holds(1_575_824, 12_349_311, move || {
                 let over = ["call Increment", "crash", "restart", "deliver Recovery", "deliver RecoveryResponse",
                     "deliver Request Request", "deliver Reply"];
@@ -116,6 +130,12 @@ pub fn protocol() -> Protocol {
                 "backups wait for their primary for ever")),
             Check::violates(PROGRESS, 1, mutant("no-state-transfer", Bug::NoStateTransfer, normal,
                 "nobody answers GetState")),
+            Check::violates(SERVES, 0, under_cuts("deaf-primary-stays", Bug::DeafPrimaryStays,
+                "as in the paper, a deaf primary keeps its backups from timing out")),
+            Check::violates(SERVES, 0, under_cuts("lone-backup-changes-view",
+                Bug::LoneBackupChangesView,
+                "as in the paper, one timeout begins a view change, so a deaf backup deposes \
+                 every primary")),
             Check::violates(RETURNS, 2, move || two_crashes.world("majority-forgets").returns_within(model::PATIENCE)
                 .describe("no bug: two of three replicas crash at once, and neither can recover")),
         ],

@@ -1,11 +1,12 @@
 //! The worlds of Viewstamped Replication: their bounds, their properties, and the messages that they drop.
 
+use quorate_checker::action::Cut;
 use quorate_checker::calls::Calls;
 use quorate_checker::mutant::Variant;
 use quorate_checker::prelude::*;
 use quorate_checker::state::{Envelope, Node, Snapshot, nobody_waits};
 use quorate_machine::protocol::Member;
-use quorate_protocols::consensus::vsr::{Memory, Message, Timer, Vsr};
+use quorate_protocols::consensus::vsr::{Memory, Message, Timer, ViewChanges, Vsr};
 use quorate_protocols::values::kv::Operation;
 
 /// Of any two replicas, one has executed a prefix of what the other has.
@@ -14,6 +15,10 @@ pub const AGREE: &str = "replicas execute the same operations";
 pub const SURVIVE: &str = "committed operations survive";
 /// Unless more than f have failed, no client waits any more, and all running replicas have executed one log in one view.
 pub const PROGRESS: &str = "calls return and replicas catch up";
+/// Under any cut of one link or one replica, some primary stays, and the replicas that are
+/// connected to it execute its log and get their replies. Each replica that is connected to all
+/// possible primaries then serves a new call.
+pub const SERVES: &str = "serves while a cut lasts";
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
 type Replica = Variant<Member<Vsr>>;
@@ -24,6 +29,7 @@ pub struct Bounds {
     /// The node of each client, and the count of its calls.
     pub clients: &'static [(u64, usize)],
     pub last_view: u64,
+    pub view_changes: ViewChanges,
     pub crashes: u32,
     pub can_crash: &'static [u64],
     /// False if `Resend` fires in recoveries only. Messages repeat anyhow, but no primary sends heartbeats.
@@ -42,6 +48,7 @@ impl Bounds {
             Some(format!("calls: {}", calls.collect::<Vec<_>>().join(", "))),
             Some(format!("view changes: {}", self.last_view)),
             (self.crashes > 0).then(|| format!("crashes: {} of {can_crash}", self.crashes)),
+            (self.view_changes == ViewChanges::ByMajority).then(|| "as deployed".into()),
             (!self.heartbeats).then(|| "no heartbeats".into()),
             (!self.prefix.is_empty()).then(|| format!("after {} given steps", self.prefix.len())),
         ];
@@ -51,7 +58,8 @@ impl Bounds {
     pub fn world(self, name: &str) -> WorldOf<Vsr> {
         let all = NodeSet::first(self.replicas);
         let can_crash: NodeSet = self.can_crash.iter().copied().map(NodeId).collect();
-        let mut world = World::of(name, self.replicas, Vsr);
+        let view_changes = self.view_changes;
+        let mut world = World::of(name, self.replicas, Vsr { view_changes });
         for &(node, calls) in self.clients {
             // The reply to an increment shows each operation that was lost or repeated.
             let key = "x".into();
@@ -97,6 +105,51 @@ impl Bounds {
                 },
             )
     }
+
+    /// The same world with [`SERVES`].
+    pub fn world_with_cuts(self, name: &str) -> WorldOf<Vsr> {
+        let all = NodeSet::first(self.replicas);
+        // This is also more than three of the longest timeouts.
+        let five_seconds = Duration::from_secs(5);
+        self.world(name).tolerates_cuts(
+            SERVES,
+            five_seconds,
+            Cut::partial(all),
+            |world, cut| working_view(world, cut).is_some(),
+            |recovery, cut| {
+                let contacts = cut.well_connected(all);
+                let is_served = move |nodes: &[&Node<Replica>]| {
+                    memories(nodes)
+                        .all(|(id, it)| !contacts.contains(NodeId(id)) || it.calls.is_empty())
+                };
+                let cut = cut.clone();
+                recovery
+                    .without_history()
+                    .then_keeps(five_seconds, move |world| working_view(world, &cut))
+                    .then_reaches(
+                        contacts,
+                        Operation::Get { key: "x".into() }.into(),
+                        is_served,
+                    )
+            },
+        )
+    }
+}
+
+/// The view of a primary that is connected to a majority, all of which has executed its log and has
+/// no call left.
+fn working_view(world: &Snapshot<'_, Replica, Calls<Vsr>>, cut: &Cut) -> Option<u64> {
+    let all = NodeSet::first(world.nodes().count());
+    let memories = || world.running().map(|(id, state)| (id, &state.volatile));
+    let mut primaries = memories().filter(|(id, Memory { view, log, .. })| {
+        let mut connected = memories().filter(|(other, _)| cut.connects(*id, *other));
+        view % all.len() as u64 == id.0
+            && cut.with_majority(all).contains(*id)
+            && log.commit == log.requests.len()
+            && connected
+                .all(|(_, it)| it.is_normal_in(*view) && it.log == *log && it.calls.is_empty())
+    });
+    primaries.next().map(|(_, memory)| memory.view)
 }
 
 fn memories<'a>(nodes: &[&'a Node<Replica>]) -> impl Iterator<Item = (u64, &'a Memory)> {
@@ -158,7 +211,9 @@ fn is_obsolete(sent: &Envelope<'_, Message>, node: &Node<Replica>, can_crash: No
         Message::PrepareOk { view, op } => {
             unless(&|_, it| it.is_normal_in(view) && it.log.commit < op)
         }
-        Message::GetState { view, .. } => unless(&|_, it| it.is_normal_in(view)),
+        Message::GetState { view, .. } | Message::Following { view } => {
+            unless(&|_, it| it.is_normal_in(view))
+        }
         _ if can_crash.contains(sent.to) => false,
         Message::Prepare { view, .. }
         | Message::Commit { view, .. }
@@ -166,6 +221,6 @@ fn is_obsolete(sent: &Envelope<'_, Message>, node: &Node<Replica>, can_crash: No
         Message::StartViewChange { view, .. }
         | Message::DoViewChange { view, .. }
         | Message::StartView { view, .. } => unless(&|_, it| it.is_before(view)),
-        Message::Request(_) | Message::Recovery { .. } => false,
+        Message::Request(_) | Message::Recovery { .. } | Message::Suspect { .. } => false,
     }
 }

@@ -21,6 +21,8 @@ pub(super) enum Bug {
     AnswersTwice,
     NoViewChange,
     NoStateTransfer,
+    DeafPrimaryStays,
+    LoneBackupChangesView,
 }
 
 impl Bug {
@@ -53,11 +55,21 @@ impl Mutation<Replica> for Bug {
 
     fn mutate_input(
         &self,
-        _: &Replica,
+        correct: &Replica,
         state: &mut State<Replica>,
         input: Input<Replica>,
         out: &mut Outbox<Replica>,
     ) -> Option<Input<Replica>> {
+        if let (Self::DeafPrimaryStays, Input::Timer(Timer::Resend))
+        | (Self::LoneBackupChangesView, Input::Timer(Timer::Timeout)) = (self, &input)
+        {
+            let paper = Member {
+                protocol: Vsr::ON_TIMEOUT,
+                ..correct.clone()
+            };
+            quorate_machine::handle(&paper, state, input, out);
+            return None;
+        }
         let memory = &mut state.volatile;
         let Input::Message { from, message } = &input else {
             let is_ignored = *self == Self::NoViewChange && input == Input::Timer(Timer::Timeout);

@@ -20,6 +20,10 @@
 //! **Guarantees.** However many replicas crash: the store is *linearizable*; *replicas execute the same
 //! operations*; *committed operations survive* into each later view; *a call returns at most once, at its own
 //! node*. While at most f are down or recovering, *calls return and replicas catch up*.
+//! The store also *serves while a cut lasts*: if all replicas run, and one link or one direction is
+//! down or one replica is deaf, mute or cut off, some primary stays and serves the replicas that
+//! are connected to it. The paper's rule for beginning a view change does not achieve that
+//! (`vsr/deaf-primary-stays`, `vsr/lone-backup-changes-view`): see [`ViewChanges`].
 //!
 //! **Assumes.** The disk keeps one number, the count of boots, and is written once at each boot. The count tells the
 //! first boot, which has nothing to recover, from a restart (`vsr/disk-lost`); it is the nonce of the recovery
@@ -31,7 +35,19 @@
 //! view change and recovery send it in one message, so they fail once it outgrows the 5 MiB that the runtime sends.
 //!
 //! **Limits of the check.** No world has more than two crashes. Five replicas (`vsr/five-replicas`)
-//! are only in a deep world, which `cargo test` runs only with `DEEP=1`.
+//! are only in a deep world, which `cargo test` runs only with `DEEP=1`, and in the
+//! small `vsr/cuts-five-replicas`. Only the worlds `vsr/cuts*` and `vsr/crash-by-majority` have the
+//! deployed [`ViewChanges`], whose quorum checks run in their recoveries only.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | the log | **Nothing**: without checkpoints it keeps every request, reads included. |
+//! | calls that wait | Their reply (*calls return and replicas catch up*). A replica that reaches no primary keeps them until it does. |
+//! | the logs and responses of a view change or a recovery | One per replica, until the status is normal again (*calls return and replicas catch up*). |
+//! | the client table, the crash vector, the op-numbers of backups | One entry per replica. |
+//! | the disk | One number. |
 #![allow(missing_docs, reason = "the other names are those of the paper")]
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -53,7 +69,20 @@ pub type RequestNumber = (u64, u64);
 
 state! {
     /// The protocol. Each node is a replica, and a client on behalf of those who call it.
-    pub struct Vsr;
+    #[derive(Default)]
+    pub struct Vsr { pub view_changes: ViewChanges }
+
+    /// The rule by which a replica begins a view change.
+    #[derive(Copy, Default)]
+    pub enum ViewChanges {
+        /// A backup begins one as soon as its own timer fires, and a primary never does (§4.2).
+        /// A deaf backup then deposes one primary after the other, and a deaf primary stays.
+        OnTimeout,
+        /// A backup begins one when a majority has timed out, and a primary when no majority
+        /// follows it. These are Raft's pre-votes and quorum checks (Ongaro's thesis, §9.6, §6.2).
+        #[default]
+        ByMajority,
+    }
 
     pub struct Request { pub client: NodeId, pub number: RequestNumber, pub operation: Operation }
 
@@ -74,6 +103,10 @@ state! {
         StartView { view: u64, log: Log },
         Recovery { nonce: u64 },
         RecoveryResponse { view: u64, nonce: u64, crashes: CrashVector, log: Option<Log> },
+        /// The sender has timed out in this view, but has not left it. Not in the paper.
+        Suspect { view: u64 },
+        /// The sender is a backup of this view, and hears its primary. Not in the paper.
+        Following { view: u64 },
     }
 
     pub enum Timer {
@@ -113,7 +146,24 @@ state! {
         pub calls: VecDeque<(CallId, Operation)>,
         /// The count of calls that were answered.
         pub answered: u64,
+        /// This replica and those that have timed out after it. Empty while it hears its primary.
+        pub suspecting: NodeSet,
+        /// At the primary, the backups that have sent `Following` since a majority last did.
+        pub following: NodeSet,
+        /// At the primary, the heartbeats since then.
+        pub unanswered_heartbeats: u8,
     }
+}
+
+/// The heartbeats without a majority after which a primary gives up: about one timeout of a backup.
+const UNANSWERED_HEARTBEATS_MAX: u8 = 5;
+
+impl Vsr {
+    /// The paper's view changes, for the checker: they need fewer states, and a backup may begin
+    /// one at any time. Deployed replicas use the default all the same.
+    pub const ON_TIMEOUT: Self = Self {
+        view_changes: ViewChanges::OnTimeout,
+    };
 }
 
 type Replica = Node<Vsr>;
@@ -125,6 +175,8 @@ impl Protocol for Vsr {
     type Timer = Timer;
     type Disk = Disk;
     type Memory = Memory;
+
+    const VERSION: u32 = 2;
 
     fn on_start(&self, node: &mut Replica) {
         node.disk.boots = node.disk.boots.saturating_add(1);
@@ -162,14 +214,27 @@ impl Protocol for Vsr {
             Message::StartView { view, log } if node.memory.is_before(view) => enter_view(node, view, log),
             Message::StartView { .. } => {}
             Message::Recovery { nonce } => on_recovery(node, from, nonce),
+            Message::Suspect { view } => on_suspect(node, from, view),
+            Message::Following { view } => on_following(node, from, view),
         }
     }
 
     fn on_timer(&self, node: &mut Replica, timer: Timer) {
-        match timer {
-            Timer::Resend => resend(node),
-            Timer::Timeout => start_view_change(node, node.memory.view.saturating_add(1)),
+        match (timer, self.view_changes) {
+            (Timer::Resend, ViewChanges::OnTimeout) => resend(node),
+            (Timer::Resend, ViewChanges::ByMajority) => {
+                check_quorum(node);
+                resend(node);
+            }
+            (Timer::Timeout, ViewChanges::OnTimeout) => {
+                start_view_change(node, node.memory.view.saturating_add(1));
+            }
+            (Timer::Timeout, ViewChanges::ByMajority) => suspect(node),
         }
+    }
+
+    fn deployed(&self) -> Self {
+        Self::default()
     }
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
@@ -206,7 +271,8 @@ fn leads(node: &Replica) -> bool {
 /// Sends a message, or handles it at once if it is for this node.
 fn deliver(node: &mut Replica, to: NodeId, message: Message) {
     if to == node.id {
-        Vsr.on_message(node, to, message);
+        // Only timers depend on the settings.
+        Vsr::default().on_message(node, to, message);
     } else {
         node.send(to, message);
     }
@@ -297,6 +363,7 @@ fn follow(node: &mut Replica, view: u64, op: usize, commit: usize) {
         return;
     }
     node.set_timer(Timer::Timeout);
+    node.memory.suspecting = NodeSet::EMPTY;
     if node.memory.is_before(view) || node.memory.log.requests.len() < op {
         let after = node.memory.log.commit; // The paper truncates the log here.
         return node.send(primary(node, view), Message::GetState { view, after });
@@ -341,6 +408,56 @@ fn execute(node: &mut Replica, commit: usize) {
     }
 }
 
+// Failure detection with `ViewChanges::ByMajority`. It decides when a view change begins.
+
+/// Tells the others of a timeout. The view stays, since the fault may be this replica's own.
+fn suspect(node: &mut Replica) {
+    let view = node.memory.view;
+    node.set_timer(Timer::Timeout);
+    if let Status::ViewChange { .. } = node.memory.status {
+        // This replica cannot return to the earlier view, so the others must learn of this one.
+        let crashes = node.memory.crashes.clone();
+        node.broadcast(Message::StartViewChange { view, crashes });
+    }
+    node.memory.suspecting.insert(node.id);
+    node.broadcast(Message::Suspect { view });
+}
+
+fn on_suspect(node: &mut Replica, from: NodeId, view: u64) {
+    // A replica that hears its primary does not help to depose it.
+    if node.memory.suspecting.is_empty() {
+        return;
+    }
+    node.memory.suspecting.insert(from);
+    if node.memory.suspecting.len() >= node.members.majority() {
+        start_view_change(node, view.max(node.memory.view).saturating_add(1));
+    }
+}
+
+fn on_following(node: &mut Replica, from: NodeId, view: u64) {
+    if leads(node) && view == node.memory.view {
+        node.memory.following.insert(from);
+    }
+}
+
+/// Lets a backup report to its primary, and a primary without a majority give up its view. The
+/// heartbeats of a primary that receives nothing would otherwise keep the backups from timing out.
+fn check_quorum(node: &mut Replica) {
+    let view = node.memory.view;
+    if !leads(node) {
+        if node.memory.is_normal_in(view) && node.memory.suspecting.is_empty() {
+            node.send(primary(node, view), Message::Following { view });
+        }
+    } else if node.memory.following.len() + 1 >= node.members.majority() {
+        node.memory.following = NodeSet::EMPTY;
+        node.memory.unanswered_heartbeats = 0;
+    } else if node.memory.unanswered_heartbeats < UNANSWERED_HEARTBEATS_MAX {
+        node.memory.unanswered_heartbeats += 1;
+    } else {
+        start_view_change(node, view.saturating_add(1));
+    }
+}
+
 // View change (§4.2).
 
 fn start_view_change(node: &mut Replica, view: u64) {
@@ -348,6 +465,7 @@ fn start_view_change(node: &mut Replica, view: u64) {
         let (started, logs) = (node.id.into(), BTreeMap::new());
         node.memory.status = Status::ViewChange { started, logs };
         node.memory.view = view;
+        node.memory.suspecting = NodeSet::EMPTY;
         let crashes = node.memory.crashes.clone();
         node.broadcast(Message::StartViewChange { view, crashes });
         node.set_timer(Timer::Timeout);
@@ -401,6 +519,9 @@ fn enter_view(node: &mut Replica, view: u64, log: Log) {
     (memory.status, memory.view, memory.last_normal) = (Status::Normal, view, view);
     memory.log.requests = log.requests;
     memory.prepared.clear();
+    memory.suspecting = NodeSet::EMPTY;
+    memory.following = NodeSet::EMPTY;
+    memory.unanswered_heartbeats = 0;
     if leads(node) {
         node.cancel_timer(Timer::Timeout);
         execute(node, log.commit);
