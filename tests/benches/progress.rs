@@ -29,14 +29,14 @@ fn time_until(mut holds: impl FnMut() -> bool) -> Option<Duration> {
     None
 }
 
-/// The leader of two removes itself while the other is down.
+/// The leader of two refuses to remove itself while the other is down.
 fn removed_leader() -> Option<Duration> {
     let mut members = Members::start("raft", 2, "");
     let leader = members.leader();
     let other = 1 - leader;
     members.kill(other);
     let reply = members.ask(leader, &format!("MEMBERS REMOVE {leader}"));
-    assert!(reply.starts_with("UNKNOWN"), "{reply}");
+    assert!(!reply.starts_with("UNKNOWN") && reply != "OK", "{reply}");
     members.serve(other, "");
     time_until(|| members.ask(other, "SET key value") == "OK")
 }

@@ -137,7 +137,7 @@ impl Bound<Server> for Bounds {
             }
             Timer::Raft(raft::Timer::Quorum) => self.members == 2 || self.me != 0,
             Timer::GiveUp(_) => !self.gives_up,
-            Timer::Write => false,
+            Timer::Write | Timer::Poll => false,
             Timer::Raft(_) | Timer::Resend(_) => true,
         }
     }

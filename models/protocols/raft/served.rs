@@ -5,6 +5,7 @@
 //! decides which of them come into play, since no search can exhaust all at once with three members.
 //! [`large`] is the world with five members and everything, for random walks.
 
+mod cuts;
 mod history;
 mod impossible;
 mod mutants;
@@ -80,7 +81,7 @@ impl HasTimers for Member {
     fn raft_timer(timer: &Timer) -> Option<raft::Timer> {
         match timer {
             Timer::Raft(timer) => Some(*timer),
-            Timer::Resend(_) | Timer::GiveUp(_) | Timer::Write => None,
+            Timer::Resend(_) | Timer::GiveUp(_) | Timer::Write | Timer::Poll => None,
         }
     }
 }
@@ -99,7 +100,8 @@ struct Scenario {
     rounds: u64,
     /// Whether a quorum check may come at any time. Otherwise it comes only in recoveries.
     checks_quorum: bool,
-    /// Whether a call may be given up at any time. Otherwise that happens only in recoveries.
+    /// Whether a call or a poll may be given up at any time. Otherwise that happens only in
+    /// recoveries.
     gives_up: bool,
     /// Whether heartbeats and retries may come at any time. Otherwise they come only in recoveries.
     repeats: bool,
@@ -380,7 +382,7 @@ impl Bound<Server> for Bounds {
                 1 < state.durable.term.0 || self.has_used_its_rounds(state)
             }
             Timer::Raft(raft::Timer::Quorum) => !scenario.checks_quorum,
-            Timer::GiveUp(_) => !scenario.gives_up,
+            Timer::GiveUp(_) | Timer::Poll => !scenario.gives_up,
             Timer::Raft(raft::Timer::Heartbeat) | Timer::Resend(_) => !scenario.repeats,
             Timer::Raft(raft::Timer::Transfer | raft::Timer::Lease(_)) | Timer::Write => false,
         }

@@ -39,6 +39,11 @@
 //!     those of strangers, and those that contradict themselves. Once faults end, *a leader without
 //!     a quorum steps down*, *a leader with a quorum stays*, *followers catch up within a few
 //!     heartbeats*, and in a cluster at rest *no call waits for a timer*.
+//!   - A served cluster *serves while a cut lasts*: if one link or one direction is down for good,
+//!     or one member is deaf, mute or cut off, a leader is elected and stays, and every member that
+//!     is connected to all possible leaders serves. *operators cannot stop the cluster*: the leader
+//!     refuses a change of the voters unless a majority of the new ones answers it after the call
+//!     ([`server::Poll`]), and gives up a transfer to a dead member.
 //! - **Assumes.** Disks keep what they acknowledged; members crash and restart, but are not
 //!   Byzantine. Safety assumes nothing about the network or about time, except with
 //!   [`Reads::Lease`]: a leader's clock may lag only as far as the configured drift, while a
@@ -46,18 +51,38 @@
 //!   than its delay allows. A process that is paused past its timers violates that. Liveness (*a
 //!   leader commits*, *a transfer ends*) needs timely messages. Without pre-votes, a cluster can stop
 //!   while one voter is down, if a learner has a later entry than the voter that has appended its
-//!   promotion. A leader accepts the removal of a voter even if the remaining voters that run are no
-//!   majority, and the cluster then stops.
+//!   promotion. [`Raft`] without a server accepts a change even if the new voters that run are no
+//!   majority, and the cluster then stops. A cut that begins during a change must leave a majority
+//!   of the new voters connected, too.
 //! - **Leaves out.** Refusals of votes, which nobody uses: [`Message::Stale`] reports a higher term.
 //!   Addresses: a membership change names nodes, and the runtime knows where they are. Incremental snapshots.
-//!   Learners that request their own promotion.
+//!   Learners that request their own promotion. Relaying: a member whose link to the leader is down
+//!   serves no call, although another member could pass the call on.
 //! - **Limits of the check.** The worlds `raft/served-*` have the settings of
 //!   [`server::Server::new`], with smaller sizes. No search exhausts all features at once with three
 //!   members. Most of those worlds begin after the first commit, give a second term one candidate,
 //!   and leave quorum checks and often heartbeats to their recoveries. Snapshots, membership changes,
 //!   transfers, reads, leases and crashes all meet only in a cluster that grows from one member to
 //!   two. Five members with all of these but leases get random walks. Joint consensus, which is not
-//!   served, is never checked with leases.
+//!   served, is never checked with leases. Lasting cuts begin in the states of the small worlds
+//!   `raft/served-cuts*`, and a leader counts as staying after one second.
+//!
+//! # What is stored, and what frees it
+//!
+//! The goal of *a leader commits*, in every world of a server, includes that nothing is left of any
+//! call, message or snapshot in progress. The bounds are part of *memory stays within its limits*.
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | log entries | Each snapshot compacts the log to the `kept` earlier entries of [`Snapshots::Every`], or `kept_max` for a follower that catches up. No member waits for a dead one. |
+//! | the snapshot | The next one replaces it. An idle cluster takes none, so deleted values stay on disk until enough further entries are applied. |
+//! | sessions | At most [`Raft::clients_max`]; the oldest is dropped (*stores match the log*). |
+//! | calls that a member took | The reply, or a timeout of three seconds: *unanswered calls are freed*, also at a member that is cut off. At most [`Raft::pending_max`]. |
+//! | commands and reads at the leader | Their commit or confirmation, or the end of the leadership: *unanswered calls are freed*. |
+//! | a poll, a transfer | One of each. A timeout ends it: *operators cannot stop the cluster*, *a transfer ends*. |
+//! | outgoing snapshots | One per follower, until the follower has it (*a leader commits*). That of a dead follower is replaced when the log is compacted past it. |
+//! | an incoming snapshot | One, until it is complete, another one arrives, or its last entry is committed. |
+//! | deadlines and watches | They belong to the [keyspace](crate::values::keyspace). |
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -290,6 +315,14 @@ pub enum Refusal {
     /// learner that lacks committed entries, a membership without voters, or the wrong kind of change for
     /// this cluster.
     Invalid,
+    /// Too few of the voters that the change would leave have answered the leader, so the cluster
+    /// would stop. Only a [served member](server::Poll) checks this.
+    NoQuorumAfterChange {
+        /// The voters after the change.
+        voters: NodeSet,
+        /// The voters among them that did not answer.
+        silent: NodeSet,
+    },
 }
 
 /// The state that a crash destroys.

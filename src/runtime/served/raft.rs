@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::request_ids::{self, ClientSession};
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
-use quorate_protocols::consensus::raft::{self, Entry, Outcome, Refusal, Role};
+use quorate_protocols::consensus::raft::{self, Entry, Outcome, Refusal, Role, Snapshots};
 use quorate_protocols::values::{keyspace::Keyspace, transaction::BYTES_MAX};
 
 impl Served for Server {
@@ -141,13 +141,21 @@ impl Served for Server {
                             .into(),
                     ),
                     Refusal::Invalid => Answer::Refused(misfit(state)),
+                    Refusal::NoQuorumAfterChange { voters, silent } => Answer::Refused(format!(
+                        "that change would stop the cluster: the voters would be {voters}, of \
+                         which {silent} did not answer the leader, and the rest are no majority. \
+                         Nothing was changed. Start or reconnect {silent} and try again, or first \
+                         remove the members that are gone for good"
+                    )),
                 };
             }
             Event::Transferred { outcome, .. } => {
                 return match outcome {
                     Outcome::Yielded => Answer::Done,
                     Outcome::TimedOut => Answer::Refused(
-                        "the other member did not take over in time; this node still leads".into(),
+                        "the other member did not take over in time; this node still leads. See \
+                         that the other member runs and has the log, or choose another one"
+                            .into(),
                     ),
                 };
             }
@@ -185,6 +193,42 @@ impl Served for Server {
         status.extend(lags(state));
         status
     }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let (log, memory) = (&state.durable.log, &state.volatile);
+        let entries = log.last().index.0 - log.base().index.0;
+        let entries = usize::try_from(entries).unwrap_or(usize::MAX);
+        let mut leader_calls = usize::from(memory.poll.is_some());
+        let mut snapshot_transfers = usize::from(memory.raft.receiving.is_some());
+        if let Role::Leader(leader) = &memory.raft.role {
+            leader_calls += leader.waiting.len() + leader.reads.len();
+            leader_calls += usize::from(leader.transfer.is_some());
+            let followers = leader.progress.values();
+            snapshot_transfers += followers.filter(|it| it.sending.is_some()).count();
+        }
+        let sessions = memory.raft.store.sessions.len();
+        std::vec![
+            Stored::at_most("log_entries", entries, log_entries_max(self)),
+            Stored::at_most("sessions", sessions, self.raft.clients_max as usize),
+            Stored::freed("pending_calls", memory.pending.len()),
+            Stored::freed("leader_calls", leader_calls),
+            Stored::freed("call_origins", memory.origins.len()),
+            Stored::freed("snapshot_transfers", snapshot_transfers),
+        ]
+    }
+}
+
+/// The length that a log has at most once all its entries are applied.
+fn log_entries_max(server: &Server) -> usize {
+    let Snapshots::Every {
+        entries, kept_max, ..
+    } = server.raft.snapshots
+    else {
+        return usize::MAX;
+    };
+    // A snapshot that is due by size keeps up to 32 times the entries that it covers.
+    let before_snapshot = kept_max.max(entries.saturating_mul(32));
+    before_snapshot.saturating_add(entries) as usize
 }
 
 /// At a leader, the number of entries that each follower is not known to have: `lag_n1`, and so on.

@@ -11,14 +11,15 @@ use quorate_protocols::consensus::raft::{self, Leadership, MemberChange, Reply, 
 use super::super::properties::A_LEADER_COMMITS;
 use super::super::rules::DUE;
 use super::Model;
+use super::cuts::{FREED, SERVES, STAYS_ALIVE};
 use super::history::ANSWERS;
 use super::impossible::IGNORED;
 use super::progress::{CATCHES_UP, PROMPT, STAYS, STEPS_DOWN};
 use super::properties::{BOUNDED, MESSAGES, ONE_ENTRY, SNAPSHOTS, TIMERS};
 use super::refusals::REFUSALS;
 use super::worlds::{
-    by_size, growing_one_by_one, inheriting, lagging, promoting, quorum_checks, shrinking,
-    without_quorum_checks,
+    by_size, cut_while_writing, dead_voter, growing_one_by_one, inheriting, lagging, promoting,
+    quorum_checks, shrinking, without_quorum_checks,
 };
 use crate::prelude::{name_of, with};
 
@@ -39,6 +40,11 @@ enum Bug {
     LearnerNeverCampaigns,
     NoPipelining,
     ForgetsForwardedCalls,
+    ChangesWithoutPoll,
+    CountsEarlierAnswers,
+    WaitsForDeadTransferee,
+    DeafLeaderStays,
+    KeepsUnansweredCalls,
 }
 
 /// The check that a bug violates a property in so many steps of a world.
@@ -96,7 +102,7 @@ pub(in crate::raft) fn mutants() -> Vec<Check> {
             Bug::RemovesLastVoter,
             shrinking,
             REFUSALS,
-            4,
+            6,
             "the last voter can be removed, after which nobody can ever lead",
         ),
         seeded(
@@ -146,7 +152,7 @@ pub(in crate::raft) fn mutants() -> Vec<Check> {
             Bug::LearnerNeverCampaigns,
             promoting,
             A_LEADER_COMMITS,
-            7,
+            11,
             "a learner has a later entry than the voter that has appended its promotion, and \
              neither votes nor campaigns",
         ),
@@ -163,6 +169,41 @@ pub(in crate::raft) fn mutants() -> Vec<Check> {
             ONE_ENTRY,
             4,
             "a leader appends a forwarded command each time that it arrives",
+        ),
+        seeded(
+            Bug::ChangesWithoutPoll,
+            dead_voter,
+            STAYS_ALIVE,
+            1,
+            "a leader removes a live voter while another is dead (etcd issue 6420)",
+        ),
+        seeded(
+            Bug::CountsEarlierAnswers,
+            dead_voter,
+            STAYS_ALIVE,
+            1,
+            "a voter counts as alive for a change if it has answered since the last quorum check",
+        ),
+        seeded(
+            Bug::WaitsForDeadTransferee,
+            dead_voter,
+            STAYS_ALIVE,
+            3,
+            "a leader never gives up a transfer, and takes no command meanwhile",
+        ),
+        seeded(
+            Bug::DeafLeaderStays,
+            cut_while_writing,
+            SERVES,
+            0,
+            "a leader that receives nothing keeps sending heartbeats, so nobody else is elected",
+        ),
+        seeded(
+            Bug::KeepsUnansweredCalls,
+            cut_while_writing,
+            FREED,
+            1,
+            "a member that reaches no leader keeps its calls for ever",
         ),
     ]
 }
@@ -188,6 +229,22 @@ impl Bug {
             _ => {}
         }
         server
+    }
+}
+
+/// Handles a call to change the members as if these nodes had answered its poll already.
+fn change_presuming(
+    server: &Server,
+    state: &mut State<Server>,
+    call: Input<Server>,
+    presumed_alive: NodeSet,
+    out: &mut Outbox<Server>,
+) {
+    quorate_machine::handle(server, state, call, out);
+    if let Some(poll) = &mut state.volatile.poll {
+        poll.answered = poll.answered.union(presumed_alive);
+        // This timer has nothing to write, but ends a poll that is complete.
+        quorate_machine::handle(server, state, Input::Timer(Timer::Write), out);
     }
 }
 
@@ -221,6 +278,29 @@ impl Mutation<Server> for Bug {
         let members = memory.members.membership;
         match (self, &input, &mut memory.role) {
             (Self::NeverStepsDown, _, Role::Leader(leader)) => leader.heard = members.voters,
+            (Self::DeafLeaderStays, Input::Timer(timer @ Timer::Raft(raft::Timer::Quorum)), _)
+            | (
+                Self::WaitsForDeadTransferee,
+                Input::Timer(timer @ Timer::Raft(raft::Timer::Transfer)),
+                _,
+            )
+            | (Self::KeepsUnansweredCalls, Input::Timer(timer @ Timer::GiveUp(_)), _) => {
+                out.set_timer(*timer);
+                return None;
+            }
+            (
+                Self::ChangesWithoutPoll | Self::CountsEarlierAnswers,
+                Input::Call(Call::Members { .. }),
+                Role::Leader(leader),
+            ) => {
+                let presumed_alive = if *self == Self::ChangesWithoutPoll {
+                    members.everyone()
+                } else {
+                    leader.heard
+                };
+                change_presuming(correct, state, input, presumed_alive, out);
+                return None;
+            }
             (Self::HearsNobody, _, Role::Leader(leader)) => leader.heard = NodeSet::EMPTY,
             (Self::LearnerNeverCampaigns, Input::Message { message, .. }, _) => {
                 let is_behind = matches!(message, Message::RequestPreVote { last, .. }

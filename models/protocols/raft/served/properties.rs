@@ -141,7 +141,7 @@ pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> boo
             progress.in_flight.len().max(chunks) <= messages_max
         }),
         Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {
-            memory.origins.is_empty()
+            memory.origins.is_empty() && memory.poll.is_none()
         }
     };
     let is_needed = |receiving: &raft::Receiving<Keyspace>| {
@@ -167,6 +167,7 @@ pub(super) fn timers_fit<M: HasServer>(node: &Node<M>) -> bool {
     }
     let mut needed: BTreeSet<Timer> = of_raft.into_iter().map(Timer::Raft).collect();
     needed.extend(memory.unwritten.as_ref().map(|_| Timer::Write));
+    needed.extend(memory.poll.map(|_| Timer::Poll));
     let mut set = M::timers(node);
     let knows_leader =
         is_leader(&memory.raft) || matches!(memory.raft.role, Role::Follower { leader: Some(_) });
@@ -229,6 +230,7 @@ pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G
                 memory.pending.is_empty()
                     && memory.origins.is_empty()
                     && memory.unwritten.is_none()
+                    && memory.poll.is_none()
                     && leader.progress.get(&id).is_none_or(is_known)
                     && snapshot.clients.iter().all(|it| it.waiting != Some(id))
             })

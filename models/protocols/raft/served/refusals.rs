@@ -15,7 +15,8 @@ use super::{Member, Model, calls, changes, transfer};
 use crate::trials::{self, Trial};
 
 /// A call is refused if and only if there is a documented reason, and then for that reason. A
-/// change of the members that is not refused has exactly the effect that was asked for.
+/// change of the members that is not refused has exactly the effect that was asked for: at once, or
+/// after a poll if the new voters need one.
 pub(super) const REFUSALS: &str = "calls are refused for their reasons only";
 
 /// Adds [`REFUSALS`].
@@ -77,6 +78,9 @@ fn is_judged_right(trial: &Trial<Server>, call: &Call) -> bool {
         }
         Call::Members { .. } | Call::Transfer { .. } => {
             let mut members = after.state.volatile.raft.members.membership;
+            if let Some(poll) = after.state.volatile.poll {
+                members = poll.membership;
+            }
             // A joint membership whose quorum is the leader alone ends within the same step.
             if expected.is_ok_and(|it| it.is_joint()) && !members.is_joint() {
                 members.outgoing = state.volatile.raft.members.membership.voters;
@@ -97,6 +101,9 @@ fn expected(server: &Server, state: &State<Member>, call: &Call) -> Result<Membe
         return Err(Refusal::NotLeader);
     };
     let is_full = raft.pending_max <= leader.waiting.len();
+    let is_of_operator = matches!(call, Call::Members { .. } | Call::Transfer { .. });
+    let is_polling = state.volatile.poll.is_some();
+    refuse_if(is_of_operator && is_polling, Refusal::ChangeUnderWay)?;
     match call {
         Call::Read { .. } => refuse_if(raft.pending_max <= leader.reads.len(), Refusal::Busy)?,
         Call::Command { .. } => {
@@ -117,7 +124,12 @@ fn expected(server: &Server, state: &State<Member>, call: &Call) -> Result<Membe
             let committed = state.durable.log.position(memory.commit);
             let is_own = committed.is_some_and(|entry| entry.term == state.durable.term);
             refuse_if(!is_own, Refusal::NoCommitInTerm)?;
-            return changed(server, state, leader, *change).ok_or(Refusal::Invalid);
+            let after = changed(server, state, leader, *change).ok_or(Refusal::Invalid)?;
+            let voters = after.voters.union(after.outgoing);
+            let silent = voters.difference(members.everyone());
+            let can_answer = after.is_quorum(members.everyone());
+            refuse_if(!can_answer, Refusal::NoQuorumAfterChange { voters, silent })?;
+            return Ok(after);
         }
     }
     Ok(members)

@@ -18,6 +18,7 @@ use super::super::properties::two_leaders;
 use super::super::rules::with_duties;
 use super::super::snapshots::INSTALLED;
 use super::super::transfer::TRANSFERRED;
+use super::cuts::{with_dead_node, with_freed_calls, with_lasting_cuts};
 use super::impossible::with_impossible_messages;
 use super::progress::{with_catching_up, with_prompt_answers, with_quorum_checks};
 use super::properties::{MESSAGES, ONE_ENTRY, TIMERS, has_no_repeated_command, message_fits};
@@ -35,10 +36,14 @@ const HEARTBEATS: &str = "fire Raft Heartbeat";
 const QUORUM_CHECKS: &str = "fire Raft Quorum";
 const RETRIES: &str = "fire Resend";
 const GIVING_UP: &str = "fire GiveUp";
+const POLL_TIMEOUTS: &str = "fire Poll";
 const PRE_VOTES: &str = "deliver PreVote";
 const VOTES: &str = "deliver Vote";
 const VOTE_REQUESTS: &str = "deliver RequestVote";
 const STALE: &str = "deliver Stale";
+const CONFLICTS: &str = "deliver Conflict";
+const CHANGES: &str = "call Members";
+const CRASHES: &str = "crash";
 
 const CORRECT: Make<'static, Server> = &Variant::correct;
 
@@ -67,6 +72,13 @@ const SECOND_ELECTION: [&str; 5] = [
     "n1 receives from n2: PreVote",
     "n2 receives from n1: RequestVote",
     "n1 receives from n2: Vote",
+];
+
+/// The operator's call for a change after [`FIRST_COMMIT`], and node 1's answer to the poll, which
+/// is still on its way.
+const POLL_OF_N1: [&str; 2] = [
+    "client 0 calls n0",
+    "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
 ];
 
 /// Node 0 leads the only term.
@@ -201,6 +213,17 @@ pub(super) fn inheriting(name: &str, make: Make<'_, Server>) -> Model {
         .begins_after(&FIRST_COMMIT)
 }
 
+/// The addition of node 3 as a learner, which gets the whole log, after [`FIRST_COMMIT`].
+const ADDITION_OF_N3: [&str; 7] = [
+    "client 0 calls n0",
+    "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
+    "n0 receives from n1: Appended { term: t1, matching: 2",
+    "n3 receives from n0: AppendEntries { term: t1, previous: 1@t1",
+    "n0 receives from n3: Conflict",
+    "n3 receives from n0: AppendEntries { term: t1, previous: 0@t0",
+    "n0 receives from n3: Appended",
+];
+
 /// Three members have added node 3 as a learner. Either leader may promote it.
 pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
@@ -209,19 +232,10 @@ pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
         lossy_links: APART,
         ..TWO_TERMS
     };
-    let addition = [
-        "client 0 calls n0",
-        "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
-        "n0 receives from n1: Appended { term: t1, matching: 2",
-        "n3 receives from n0: AppendEntries { term: t1, previous: 1@t1",
-        "n0 receives from n3: Conflict",
-        "n3 receives from n0: AppendEntries { term: t1, previous: 0@t0",
-        "n0 receives from n3: Appended",
-    ];
     let learner = NodeId(3);
     let world = (scenario.world(name, make))
         .client_at(0..2, changes(&[AddLearner(learner), Promote(learner)]))
-        .begins_after(&[&FIRST_COMMIT[..], &addition].concat());
+        .begins_after(&[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat());
     showing(world, &[CHANGED])
 }
 
@@ -334,11 +348,148 @@ pub(super) fn without_quorum_checks(name: &str, make: Make<'_, Server>) -> Model
         unserved: |raft| raft.leadership = Leadership::UntilDeposed,
         ..TWO_TERMS
     };
+    // Node 1 answers the poll while it still follows node 0.
     (scenario.world(name, make))
         .client_at(N0, changes(&[Remove(N2)]))
-        .begins_after(&[&FIRST_COMMIT[..], &SECOND_ELECTION].concat())
+        .begins_after(&[&FIRST_COMMIT[..], &POLL_OF_N1, &SECOND_ELECTION].concat())
         // The property expects the timer of the quorum check.
         .except(TIMERS)
+}
+
+/// As [`ONE_LEADER`], with heartbeats and retries in recoveries only.
+const QUIET_LEADER: Scenario = Scenario {
+    repeats: false,
+    ..ONE_LEADER
+};
+
+/// Three members, of which node 1 forwards a put. A cut may begin at any point.
+pub(super) fn cut_while_writing(name: &str, make: Make<'_, Server>) -> Model {
+    let world = (QUIET_LEADER.world(name, make))
+        .client_at(N1, calls(0, "A"))
+        .begins_after(&FIRST_COMMIT);
+    with_freed_calls(with_lasting_cuts(world, NodeSet::first(3)))
+}
+
+/// Three members, of which node 1 deposes node 0. A cut may begin at any point of the election.
+fn cut_while_electing(name: &str) -> Model {
+    let scenario = Scenario {
+        lossy_links: APART,
+        ..QUIET
+    };
+    let world = scenario.world(name, CORRECT).begins_after(&FIRST_COMMIT);
+    with_lasting_cuts(world, NodeSet::first(3))
+}
+
+/// Three members with leases, of which node 1 forwards a read. As in [`quorum_checks`], nobody else
+/// campaigns before a recovery, whose clocks are exact.
+fn cut_with_leases(name: &str) -> Model {
+    let scenario = Scenario {
+        lease_drift_ms: Some(TICK_MS),
+        lossy_links: APART,
+        ..QUIET_LEADER
+    };
+    let prefix = [&["n1's timer fires: Raft(Election)"], &FIRST_COMMIT[..]].concat();
+    let world = reading(scenario.world(name, CORRECT))
+        .client_at(N1, calls(0, "r"))
+        .begins_after(&prefix);
+    with_freed_calls(with_lasting_cuts(world, NodeSet::first(3)))
+}
+
+/// Five members, of which three have elected node 0 and replicate a put. The others know nothing.
+fn cut_among_five(name: &str) -> Model {
+    let scenario = Scenario {
+        members: 5,
+        voters_min: 5,
+        lossy_links: &[(0, 3), (0, 4)],
+        ..QUIET_LEADER
+    };
+    let election = [
+        "n0's timer fires: Raft(Election)",
+        "n1 receives from n0: RequestPreVote",
+        "n2 receives from n0: RequestPreVote",
+        "n0 receives from n1: PreVote",
+        "n0 receives from n2: PreVote",
+        "n1 receives from n0: RequestVote",
+        "n2 receives from n0: RequestVote",
+        "n0 receives from n1: Vote",
+        "n0 receives from n2: Vote",
+    ];
+    let world = (scenario.world(name, CORRECT))
+        .client_at(N0, calls(0, "A"))
+        .begins_after(&election);
+    with_lasting_cuts(world, NodeSet::first(5))
+}
+
+/// The leader of three removes a member, while node 1 may depose it. A cut may begin at any point.
+fn cut_while_removing(name: &str, removed: NodeId) -> Model {
+    let scenario = Scenario {
+        voters_min: 2,
+        ..QUIET
+    };
+    let world = (scenario.world(name, CORRECT))
+        .client_at(N0, changes(&[Remove(removed)]))
+        .begins_after(&[&FIRST_COMMIT[..], &POLL_OF_N1].concat());
+    let last_voters = NodeSet::first(3).difference(removed.into());
+    showing(with_lasting_cuts(world, last_voters), &[CHANGED])
+}
+
+/// Node 0 promotes a learner, while node 1 may depose it. A cut may begin at any point.
+fn cut_while_promoting(name: &str) -> Model {
+    let scenario = Scenario {
+        spares: 1,
+        lossy_links: APART,
+        ..QUIET
+    };
+    let learner = NodeId(3);
+    let world = (scenario.world(name, CORRECT))
+        .client_at(N0, changes(&[AddLearner(learner), Promote(learner)]))
+        .begins_after(&[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat());
+    with_lasting_cuts(world, NodeSet::first(4))
+}
+
+/// Node 2 has just answered its leader, and is dead. The operator tries to remove node 1, then to
+/// hand over to node 2, and at last removes node 2.
+pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        voters_min: 2,
+        gives_up: true,
+        ..QUIET_LEADER
+    };
+    let mut operator = changes(&[Remove(N1), Remove(N2)]);
+    operator.insert(1, transfer(2));
+    let last_answer = [
+        "n2 receives from n0: AppendEntries",
+        "n0 receives from n2: Appended",
+        "n2 crashes",
+    ];
+    let world = (scenario.world(name, make))
+        .client_at(N0, operator)
+        .begins_after(&[&FIRST_COMMIT[..], &last_answer].concat());
+    showing(with_dead_node(world, N2), &[CHANGED])
+}
+
+/// A lone member has brought a learner up to date, which is dead when the operator promotes it.
+fn dead_learner(name: &str) -> Model {
+    let scenario = Scenario {
+        members: 1,
+        spares: 1,
+        voters_min: 1,
+        gives_up: true,
+        ..QUIET_LEADER
+    };
+    let addition = [
+        "n0's timer fires: Raft(Election)",
+        "client 0 calls n0",
+        "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
+        "n0 receives from n1: Conflict",
+        "n1 receives from n0: AppendEntries { term: t1, previous: 0@t0",
+        "n0 receives from n1: Appended",
+        "n1 crashes",
+    ];
+    let world = (scenario.world(name, CORRECT))
+        .client_at(N0, changes(&[AddLearner(N1), Promote(N1)]))
+        .begins_after(&addition);
+    with_dead_node(world, N1)
 }
 
 const TICKS_OF_N0: [&str; 3] = ["n0's timer fires: Tick"; 3];
@@ -395,7 +546,7 @@ fn growing_with_leases(name: &str) -> TimedModel {
 pub(in crate::raft) fn worlds() -> Vec<Check> {
     let deep = deep_worlds().into_iter().map(Check::deep);
     let worlds = three_members().into_iter().chain(fewer_members());
-    worlds.chain(deep).collect()
+    worlds.chain(lasting_faults()).chain(deep).collect()
 }
 
 /// As [`TWO_TERMS`], with heartbeats and retries in recoveries only.
@@ -435,16 +586,16 @@ fn three_members() -> Vec<Check> {
                  crash, while the others commit",
             )
         }),
-        Check::holds_by_subsumption(3_910, 3_988, || {
+        Check::holds_by_subsumption(9_052, 16_654, || {
             let world = promoting("served-promotion", CORRECT);
-            without(&[HEARTBEATS, QUORUM_CHECKS], world).describe(
+            without(&[HEARTBEATS, QUORUM_CHECKS, POLL_TIMEOUTS], world).describe(
                 "as served: three members and a learner, which is promoted while one follower may \
                  depose the leader; no heartbeats",
             )
         }),
-        Check::holds(30_604, 130_789, || {
+        Check::holds_by_subsumption(636, 636, || {
             let world = shrinking("served-shrinking", CORRECT);
-            without(&[ELECTIONS, PRE_VOTES, VOTES, STALE], world).describe(
+            without(&[ELECTIONS, PRE_VOTES, VOTES, STALE, POLL_TIMEOUTS], world).describe(
                 "as served: three members, one term; two are removed, and the last one cannot be",
             )
         }),
@@ -461,9 +612,10 @@ fn three_members() -> Vec<Check> {
                 "as served with leases: a leader of three reads, and checks its quorum at any time",
             )
         }),
-        Check::holds(1_880, 11_233, || {
+        Check::holds(1_164, 7_809, || {
             let world = without_quorum_checks("pre-vote-without-check-quorum", CORRECT);
-            without(&[ELECTIONS, PRE_VOTES, VOTES, HEARTBEATS], world).describe(
+            let world = without(&[ELECTIONS, PRE_VOTES, VOTES], world);
+            without(&[HEARTBEATS, POLL_TIMEOUTS, CHANGES], world).describe(
                 "three servers with pre-votes and no quorum checks; a deposed leader removes a \
                  follower of its successor",
             )
@@ -474,20 +626,22 @@ fn three_members() -> Vec<Check> {
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn fewer_members() -> Vec<Check> {
     vec![
-        Check::holds_by_subsumption(7_812, 13_622, || {
+        Check::holds_by_subsumption(7_904, 13_732, || {
             let world = growing_one_by_one("served-growing", CORRECT);
-            without(&[GIVING_UP], world).describe(
+            without(&[GIVING_UP, POLL_TIMEOUTS], world).describe(
                 "as served: a spare joins one member by a snapshot, is promoted and takes over; a \
                  put, a read at either, and one crash",
             )
         }),
-        Check::holds_by_subsumption(18_223, 76_185, || {
+        Check::holds_by_subsumption(15_207, 49_147, || {
             let world = growing_with_leases("served-growing-with-leases");
-            without(&[QUORUM_CHECKS, GIVING_UP, "call Command"], world).describe(
-                "the same with leases and clocks; the read is last, and the spare crashes",
+            without(
+                &[QUORUM_CHECKS, GIVING_UP, POLL_TIMEOUTS, "call Command"],
+                world,
             )
+            .describe("the same with leases and clocks; the read is last, and the spare crashes")
         }),
-        Check::holds_by_subsumption(9_459, 17_540, || {
+        Check::holds_by_subsumption(8_701, 39_287, || {
             let scenario = Scenario {
                 unserved: |raft| raft.changes = MemberChanges::Joint,
                 ..GROWING
@@ -495,7 +649,7 @@ fn fewer_members() -> Vec<Check> {
             let mut operator = changes(&[AddLearner(N1), Replace(NodeSet::first(2))]);
             operator.push(transfer(1));
             let world = growing("growing-jointly", scenario, operator, CORRECT);
-            without(&[GIVING_UP], world)
+            without(&[GIVING_UP, POLL_TIMEOUTS], world)
                 .describe("as served-growing, but the spare becomes a voter by joint consensus")
         }),
         Check::holds(6_529, 22_017, || {
@@ -571,6 +725,73 @@ fn fewer_members() -> Vec<Check> {
             .describe(
                 "as served: two members; an increment is retried at the follower, two reads are \
                  made at either, and any call may be given up",
+            )
+        }),
+    ]
+}
+
+fn lasting_faults() -> Vec<Check> {
+    vec![
+        Check::holds(640, 2_485, || {
+            let world = cut_while_writing("served-cuts", CORRECT);
+            without(QUIET_TIMERS, world.never(ELECTIONS)).describe(
+                "as served: three members; any cut begins while a put is forwarded, and lasts",
+            )
+        }),
+        Check::holds(1_138, 4_568, || {
+            let world = cut_while_electing("served-cuts-election");
+            without(&[HEARTBEATS, QUORUM_CHECKS], world).describe(
+                "as served: three members; any cut begins while the leader is deposed, and lasts",
+            )
+        }),
+        Check::holds(792, 2_737, || {
+            let world = cut_with_leases("served-cuts-with-leases");
+            let world = without(&[PRE_VOTES, VOTE_REQUESTS, VOTES], world);
+            without(&[QUORUM_CHECKS, RETRIES, GIVING_UP], world).describe(
+                "as served with leases: three members; any cut begins while a read is forwarded, \
+                 and lasts",
+            )
+        }),
+        Check::holds(272, 1_189, || {
+            let world = cut_among_five("served-cuts-five-members");
+            without(QUIET_TIMERS, without(&[ELECTIONS, VOTE_REQUESTS], world)).describe(
+                "as served: five members; any cut begins while a put is replicated, and lasts",
+            )
+        }),
+        Check::holds_by_subsumption(400, 416, || {
+            let world = cut_while_removing("served-cuts-follower-removed", N2);
+            without(&[HEARTBEATS, QUORUM_CHECKS, POLL_TIMEOUTS, CHANGES], world).describe(
+                "as served: the leader of three removes a follower; any cut that spares the link \
+                 between the others begins meanwhile, and lasts",
+            )
+        }),
+        Check::holds_by_subsumption(682, 872, || {
+            let world = cut_while_removing("served-cuts-leader-removed", N0);
+            without(&[HEARTBEATS, QUORUM_CHECKS, POLL_TIMEOUTS, CHANGES], world).describe(
+                "as served: the leader of three removes itself; any cut that spares the link \
+                 between the others begins meanwhile, and lasts",
+            )
+        }),
+        Check::holds_by_subsumption(2_380, 2_380, || {
+            let world = cut_while_promoting("served-cuts-promotion");
+            without(&[HEARTBEATS, QUORUM_CHECKS, POLL_TIMEOUTS], world).describe(
+                "as served: three members promote a learner; any cut begins meanwhile, and lasts",
+            )
+        }),
+        Check::holds(20_972, 148_093, || {
+            let world = dead_voter("served-dead-voter", CORRECT);
+            let world = without(&[CRASHES, ELECTIONS, PRE_VOTES], world);
+            without(&[HEARTBEATS, QUORUM_CHECKS], world).describe(
+                "as served: one of three members has just died; the operator tries to remove \
+                 another and to hand over to the dead one, and then removes the dead one",
+            )
+        }),
+        Check::holds(14, 24, || {
+            let world = dead_learner("served-dead-learner");
+            let world = without(&[CRASHES, ELECTIONS, CONFLICTS], world);
+            without(&[HEARTBEATS, QUORUM_CHECKS], world).describe(
+                "as served: the operator tries to promote the learner of a lone member, which has \
+                 the whole log and has just died",
             )
         }),
     ]

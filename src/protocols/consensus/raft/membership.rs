@@ -162,10 +162,20 @@ impl<A: Application> Raft<A> {
         change: MemberChange,
         out: &mut Outbox<Self>,
     ) {
-        let membership = match self.changed(state, change) {
-            Ok(membership) => membership,
-            Err(refusal) => return out.emit(Event::Refused { call_id, refusal }),
-        };
+        match self.changed(state, change) {
+            Ok(membership) => self.append_change(state, call_id, membership, out),
+            Err(refusal) => out.emit(Event::Refused { call_id, refusal }),
+        }
+    }
+
+    /// Appends a change that is [permitted](Raft::changed). The call returns once it is committed.
+    pub(super) fn append_change(
+        &self,
+        state: &mut State<Self>,
+        call_id: CallId,
+        membership: Membership,
+        out: &mut Outbox<Self>,
+    ) {
         let index = state.durable.log.last().index.next();
         if let Role::Leader(leader) = &mut state.volatile.role {
             leader.waiting.insert(index, call_id);
@@ -174,7 +184,11 @@ impl<A: Application> Raft<A> {
     }
 
     /// The membership after the change, or the reason why it is refused now.
-    fn changed(&self, state: &State<Self>, change: MemberChange) -> Result<Membership, Refusal> {
+    pub(super) fn changed(
+        &self,
+        state: &State<Self>,
+        change: MemberChange,
+    ) -> Result<Membership, Refusal> {
         let Role::Leader(leader) = &state.volatile.role else {
             return Err(Refusal::NotLeader);
         };

@@ -7,6 +7,10 @@
 //! A leader writes an entry to its disk while its followers write it to theirs (thesis §10.2.1). Outputs wait for the
 //! changes of their step, so that takes two steps: one sends the entry and keeps it in memory, and the next that
 //! is no call puts it into the durable log. So the leader never counts a copy that a crash could still destroy.
+//!
+//! A leader changes the voters only if a majority of the new voters answers its [`Poll`].
+
+mod poll;
 
 use core::mem::{replace, take};
 use core::ops::Range;
@@ -18,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::{Command, Index, Log, Reads, Refusal, Reply, Role, Snapshots};
 use crate::values::keyspace::Keyspace;
 use crate::values::kv::Seen;
+pub use poll::Poll;
 
 type Raft = super::Raft<Keyspace>;
 /// A call of a [`Server`]. Membership changes and transfers are not forwarded.
@@ -47,6 +52,8 @@ pub enum Timer {
     GiveUp(CallId),
     /// The leader writes the entries that it has sent. It fires at once.
     Write,
+    /// The leader refuses the change of the voters for which its [`Poll`] still lacks answers.
+    Poll,
 }
 
 /// The state that a crash destroys.
@@ -62,6 +69,8 @@ pub struct Volatile {
     pub applied_bytes: usize,
     /// The leader's log, while it has entries that are sent and not yet durable.
     pub unwritten: Option<Log<Keyspace>>,
+    /// The change of the voters that this member, as the leader, has taken and not yet appended.
+    pub poll: Option<Poll>,
 }
 
 impl Machine for Server {
@@ -80,14 +89,27 @@ impl Machine for Server {
             origins: Map::new(),
             applied_bytes: 0,
             unwritten: None,
+            poll: None,
         };
         self.pass_on(&mut volatile, inner, out);
         volatile
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
-        let (Call::Command { call_id, .. } | Call::Read { call_id, .. }) = call else {
-            return self.run(state, out, |state, out| self.raft.on_call(state, call, out));
+        let call_id = match call {
+            Call::Command { call_id, .. } | Call::Read { call_id, .. } => call_id,
+            Call::Members { call_id, .. } | Call::Transfer { call_id, .. }
+                if state.volatile.poll.is_some() =>
+            {
+                let refusal = Refusal::ChangeUnderWay;
+                return out.emit(Event::Refused { call_id, refusal });
+            }
+            Call::Members { call_id, change } => {
+                return self.on_change(state, call_id, change, out);
+            }
+            Call::Transfer { .. } => {
+                return self.run(state, out, |state, out| self.raft.on_call(state, call, out));
+            }
         };
         if self.raft.pending_max <= state.volatile.pending.len() {
             let refusal = Refusal::Busy;
@@ -113,6 +135,7 @@ impl Machine for Server {
         } else if let Message::Answer(call_id, reply) = message {
             self.answer(&mut state.volatile, self.raft.me, call_id, reply, out);
         } else {
+            Self::count_answer(state, from, &message);
             self.run(state, out, |state, out| {
                 self.raft.on_message(state, from, message, out);
             });
@@ -127,6 +150,7 @@ impl Machine for Server {
                 });
             }
             Timer::Write => self.run(state, out, |_, _| {}),
+            Timer::Poll => Self::on_poll_timeout(state, out),
             Timer::Resend(call_id) => self.forward(state, call_id, out),
             Timer::GiveUp(call_id) => {
                 let refusal = Refusal::NotLeader;
@@ -144,6 +168,8 @@ impl Machine for Server {
         match timer {
             Timer::Raft(timer) => self.raft.delay(timer),
             Timer::Write => Duration::ZERO..Duration::from_nanos(1),
+            // A voter that is silent for so long would not count for a quorum check either.
+            Timer::Poll => self.raft.delay(&super::Timer::Quorum),
             Timer::Resend(_) => Duration::from_millis(100)..Duration::from_millis(120),
             Timer::GiveUp(_) => Duration::from_secs(3)..Duration::from_millis(3100),
         }
@@ -326,6 +352,7 @@ impl Server {
                 self.forward(state, *call_id, out);
             }
         }
+        self.settle_poll(state, out);
     }
 
     /// Takes a snapshot now, and keeps as much of the log as if that were the usual distance.

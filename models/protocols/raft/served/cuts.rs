@@ -1,0 +1,137 @@
+//! Progress of a served cluster while a cut lasts, or while a member stays dead.
+
+use std::time::Duration;
+
+use quorate_checker::action::Cut;
+use quorate_checker::property::Recovery;
+use quorate_checker::state::{Node, Snapshot};
+use quorate_machine::{NodeId, NodeSet};
+use quorate_protocols::consensus::raft::{Role, Term};
+
+use super::super::NEW_CLIENT;
+use super::super::properties::running;
+use super::history::ServerHistory;
+use super::{Member, Model, SOON, calls};
+
+/// Under any cut of one link or one node, some leader commits its log and stays. Every member that
+/// is connected to all possible leaders then serves a new command.
+pub(super) const SERVES: &str = "serves while a cut lasts";
+/// While one node stays dead, the others serve, whatever changes and transfers were asked for
+/// after its death.
+pub(super) const STAYS_ALIVE: &str = "operators cannot stop the cluster";
+/// Under any such cut, no member keeps anything of a call, even if it cannot reach a leader.
+pub(super) const FREED: &str = "unanswered calls are freed";
+
+/// Three times the longest timeout that can end a leadership, which is that of the quorum check.
+const STEADY: Duration = Duration::from_secs(1);
+
+type State<'a> = Snapshot<'a, Member, ServerHistory>;
+
+/// Adds [`SERVES`]. The operator, if there is one, changes the voters to `last_voters`.
+///
+/// A membership counts as soon as it is appended. So a cut that leaves no majority of the last
+/// voters connected may stop the cluster, and is left out.
+pub(super) fn with_lasting_cuts(world: Model, last_voters: NodeSet) -> Model {
+    let all = NodeSet::first(world.len());
+    let lasting_members = first_voters(&world).intersection(last_voters);
+    let mut cuts = Cut::partial(all);
+    cuts.retain(|cut| !cut.with_majority(last_voters).is_empty());
+    world.tolerates_cuts(
+        SERVES,
+        SOON,
+        cuts,
+        |state, cut| working_leader(state, cut).is_some(),
+        |recovery, cut| {
+            let contacts = cut.well_connected(all).intersection(lasting_members);
+            then_stays_and_serves(recovery, cut, contacts)
+        },
+    )
+}
+
+/// Adds [`STAYS_ALIVE`], and the one crash of the `dead` node with which the prefix must end.
+///
+/// The property is asked until that node restarts. A recovery restarts every node, so a cut keeps
+/// this one away from the others.
+pub(super) fn with_dead_node(world: Model, dead: NodeId) -> Model {
+    // The operator may try to remove any other node, but never node 0.
+    let contacts = NodeSet::first(1);
+    let is_dead = move |state: &State<'_>| state.running().all(|(id, _)| id != dead);
+    world.crashes(dead, 1).tolerates_cuts(
+        STAYS_ALIVE,
+        SOON,
+        vec![Cut::Isolate(dead)],
+        |state, cut| working_leader(state, cut).is_some(),
+        |recovery, cut| then_stays_and_serves(recovery.when(is_dead), cut, contacts),
+    )
+}
+
+/// Adds [`FREED`]. A member gives up a call after three seconds.
+pub(super) fn with_freed_calls(world: Model) -> Model {
+    let is_free = |state: &State<'_>, _: &Cut| {
+        state.running().all(|(_, node)| {
+            let memory = &node.volatile;
+            let is_waiting = matches!(&memory.raft.role, Role::Leader(leader)
+                if !leader.waiting.is_empty() || !leader.reads.is_empty());
+            !is_waiting && memory.pending.is_empty() && memory.origins.is_empty()
+        })
+    };
+    let cuts = Cut::partial(NodeSet::first(world.len()));
+    let within = Duration::from_millis(3_200);
+    world.tolerates_cuts(FREED, within, cuts, is_free, |it, _| it.without_history())
+}
+
+fn first_voters(world: &Model) -> NodeSet {
+    let first = world.machines().next().expect("a world has a node");
+    first.machine().raft.members
+}
+
+/// Asks that the leader stays, and that each of the `contacts` then serves a new command.
+fn then_stays_and_serves(
+    recovery: Recovery<Member, ServerHistory>,
+    cut: &Cut,
+    contacts: NodeSet,
+) -> Recovery<Member, ServerHistory> {
+    assert!(!contacts.is_empty(), "no member must serve while {cut}");
+    // The bound is shorter than a member waits before it gives up, so a call that is no longer
+    // pending was answered.
+    let is_served = move |nodes: &[&Node<Member>]| {
+        let mut called = (0..).map(NodeId).zip(nodes);
+        called.all(|(id, node)| {
+            !contacts.contains(id)
+                || node.up().is_some_and(|state| {
+                    let sessions = &state.volatile.raft.store.sessions;
+                    state.volatile.pending.is_empty() && sessions.get(&NEW_CLIENT).is_some()
+                })
+        })
+    };
+    let cut = cut.clone();
+    recovery
+        .without_history()
+        .then_keeps(STEADY, move |state| working_leader(state, &cut))
+        .then_reaches(contacts, calls(NEW_CLIENT, "Z").remove(0), is_served)
+}
+
+/// The leader that has committed its whole log at every member that it is connected to, with its
+/// term. These members have no call left, and the leader has its lease, if there are leases.
+fn working_leader(state: &State<'_>, cut: &Cut) -> Option<(NodeId, Term)> {
+    let mut leaders = running(state).filter(|(id, disk, memory)| {
+        let Role::Leader(leader) = &memory.role else {
+            return false;
+        };
+        let members = memory.members.membership;
+        let connected = members.everyone().iter();
+        let connected: NodeSet = connected.filter(|it| cut.connects(*id, *it)).collect();
+        let mut nodes = state.running().filter(|(it, _)| connected.contains(*it));
+        let uses_leases = leader.lease.pending.or(leader.lease.held).is_some();
+        members.is_quorum(connected)
+            && leader.transfer.is_none()
+            && (!uses_leases || leader.lease.held.is_some())
+            && nodes.all(|(_, node)| {
+                node.durable.term == disk.term
+                    && node.volatile.raft.commit == disk.log.last().index
+                    && node.volatile.pending.is_empty()
+                    && node.volatile.poll.is_none()
+            })
+    });
+    leaders.next().map(|(id, disk, _)| (id, disk.term))
+}

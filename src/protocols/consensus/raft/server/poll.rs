@@ -1,0 +1,122 @@
+//! The poll by which a leader finds out whether the cluster could serve after a change of voters.
+//!
+//! A membership is used as soon as it is appended. If no majority of its voters runs, the entry
+//! cannot be committed, no later change can undo it, and nobody is elected again (etcd issue 6420).
+//! etcd refuses such a change by the age of each member's connection, and so misses a member that
+//! died a moment ago. Here the leader begins a round of heartbeats, as for a read, and appends the
+//! change only when a majority of the new voters has answered *that* round.
+//!
+//! Two cases remain, and in both the cluster continues once the fault ends. A voter may fail after
+//! its answer, which is the same as failing just after the change. And a leader that removes itself
+//! knows that the remaining voters reach it, but not that they reach each other.
+
+use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
+use serde::{Deserialize, Serialize};
+
+use super::super::{MemberChange, Membership, Refusal, Role};
+use super::{Event, Message, Server, Timer};
+
+/// A change of the voters that waits for a majority of the new voters to answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Poll {
+    /// The call to answer.
+    pub call_id: CallId,
+    /// The membership after the change.
+    pub membership: Membership,
+    /// The first round of heartbeats that began after the call.
+    pub round: u64,
+    /// The leader, and the nodes that have answered that round or a later one.
+    pub answered: NodeSet,
+}
+
+impl Server {
+    /// Handles a call to change the membership: refuses the change, appends it, or begins a poll.
+    pub(super) fn on_change(
+        &self,
+        state: &mut State<Self>,
+        call_id: CallId,
+        change: MemberChange,
+        out: &mut Outbox<Self>,
+    ) {
+        let answered = NodeSet::from_iter([self.raft.me]);
+        let mut poll = None;
+        self.run(state, out, |state, out| {
+            let membership = match self.raft.changed(state, change) {
+                Ok(membership) => membership,
+                Err(refusal) => return out.emit(Event::Refused { call_id, refusal }),
+            };
+            // A change of the learners alone leaves every quorum as it is.
+            let before = state.volatile.members.membership;
+            if membership.voters == before.voters || membership.is_quorum(answered) {
+                return self.raft.append_change(state, call_id, membership, out);
+            }
+            // Joint consensus may name nodes that get no heartbeats yet. If the quorum depends on
+            // them, they must become learners first (thesis §4.2.1).
+            if !membership.is_quorum(before.everyone()) {
+                return out.emit(no_quorum(call_id, membership, before.everyone()));
+            }
+            self.raft.begin_round(state, out);
+            self.raft.heartbeat(state, out);
+            if let Role::Leader(leader) = &state.volatile.role {
+                poll = Some(Poll {
+                    call_id,
+                    membership,
+                    round: leader.round,
+                    answered,
+                });
+            }
+        });
+        if poll.is_some() {
+            state.volatile.poll = poll;
+            out.set_timer(Timer::Poll);
+        }
+    }
+
+    /// Counts a message for the poll, if it answers a round that began after the call.
+    pub(super) fn count_answer(state: &mut State<Self>, from: NodeId, message: &Message) {
+        if let Some(poll) = &mut state.volatile.poll
+            && let Message::Appended { term, round, .. }
+            | Message::Conflict { term, round, .. }
+            | Message::Received { term, round, .. } = message
+            && *term == state.durable.term
+            && poll.round <= *round
+        {
+            poll.answered.insert(from);
+        }
+    }
+
+    /// Appends the change once enough voters have answered, or refuses it if the leadership ended.
+    pub(super) fn settle_poll(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        let leads = self.leader(state) == Some(self.raft.me);
+        let is_over = |poll: &mut Poll| !leads || poll.membership.is_quorum(poll.answered);
+        let Some(poll) = state.volatile.poll.take_if(is_over) else {
+            return;
+        };
+        out.cancel_timer(Timer::Poll);
+        let call_id = poll.call_id;
+        if !leads {
+            let refusal = Refusal::NotLeader;
+            return out.emit(Event::Refused { call_id, refusal });
+        }
+        // The change is still permitted: no other change and no transfer begins during a poll.
+        self.run(state, out, |state, out| {
+            self.raft
+                .append_change(state, call_id, poll.membership, out);
+        });
+    }
+
+    /// Refuses the change, because too few voters have answered in time.
+    pub(super) fn on_poll_timeout(state: &mut State<Self>, out: &mut Outbox<Self>) {
+        if let Some(poll) = state.volatile.poll.take() {
+            out.emit(no_quorum(poll.call_id, poll.membership, poll.answered));
+        }
+    }
+}
+
+/// The refusal of a change to this `membership`, in which those who `answered` are no quorum.
+fn no_quorum(call_id: CallId, membership: Membership, answered: NodeSet) -> Event {
+    let voters = membership.voters.union(membership.outgoing);
+    let silent = voters.difference(answered);
+    let refusal = Refusal::NoQuorumAfterChange { voters, silent };
+    Event::Refused { call_id, refusal }
+}
