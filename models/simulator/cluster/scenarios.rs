@@ -31,7 +31,7 @@ type Verdict = Result<(), Violation>;
 /// A run with scripted faults and the default settings of `quorate serve`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
-    /// raft: the leader of two removes itself while the other is down
+    /// raft: the leader of two removes itself, and the other fails before it has the change
     RemovedLeader,
     /// raft: a follower needs a snapshot while clients write 400 times a second
     SnapshotUnderLoad,
@@ -124,12 +124,13 @@ fn cluster<M: Served>(plan: Plan, members: usize, spares: &[u64]) -> Simulation<
 
 fn removed_leader(run: &mut Simulation<Server>) -> Verdict {
     let leader = leader(run)?;
+    // The other member must answer the leader's poll, and fail before the change reaches it.
+    let _reply = run.submit(leader, Command::Members(Remove(id(leader))));
+    run.run_batch(leader);
+    let remaining = format!("{{n{}}}", 1 - leader);
+    run.reaches(leader, "voters", &remaining)?;
     run.fail(1 - leader);
-    run.expect(
-        leader,
-        Command::Members(Remove(id(leader))),
-        Answer::Unknown,
-    )?;
+    run.wait(SECOND)?;
     run.restart(1 - leader);
     run.serves()
 }
