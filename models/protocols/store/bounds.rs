@@ -1,9 +1,10 @@
-//! Bounds of the strong store: a last term, and crashes without a restart.
+//! Bounds of the strong store: a last term, crashes without a restart, and instant pre-votes.
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, NodeId, Outbox, State};
-use quorate_protocols::storage::store::{Durable, Role, Store, Term, Timer, Volatile};
+use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
+use quorate_protocols::storage::store::server::Server;
+use quorate_protocols::storage::store::{Durable, Message, Role, Store, Term, Timer, Volatile};
 
 /// The last term: only an election timer begins a new one.
 #[derive(Clone, Copy, Debug)]
@@ -12,6 +13,42 @@ pub(super) struct LastTerm(pub(super) Term);
 impl Bound<Store> for LastTerm {
     fn is_beyond(&self, state: &State<Store>, timer: &Timer) -> bool {
         *timer == Timer::Election && self.0 <= state.durable.term
+    }
+}
+
+/// Every pre-vote is granted at once, and every reply to a heartbeat is lost.
+///
+/// Pre-votes only hold campaigns back, so a member may campaign here whenever a real one may, and
+/// the world is much smaller. Recoveries must run without this.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct InstantPreVotes;
+
+impl Mutation<Server> for InstantPreVotes {
+    fn mutate_output(
+        &self,
+        correct: &Server,
+        _: &State<Server>,
+        state: &mut State<Server>,
+        outputs: Vec<Output<Server>>,
+    ) -> Vec<Output<Server>> {
+        let mut out = Outbox::default();
+        for output in outputs {
+            match output {
+                Output::Send {
+                    to,
+                    message: Message::RequestPreVote { term },
+                } => correct.on_message(state, to, Message::PreVote { term }, &mut out),
+                Output::Send {
+                    message: Message::HeartbeatReply { .. },
+                    ..
+                } => {}
+                Output::Send { .. }
+                | Output::SetTimer(_)
+                | Output::CancelTimer(_)
+                | Output::Event(_) => out.push(output),
+            }
+        }
+        out.drain().collect()
     }
 }
 

@@ -7,6 +7,7 @@ use quorate_checker::calls::RETURNS;
 use quorate_protocols::storage::store::server::Server;
 use quorate_protocols::storage::store::{Event, Message, Refusal, Store, Timer};
 
+use super::bounds::InstantPreVotes;
 use super::history::History;
 use super::properties::{LINEARIZABLE, SEEN};
 use super::script;
@@ -28,7 +29,7 @@ impl Bound<Server> for Bounds {
         match timer {
             Timer::Election => state.durable.term.0 != self.me || self.members <= self.me + 1,
             Timer::GiveUp(_) => !self.gives_up,
-            Timer::Heartbeat | Timer::Resend(_) => true,
+            Timer::Heartbeat | Timer::Resend(_) | Timer::QuorumCheck => true,
         }
     }
 
@@ -47,7 +48,7 @@ fn world(members: u64, letters: &str, gives_up: bool) -> Model {
         }))
     };
     let bounded = all.iter().map(|node| {
-        server(node).within(Bounds {
+        server(node).bounded(InstantPreVotes).within(Bounds {
             me: node.0,
             members,
             gives_up,
@@ -65,6 +66,7 @@ fn world(members: u64, letters: &str, gives_up: bool) -> Model {
             |it| (it.despite(all.len() - all.majority(), all)).without_history(),
         )
         .recovery_machines(all.iter().map(server).collect())
+        .never("fire QuorumCheck")
         .begins_after(&[
             "n0's timer fires: Election",
             "n1 receives from n0: RequestVote",

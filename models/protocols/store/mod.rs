@@ -14,6 +14,7 @@ use quorate_protocols::storage::store::{
 mod bounds;
 mod forwarding;
 mod history;
+mod lasting_cuts;
 mod mutants;
 mod obsolete;
 mod properties;
@@ -242,12 +243,14 @@ pub fn protocol() -> Protocol {
         .chain(request_ids::worlds())
         .chain(forwarding::worlds())
         .chain(served::worlds())
+        .chain(lasting_cuts::worlds())
         .chain(large_worlds());
     let mutants = (mutants_of_leaders().into_iter())
         .chain(mutants_of_members())
         .chain(request_ids::mutants())
         .chain(forwarding::mutants())
-        .chain(served::mutants());
+        .chain(served::mutants())
+        .chain(lasting_cuts::mutants());
     Protocol {
         name: "store",
         summary: "the strong store: two phases, a majority, and terms that fence off old leaders",

@@ -58,7 +58,11 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> b
         | Message::Report { .. }
         | Message::Prepared { .. }
         | Message::Commit { .. } => true,
-        Message::Forward(..) | Message::Answer(..) => false,
+        Message::Forward(..)
+        | Message::Answer(..)
+        | Message::RequestPreVote { .. }
+        | Message::PreVote { .. }
+        | Message::HeartbeatReply { .. } => false,
     }
 }
 
@@ -90,6 +94,10 @@ pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node, cras
             let record = Record::prepared(*term, write.clone());
             has(to, key, &record.committed())
         }
-        Message::Forward(..) | Message::Answer(..) => false,
+        Message::Forward(..)
+        | Message::Answer(..)
+        | Message::RequestPreVote { .. }
+        | Message::PreVote { .. }
+        | Message::HeartbeatReply { .. } => false,
     }
 }

@@ -164,11 +164,13 @@ pub(super) fn ignores_invalid_messages(node: &Trial<Server>) -> bool {
         && node.ignores(peer, forward(next_term(node), FREE_SLOT))
         && node.ignores(OUTSIDER, forward(term, FREE_SLOT))
         && takes_only_new_answers(node, peer)
+        && counts_only_replies_of_its_term(node, peer)
         && checks_requests(&following(node, peer), peer, term)
         && as_leader(node).is_none_or(|leader| {
             // A term has one leader.
             let mut work = leader.work.iter();
-            ignores_leader_of(node, peer, term)
+            ignores_requests_of(node, peer, term)
+                && node.ignores(peer, Message::Heartbeat { term })
                 && node.ignores(peer, commit(term, NEW, some_write()))
                 && work.all(|(key, work)| counts_only_valid_replies(node, peer, key, work))
         })
@@ -188,10 +190,42 @@ fn takes_only_new_answers(node: &Trial<Server>, peer: NodeId) -> bool {
         && !following(node, peer).ignores(peer, answer(next_term(node), 1))
 }
 
-/// True if the node ignores the heartbeats and the requests of this leader in this term.
-fn ignores_leader_of(node: &Trial<Server>, leader: NodeId, term: Term) -> bool {
-    node.ignores(leader, Message::Heartbeat { term })
-        && node.ignores(leader, inquire(term, NEW))
+/// True if a pre-vote counts only at a member that asks for it in this term, and the reply to a
+/// heartbeat only at the leader of its term.
+fn counts_only_replies_of_its_term(node: &Trial<Server>, peer: NodeId) -> bool {
+    let earlier = node.state.durable.term;
+    let term = next_term(node);
+    let follower = following(node, peer);
+    let mut asking = follower.clone();
+    asking.fire(Timer::Election);
+    let mut leader = asking.clone();
+    let elected = Term(term.0 + 1);
+    for message in [Message::PreVote { term }, Message::Vote { term: elected }] {
+        for voter in others(node) {
+            leader.receive(voter, message.clone());
+        }
+    }
+    follower.ignores(peer, Message::PreVote { term })
+        && follower.ignores(peer, Message::HeartbeatReply { term })
+        && asking.ignores(peer, Message::PreVote { term: earlier })
+        && asking.ignores(OUTSIDER, Message::PreVote { term })
+        && leader.ignores(peer, Message::HeartbeatReply { term })
+        && !leader.ignores(peer, Message::HeartbeatReply { term: elected })
+}
+
+/// True if the node answers a heartbeat of an earlier term with its own term, and does not follow.
+fn rejects_heartbeat(node: &Trial<Server>, leader: NodeId, earlier: Term) -> bool {
+    let term = node.state.durable.term;
+    let mut after = node.clone();
+    let reaction = after.receive(leader, Message::Heartbeat { term: earlier });
+    after.state == node.state
+        && reaction.started.is_empty()
+        && reaction.sent == [(leader, Message::HeartbeatReply { term })]
+}
+
+/// True if the node ignores the requests of this leader in this term.
+fn ignores_requests_of(node: &Trial<Server>, leader: NodeId, term: Term) -> bool {
+    node.ignores(leader, inquire(term, NEW))
         && node.ignores(leader, prepare(term, NEW, some_write()))
 }
 
@@ -217,7 +251,8 @@ fn checks_requests(node: &Trial<Server>, leader: NodeId, earlier: Term) -> bool 
     checks_lengths
         && judges(false, NEW, with_sessions(clients_max))
         && judges(true, NEW, with_sessions(clients_max + 1))
-        && ignores_leader_of(node, leader, earlier)
+        && ignores_requests_of(node, leader, earlier)
+        && rejects_heartbeat(node, leader, earlier)
         && deposed.all(|other| node.ignores(other, commit(earlier, NEW, some_write())))
 }
 
@@ -261,6 +296,9 @@ pub(super) fn has_its_timers(node: &Trial<Server>) -> bool {
     };
     let knows_leader = matches!(volatile.role, Role::Follower { leader: Some(_) });
     let mut expected = BTreeSet::from([of_role]);
+    if as_leader(node).is_some() {
+        expected.insert(Timer::QuorumCheck);
+    }
     for slot in volatile.pending.keys() {
         expected.insert(Timer::GiveUp(*slot));
         // A member that has lost its leader lets this timer run out.
@@ -270,6 +308,7 @@ pub(super) fn has_its_timers(node: &Trial<Server>) -> bool {
     }
     node.timers == expected
         && node.ignores_timer(of_other_role)
+        && (as_leader(node).is_some() || node.ignores_timer(Timer::QuorumCheck))
         && node.ignores_timer(Timer::GiveUp(FREE_SLOT))
         && holds_off_elections(node)
 }

@@ -9,6 +9,7 @@ use quorate_protocols::storage::store::{
     Call, Event, Message, Record, Refusal, Role, Store, Timer,
 };
 
+use super::bounds::InstantPreVotes;
 use super::history::History;
 use super::properties::{
     DECIDED, FENCED_CALLED, FINISHED, MISMATCHED, SEEN, SERVES, finishes, has_leader, invariants,
@@ -73,7 +74,7 @@ impl Bound<Server> for Bounds {
                 !is_its_turn || self.cluster.terms <= term
             }
             Timer::GiveUp(_) => !self.cluster.gives_up,
-            Timer::Heartbeat | Timer::Resend(_) => true,
+            Timer::Heartbeat | Timer::Resend(_) | Timer::QuorumCheck => true,
         }
     }
 }
@@ -81,15 +82,19 @@ impl Bound<Server> for Bounds {
 /// A world without clients, and with all properties but [`BUSY`].
 fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
     let all = NodeSet::first(cluster.members);
-    let machines = all.iter().map(|me| {
+    let server = |me| {
         let Server(served) = Server::new(me, all);
-        let server = Server(Store {
+        make(Server(Store {
             clients_max: cluster.clients_max.unwrap_or(served.clients_max),
             ..served
-        });
-        make(server).within(Bounds { me, cluster })
+        }))
+    };
+    let machines = all.iter().map(|me| {
+        let server = server(me).bounded(InstantPreVotes);
+        server.within(Bounds { me, cluster })
     });
-    let world = World::new("", machines.collect(), History::new(all.len()));
+    let world = World::new("", machines.collect(), History::new(all.len()))
+        .recovery_machines(all.iter().map(server).collect());
     let world = trials::always(invariants(world, all), REFUSALS, refuses_exactly);
     let world = trials::always(world, INVALID, ignores_invalid_messages);
     let world = trials::always(world, TIMERS, has_its_timers);
@@ -122,6 +127,7 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
         })
         .sometimes_observed(DECIDED, |seen| !seen.ghost.decided.is_empty())
         .never("fire Heartbeat")
+        .never("fire QuorumCheck")
 }
 
 const ELECTION: [&str; 3] = [

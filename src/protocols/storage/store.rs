@@ -29,7 +29,8 @@
 //!   phase, a prepare its second. Rystsov, *`CASPaxos`: Replicated State Machines without Logs*, 2018, keeps
 //!   one record per key; here one election serves as the first phase of all keys, except for their records.
 //!   Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm*, 2014, §5.2, for the
-//!   election, and Ongaro's thesis, §6.4, for reads that confirm the term.
+//!   election, and Ongaro's thesis, §6.4, for reads that confirm the term. The thesis also has the
+//!   quorum checks (§6.2) and the pre-votes (§9.6) of a [`server`].
 //! - **Guarantees.** *linearizable*: each get, put and compare-and-swap of a key takes effect at one moment
 //!   between call and return; a refused one never does, and one of unknown outcome at most once. Each command
 //!   takes effect at most once, however often it is retried. *one leader per term*. *no acknowledgement under
@@ -39,6 +40,10 @@
 //!   writes are committed*, on any disk. *serves again*: once a majority is up and no message is lost, every
 //!   call at a live member returns and a new write is acknowledged; with three members, after at most seven
 //!   timer firings. At a [`server`], which forwards calls to its leader, *every call returns* once faults end.
+//!   A server also *serves while a cut lasts*: if one node is deaf, mute or cut off, or one link is
+//!   down in one or both directions, then within five seconds every call has returned, and the
+//!   members that the fault does not touch serve under a leader that stays. Once faults have
+//!   ended, *every member follows one leader again*.
 //!   Also of a server: *a member holds exactly its unanswered calls*. *only a write that was sent
 //!   has an unknown outcome*. *a member with expired request ids catches up*. *a leader recovers
 //!   a key before it writes it*.
@@ -50,17 +55,30 @@
 //!   assumption on the network or on time: no clock is read, and no lease is held.
 //! - **Leaves out.** Leases, which save a get its round of messages and depend on clocks; writes of
 //!   several keys, for which see [`crate::commit::two_phase_commit`]; removing the records of
-//!   deleted keys; changing the members; one round of messages for several gets; pre-votes, so a
-//!   member that was cut off deposes the leader when it returns; bringing a member up to date that
-//!   missed both phases of a write, which the next write of the key or the next term does. Quorum
-//!   checks: a leader that can send but receives nothing does not step down, so no member serves
-//!   until that fault ends.
+//!   deleted keys; changing the members; one round of messages for several gets; bringing a member
+//!   up to date that missed both phases of a write, which the next write of the key or the next
+//!   term does. Relaying: a member whose own link to the leader is down serves no call, even if it
+//!   reaches a majority. A [`Store`] without its server has neither pre-votes nor quorum checks.
 //! - **Limits of the check.** The worlds `store/served-*` run [`server::Server::new`] with all
 //!   properties, on up to three members, in two terms with a fixed order of leaders, and with one
 //!   crash. Free elections, cuts, three terms, two keys, and four or five members are checked for
 //!   a [`Store`] without its server, five only in a deep world. Request ids expire only with a
 //!   limit of one client. Limits and invalid messages are tried on a copy of each state of a member
-//!   in the served worlds: the run does not continue after them.
+//!   in the served worlds: the run does not continue after them. Pre-votes and quorum checks are
+//!   interleaved with other steps only in the worlds `store/served-lasting-cuts*`. In the other
+//!   worlds of a server, pre-votes are granted at once and no quorum check fails until the recovery
+//!   begins.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | queued requests of a leader | The answer, or the end of the leadership: *serves again* and *serves while a cut lasts*. At most [`REQUESTS_MAX`] for each of [`KEYS_MAX`] keys. |
+//! | forwarded calls | The answer, or a timeout: the same properties, with *a member holds exactly its unanswered calls*. At most [`server::SLOTS`]. |
+//! | serial numbers, and the leader's last answers | The end of the term. At most [`server::SLOTS`] for each member. |
+//! | prepared records | The commit, or the next write of the key. A key has only one record. |
+//! | completion records | A newer client displaces the oldest. At most [`CLIENTS_MAX`] for each key. |
+//! | records of deleted keys | Nothing: one stays for each key. Its version outranks the value at a member that missed the delete, and dates the request ids of the key. |
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -220,6 +238,21 @@ pub enum Message {
     Forward(Term, u16, u64, Call),
     /// Leader: answers the last call of a slot.
     Answer(Term, u16, u64, Event),
+    /// [`server`] without a leader: asks whether it may campaign. No term is promised.
+    RequestPreVote {
+        /// The present term of the sender.
+        term: Term,
+    },
+    /// [`server`]: grants a pre-vote, because it has no leader either.
+    PreVote {
+        /// The later of the two members' terms. The campaign must be for a term after it.
+        term: Term,
+    },
+    /// [`server`]: answers a heartbeat.
+    HeartbeatReply {
+        /// The term of the sender. If it is later than the heartbeat's, the leader is deposed.
+        term: Term,
+    },
 }
 
 /// Timers of a member.
@@ -233,6 +266,8 @@ pub enum Timer {
     Resend(u16),
     /// A [`server`] gives up the call in this slot.
     GiveUp(u16),
+    /// A [`server`] that leads steps down, unless a majority has answered since the last check.
+    QuorumCheck,
 }
 
 /// Replies, elections and decisions.
@@ -500,7 +535,11 @@ impl Machine for Store {
                 let record = Record::prepared(term, write).committed();
                 self.on_commit(state, key, record, out);
             }
-            Message::Forward(..) | Message::Answer(..) => {}
+            Message::Forward(..)
+            | Message::Answer(..)
+            | Message::RequestPreVote { .. }
+            | Message::PreVote { .. }
+            | Message::HeartbeatReply { .. } => {}
         }
     }
 
@@ -508,7 +547,7 @@ impl Machine for Store {
         match timer {
             Timer::Election => self.on_election_timeout(state, out),
             Timer::Heartbeat => self.on_heartbeat_timer(state, out),
-            Timer::Resend(_) | Timer::GiveUp(_) => {}
+            Timer::Resend(_) | Timer::GiveUp(_) | Timer::QuorumCheck => {}
         }
     }
 
@@ -518,6 +557,8 @@ impl Machine for Store {
             Timer::Heartbeat => Duration::from_millis(40)..Duration::from_millis(50),
             Timer::Resend(_) => Duration::from_millis(100)..Duration::from_millis(120),
             Timer::GiveUp(_) => Duration::from_secs(3)..Duration::from_millis(3100),
+            // Ten heartbeats or more, so that a few lost replies or a slow flush depose no leader.
+            Timer::QuorumCheck => Duration::from_millis(500)..Duration::from_millis(600),
         }
     }
 

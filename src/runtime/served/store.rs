@@ -3,10 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::request_ids::{self, KeyedSession};
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
-use quorate_protocols::storage::store::{Call, Event, Refusal, Role, Status, server::Server};
+use quorate_protocols::storage::store::server::{SLOTS, Server};
+use quorate_protocols::storage::store::{Call, Event, Refusal, Role, Status};
 use quorate_protocols::values::kv::Operation;
 
 /// A client, and the kind of its pending command.
@@ -37,6 +38,7 @@ fn decided(state: &State<Server>, key: &str) -> u64 {
 impl Served for Server {
     const NAME: &'static str = "store";
     const VERSION: &'static str = "store/2";
+    const REVISION: u32 = 1;
     const UNIQUE_CALL_IDS: bool = true;
     type ClusterParameters = NodeSet;
     type Session = Client;
@@ -146,10 +148,33 @@ impl Served for Server {
             Role::Candidate { .. } => "candidate",
             Role::Leader(..) => "leader",
         };
+        let records = state.durable.records.values();
+        let live = records.filter(|record| record.value.is_some());
         std::vec![
             ("role", role.into()),
             ("term", state.durable.term.0.to_string()),
-            ("keys", state.durable.records.len().to_string()),
+            ("keys", live.count().to_string()),
+        ]
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let volatile = &state.volatile;
+        let queued = match &volatile.role {
+            Role::Leader(leader) => leader.work.values().map(|work| work.requests.len()).sum(),
+            Role::Follower { .. } | Role::Candidate { .. } => 0,
+        };
+        let records = || state.durable.records.values();
+        let tombstones = records().filter(|record| record.value.is_none());
+        let completions = records().map(|record| record.sessions.len());
+        let slots = usize::from(SLOTS);
+        let slots_of_others = slots * self.0.members.len().saturating_sub(1);
+        std::vec![
+            Stored::freed("queued_requests", queued),
+            Stored::freed("forwarded_calls", volatile.pending.len()),
+            Stored::at_most("slot_serials", volatile.serials.len(), slots),
+            Stored::at_most("slot_answers", volatile.slots.len(), slots_of_others),
+            Stored::per_key("completion_records", completions.sum()),
+            Stored::per_key("tombstones", tombstones.count()),
         ]
     }
 }

@@ -39,6 +39,12 @@ impl Store {
         state.durable.term = term;
         state.durable.vote = None;
         out.emit(Event::Promised { term });
+        Self::step_down(state, out);
+    }
+
+    /// Becomes a follower without a leader. A leader answers its pending requests, and cannot lead
+    /// this term again: only a campaign for a later term makes a candidate.
+    pub(super) fn step_down(state: &mut State<Self>, out: &mut Outbox<Self>) {
         let follower = Role::Follower { leader: None };
         match core::mem::replace(&mut state.volatile.role, follower) {
             Role::Follower { .. } | Role::Candidate { .. } => {}

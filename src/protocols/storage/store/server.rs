@@ -7,6 +7,9 @@
 //! When the term ends, a forwarded get is forwarded again, and the outcome of a forwarded write is unknown, as it is
 //! to a deposed leader.
 //!
+//! A server also asks for pre-votes before it campaigns, and steps down as a leader that no majority
+//! answers. So a member with broken links neither blocks the others nor deposes their leader.
+//!
 //! Call ids must differ between members and between boots.
 
 use core::mem::{replace, take};
@@ -20,6 +23,8 @@ use super::record::is_forged;
 use super::{
     CLIENTS_MAX, Call, Durable, Event, Message, Record, Refusal, Role, Status, Store, Timer,
 };
+
+mod leadership;
 
 /// The number of slots of a member. A call that finds none free is refused.
 pub const SLOTS: u16 = 1024;
@@ -39,6 +44,10 @@ pub struct Volatile {
     pub serials: Map<u16, u64>,
     /// At a leader, the last call in each slot of each member: its serial number, its id, and its answer.
     pub slots: Map<(NodeId, u16), (u64, CallId, Option<Event>)>,
+    /// The members that have granted a pre-vote, this one included. Empty unless it asks for them.
+    pub pre_votes: NodeSet,
+    /// At a leader, the members that have answered a heartbeat since the last quorum check.
+    pub heard: NodeSet,
 }
 
 impl Machine for Server {
@@ -56,6 +65,8 @@ impl Machine for Server {
             pending: Map::new(),
             serials: Map::new(),
             slots: Map::new(),
+            pre_votes: NodeSet::EMPTY,
+            heard: NodeSet::EMPTY,
         };
         pass_on(&mut volatile, durable.term, inner, out);
         volatile
@@ -82,39 +93,53 @@ impl Machine for Server {
         message: Message,
         out: &mut Outbox<Self>,
     ) {
-        let is_valid = |term, slot| {
-            term == state.durable.term && slot < SLOTS && self.0.others().contains(from)
-        };
-        if let Message::Forward(term, slot, serial, call) = message {
-            if is_valid(term, slot) {
-                self.execute(state, (from, slot), serial, call, out);
+        if !self.0.others().contains(from) || !self.0.members.contains(self.0.me) {
+            return; // Not a member.
+        }
+        let is_valid = |term, slot| term == state.durable.term && slot < SLOTS;
+        match message {
+            Message::Forward(term, slot, serial, call) => {
+                if is_valid(term, slot) {
+                    self.execute(state, (from, slot), serial, call, out);
+                }
             }
-        } else if let Message::Answer(term, slot, serial, event) = message {
-            if is_valid(term, slot) && state.volatile.serials.get(&slot) < Some(&serial) {
-                self.on_answer(state, slot, serial, event, out);
+            Message::Answer(term, slot, serial, event) => {
+                if is_valid(term, slot) && state.volatile.serials.get(&slot) < Some(&serial) {
+                    self.on_answer(state, slot, serial, event, out);
+                }
             }
-        } else if let Message::Commit { term, key, write } = &message
-            && *term < state.durable.term
-            && self.leader(state) == Some(from)
-            && from != self.0.me
-        {
-            // See `catch_up`. The store would reject it, but a decision holds in all later terms.
-            let record = Record::prepared(*term, write.clone()).committed();
-            if !is_forged(key, &record, self.0.clients_max) {
-                state.durable.keep(key.clone(), record);
+            Message::Commit { term, key, write }
+                if term < state.durable.term && self.leader(state) == Some(from) =>
+            {
+                // See `catch_up`. The store would reject it, but a decision holds in later terms.
+                let record = Record::prepared(term, write).committed();
+                if !is_forged(&key, &record, self.0.clients_max) {
+                    state.durable.keep(key, record);
+                }
             }
-        } else {
-            self.run(state, out, |state, out| {
+            Message::RequestPreVote { term } => self.on_request_pre_vote(state, from, term, out),
+            Message::PreVote { term } => self.on_pre_vote(state, from, term, out),
+            Message::Heartbeat { term } => self.on_heartbeat(state, from, term, out),
+            Message::HeartbeatReply { term } => self.on_heartbeat_reply(state, from, term, out),
+            Message::RequestVote { .. }
+            | Message::Vote { .. }
+            | Message::Inquire { .. }
+            | Message::Report { .. }
+            | Message::Prepare { .. }
+            | Message::Prepared { .. }
+            | Message::Commit { .. } => self.run(state, out, |state, out| {
                 self.0.on_message(state, from, message, out);
-            });
+            }),
         }
     }
 
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
         match timer {
-            Timer::Election | Timer::Heartbeat => {
+            Timer::Election => self.on_election_timeout(state, out),
+            Timer::Heartbeat => {
                 self.run(state, out, |state, out| self.0.on_timer(state, timer, out));
             }
+            Timer::QuorumCheck => self.on_quorum_check(state, out),
             Timer::Resend(slot) => self.forward(state, slot, out),
             Timer::GiveUp(slot) => give_up(&mut state.volatile, slot, out),
         }
@@ -233,6 +258,7 @@ impl Server {
             }
         }
         if (term, leader) != (state.durable.term, self.leader(state)) {
+            self.on_leader_change(state, leader, out);
             for slot in state.volatile.pending.clone().keys() {
                 self.forward(state, *slot, out);
             }

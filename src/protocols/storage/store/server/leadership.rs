@@ -1,0 +1,143 @@
+//! Keeps one working leader while some links are down.
+//!
+//! Three rules of Ongaro's thesis work together. A leader that no majority answers steps down
+//! (§6.2), or its heartbeats would hold off elections for ever. A member asks for pre-votes before
+//! it raises its term (§9.6), or a deaf member would depose every leader. And a member that has a
+//! leader grants no pre-vote (§4.2.3), or the two ends of a broken link would depose each other.
+//!
+//! Safety depends on none of them: they only delay campaigns, and end leaderships early.
+
+use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
+
+use super::Server;
+use crate::storage::store::{Message, Store, Term, Timer};
+
+impl Server {
+    /// Forgets the silent leader, or gives up a campaign, and asks for pre-votes.
+    pub(super) fn on_election_timeout(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        if self.leads(state) {
+            return; // Leaders do not set this timer.
+        }
+        self.run(state, out, Store::step_down);
+        out.set_timer(Timer::Election);
+        let term = state.durable.term;
+        out.broadcast(self.0.others(), &Message::RequestPreVote { term });
+        self.count_pre_votes(state, self.0.me.into(), out);
+    }
+
+    /// Grants a pre-vote unless this member has a leader. Nothing changes here, so a member that
+    /// asks again and again disturbs nobody.
+    pub(super) fn on_request_pre_vote(
+        &self,
+        state: &State<Self>,
+        from: NodeId,
+        term: Term,
+        out: &mut Outbox<Self>,
+    ) {
+        if self.leader(state).is_none() {
+            let term = term.max(state.durable.term);
+            out.send(from, Message::PreVote { term });
+        }
+    }
+
+    pub(super) fn on_pre_vote(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        term: Term,
+        out: &mut Outbox<Self>,
+    ) {
+        let mut pre_votes = state.volatile.pre_votes;
+        if pre_votes.is_empty() || term < state.durable.term {
+            return; // This member does not ask any more, or asked in an earlier term.
+        }
+        // The voter would reject a campaign for a term that it has left behind.
+        self.learn_term(state, term, out);
+        pre_votes.insert(from);
+        self.count_pre_votes(state, pre_votes, out);
+    }
+
+    /// Campaigns if these members are a majority, and otherwise waits for more.
+    fn count_pre_votes(&self, state: &mut State<Self>, pre_votes: NodeSet, out: &mut Outbox<Self>) {
+        if self.0.is_majority(pre_votes) {
+            state.volatile.pre_votes = NodeSet::EMPTY;
+            self.run(state, out, |state, out| {
+                self.0.on_timer(state, Timer::Election, out);
+            });
+        } else {
+            state.volatile.pre_votes = pre_votes;
+        }
+    }
+
+    /// Follows the leader, and answers it.
+    pub(super) fn on_heartbeat(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        term: Term,
+        out: &mut Outbox<Self>,
+    ) {
+        self.run(state, out, |state, out| {
+            Store::on_heartbeat(state, from, term, out);
+        });
+        // A leader of an earlier term is answered too. This member can neither follow it nor get
+        // pre-votes from its followers, and so would stay without a leader for ever.
+        if !self.leads(state) {
+            let term = state.durable.term;
+            out.send(from, Message::HeartbeatReply { term });
+        }
+    }
+
+    pub(super) fn on_heartbeat_reply(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        term: Term,
+        out: &mut Outbox<Self>,
+    ) {
+        self.learn_term(state, term, out);
+        if term == state.durable.term && self.leads(state) {
+            state.volatile.heard.insert(from);
+        }
+    }
+
+    /// Steps down unless a majority has answered a heartbeat since the last check.
+    pub(super) fn on_quorum_check(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        if !self.leads(state) {
+            return; // Only leaders set this timer.
+        }
+        let heard = core::mem::take(&mut state.volatile.heard);
+        if self.0.is_majority(heard.union(self.0.me.into())) {
+            out.set_timer(Timer::QuorumCheck);
+        } else {
+            self.run(state, out, Store::step_down);
+        }
+    }
+
+    /// Ends the counts of the previous term or leader, and lets exactly a leader check its quorum.
+    pub(super) fn on_leader_change(
+        &self,
+        state: &mut State<Self>,
+        previous: Option<NodeId>,
+        out: &mut Outbox<Self>,
+    ) {
+        state.volatile.pre_votes = NodeSet::EMPTY;
+        state.volatile.heard = NodeSet::EMPTY;
+        if self.leads(state) {
+            out.set_timer(Timer::QuorumCheck);
+        } else if previous == Some(self.0.me) {
+            out.cancel_timer(Timer::QuorumCheck);
+        }
+    }
+
+    /// Promises the term if it is later than this member's.
+    fn learn_term(&self, state: &mut State<Self>, term: Term, out: &mut Outbox<Self>) {
+        self.run(state, out, |state, out| {
+            Store::admits(state, term, out);
+        });
+    }
+
+    fn leads(&self, state: &State<Self>) -> bool {
+        self.leader(state) == Some(self.0.me)
+    }
+}
