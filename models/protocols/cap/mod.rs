@@ -7,6 +7,7 @@ use quorate_checker::world::AnyWorld;
 
 pub(crate) mod during_faults;
 mod history;
+mod lasting_cuts;
 mod mutants;
 mod obsolete;
 mod properties;
@@ -276,12 +277,14 @@ pub fn protocol() -> Protocol {
     let worlds = worlds()
         .into_iter()
         .chain(request_ids::worlds())
-        .chain(served::worlds());
+        .chain(served::worlds())
+        .chain(lasting_cuts::worlds());
     let mutants = (cp_mutants().into_iter())
         .chain(request_ids::mutants())
         .chain(ap_mutants())
         .chain(weakened())
-        .chain(served::mutants());
+        .chain(served::mutants())
+        .chain(lasting_cuts::mutants());
     Protocol {
         name: "cap",
         summary: "the CAP store: consistent or available, and never both during a partition",

@@ -131,25 +131,25 @@ pub(super) fn without_clients(machines: Vec<Variant<Cap>>) -> World<Variant<Cap>
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(2_032, 6_067, || {
+        Check::holds(2_281, 7_153, || {
             world(3, 2, &["+*"], &Variant::correct)
                 .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
                 .named("cp-retry")
                 .describe("CP: three nodes; a client increments, and retries that")
         }),
-        Check::holds_by_subsumption(184_189, 194_696, || {
+        Check::holds_by_subsumption(194_017, 205_685, || {
             world(3, 2, &["+*", "A"], &Variant::correct)
                 .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
                 .named("cp-retry-between-puts")
                 .describe("CP: three nodes; one client retries an increment, another puts")
         }),
-        Check::holds(2_197, 6_334, || {
+        Check::holds(2_452, 7_432, || {
             world(3, 2, &["+-"], &Variant::correct)
                 .sometimes_observed(CONFLICT, |seen| seen.ghost.0.has_conflict())
                 .named("cp-id-conflict")
                 .describe("CP: three nodes; a client uses one request id for two commands")
         }),
-        Check::holds(8_113, 23_857, || {
+        Check::holds(9_845, 30_732, || {
             world(2, 1, &["+*", "+"], &Variant::correct)
                 .sometimes_observed(FORGOTTEN, |seen| seen.ghost.0.forgotten)
                 .named("cp-session-expiry")
@@ -165,18 +165,25 @@ pub(super) fn mutants() -> Vec<Check> {
         world(nodes, clients_max, scripts, &with(mutant))
     };
     vec![
-        Check::violates(LINEARIZABLE, 7, move || {
+        Check::violates(LINEARIZABLE, 9, move || {
             mutant(Mutant::NoRequestIds, 2, 2, &["+*"])
                 .named("cp-no-request-ids")
                 .describe("a retried command is executed again")
         }),
-        Check::violates(LINEARIZABLE, 7, move || {
+        Check::violates(LINEARIZABLE, 9, move || {
             mutant(Mutant::IdConflictIgnored, 2, 2, &["+-"])
                 .named("cp-id-conflict-ignored")
                 .describe("a command gets the reply of another one with its request id")
         }),
-        Check::violates(LINEARIZABLE, 13, move || {
+        Check::violates(LINEARIZABLE, 10, move || {
             mutant(Mutant::BlindPuts, 3, 2, &["+*", "aA"])
+                .begins_after(&[
+                    "client 0 calls n0",
+                    "n1 receives from n0: Query",
+                    "n0 receives from n1: Answer",
+                    "n1 receives from n0: Store",
+                    "n0 receives from n1: Stored",
+                ])
                 .named("cp-blind-puts")
                 .describe(
                     "a new leader puts without a query, and drops the records of earlier commands",
@@ -189,7 +196,7 @@ pub(super) fn mutants() -> Vec<Check> {
                     "a leader replies to a retry from its own record, which a majority may lack",
                 )
         }),
-        Check::violates(LINEARIZABLE, 8, move || {
+        Check::violates(LINEARIZABLE, 12, move || {
             mutant(Mutant::ExpiredSessionAccepted, 2, 1, &["+*", "+"])
                 .named("cp-expired-session-accepted")
                 .describe("a client whose record is forgotten counts as a new one")

@@ -139,7 +139,7 @@ fn cp_worlds() -> Vec<Check> {
                 .named("served-cp-duel")
                 .describe("CP as served: two nodes compete to lead, for a put and for a get")
         }),
-        Check::holds(8_494, 26_609, || {
+        Check::holds(9_180, 29_805, || {
             commands(3)
                 .client([increment(0), increment(RETRY)])
                 .crashes(0..1, 1)
@@ -155,7 +155,7 @@ fn cp_worlds() -> Vec<Check> {
                 .named("served-cp-alone")
                 .describe("CP as served: one node, one crash; a client sends every kind of command")
         }),
-        Check::holds(1_849, 7_581, || {
+        Check::holds(3_494, 16_023, || {
             let calls = [call('B', 1, "y"), call('A', 2, KEY), increment(RETRY)];
             commands(3)
                 .client_at(NodeId(0), [increment(0)])

@@ -14,7 +14,8 @@
 //!
 //! A command with a request id ([`Call::Command`]) takes effect once, however often it is retried and whoever
 //! leads: its reply is part of the key's version ([`crate::values::kv::Records`]), and later writes carry it
-//! along. So a leader queries a key before it first writes it, and a key can be a counter.
+//! along. So a key can be a counter. A leader queries a key before each write, which also tells it
+//! in time whether it has been deposed.
 //!
 //! **AP** ([`Setting::AP`]). Every node answers at once from its own copy. Anti-entropy later sends the copy
 //! to the other nodes, a batch at a time. Of two versions of a key the later wins, by Lamport time and then
@@ -40,6 +41,10 @@
 //!   before. *effects are later*: a write has a later tag than everything its node had answered.
 //!   *convergence*: once all nodes are up and faults have ended, all copies become equal. Of both: *a tag
 //!   names one value*; *calls return at most once*.
+//!   [`Setting::CP`] *serves while a cut lasts*: if one node is deaf, mute or cut off, or one link
+//!   is down in one or both directions, every node that is connected to a majority serves, and the
+//!   epochs come to rest. In AP, *versions spread while a cut lasts*, by any path.
+//!   *pending operations are freed*.
 //!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
 //!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: those of
 //!   nodes that are no members, those beyond a limit, and replies that nothing waits for.
@@ -54,11 +59,21 @@
 //!   leader, so clients should use one node; leases; removing tombstones, and digests instead of whole
 //!   versions, for which see [`crate::storage::gossip`].
 //! - **Limits of the check.** The worlds `cap/served-*` have [`Setting::CP`] and [`Setting::AP`] as
-//!   they are, with up to three nodes and one crash. Two nodes compete for all eight claims only in
-//!   a cluster of two. Cuts in CP, and the expiry of request ids, are checked with smaller limits.
+//!   they are, mostly with three nodes and one crash. Two nodes compete for all eight claims only in
+//!   a cluster of two. The worlds of lasting cuts begin with a put under way, and one has five
+//!   nodes. Cuts that heal, and the expiry of request ids, are checked in CP with smaller limits.
 //!   Worlds with commands judge the replies, and not the tags. Limits and invalid messages are
 //!   tried on a copy of each state of a node in the served worlds: the run does not continue after
 //!   them.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | pending operations | The answer, or a timeout: *pending operations are freed*, and *serves while a cut lasts*. At most [`PENDING_MAX`]. |
+//! | positions of anti-entropy | The end of a round. At most one key for each peer. |
+//! | completion records | A newer client displaces the oldest. At most `clients_max` for each key. |
+//! | tombstones | Nothing: one stays for each deleted key. Its tag outranks the value at a node that missed the delete (`cap/no-tombstones`). |
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -102,7 +117,8 @@ pub enum Setting {
     Leader {
         /// Number of epochs that one call may claim, at least one, before competing leaders cause a refusal.
         claims_max: u32,
-        /// Number of clients with a completion record per key. With 0, commands are refused.
+        /// Number of clients with a completion record per key. With 0, commands are refused, and a
+        /// leader puts without a query. If it has been deposed unawares, that put times out.
         clients_max: u32,
     },
     /// Each operation needs a fixed number of replies, and there is no leader.

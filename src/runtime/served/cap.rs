@@ -1,7 +1,7 @@
 //! Clients' access to the CAP store: consistent as `cap-cp`, available as `cap-ap`.
 
 use super::request_ids::{self, KeyedSession};
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::{Cluster, Protocol};
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::cap::{
@@ -139,10 +139,26 @@ impl Served for Cap {
             Role::Candidate => "candidate",
             Role::Follower => "follower",
         };
+        let versions = state.durable.versions.values();
+        let live = versions.filter(|version| version.value.is_some());
         std::vec![
             ("role", role.into()),
             ("epoch", state.durable.epoch.number.to_string()),
-            ("keys", state.durable.versions.len().to_string()),
+            ("keys", live.count().to_string()),
+        ]
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let volatile = &state.volatile;
+        let versions = || state.durable.versions.values();
+        let tombstones = versions().filter(|version| version.value.is_none());
+        let completions = versions().map(|version| version.sessions.len());
+        let peers = self.peers().len();
+        std::vec![
+            Stored::freed("pending_operations", volatile.pending.len()),
+            Stored::at_most("anti_entropy_positions", volatile.spread.len(), peers),
+            Stored::per_key("completion_records", completions.sum()),
+            Stored::per_key("tombstones", tombstones.count()),
         ]
     }
 }

@@ -38,11 +38,15 @@ impl Cap {
             self.claim(state);
         }
         let epoch = state.durable.epoch;
-        // A blind put needs no query, as its tag is later than all before. A version of the leader's own
-        // epoch needs none either: while it leads, nobody has overwritten it, and the store phase confirms
-        // that it leads. With completion records no put is blind, as it must carry the earlier records.
+        // A blind put needs no query, as its tag is later than all before. With completion records
+        // no put is blind, as it must carry the earlier records.
         let is_blind = matches!(pending.goal, Goal::Put(_)) && self.clients_max() == 0;
-        let skips_query = is_blind || own.tag.epoch == epoch;
+        // A get of a version of the leader's own epoch needs no query either: while it leads,
+        // nobody has overwritten the version, and the store phase confirms that it leads. A write
+        // queries all the same. A leader behind a broken link does not hear that it is deposed, and
+        // a write can begin again in a later epoch only as long as it has stored nothing.
+        let is_known = pending.goal == Goal::Get && own.tag.epoch == epoch;
+        let skips_query = is_blind || is_known;
         let number = state.volatile.next;
         state.volatile.next += 1;
         (state.volatile.pending).insert(number, Pending { epoch, ..pending });
