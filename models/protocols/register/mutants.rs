@@ -40,6 +40,10 @@ pub(super) enum Mutant {
     AnswerTwice,
     /// Lost messages are not sent again.
     NoRetries,
+    /// A coordinator asks only the next replica.
+    AsksOneQuorum,
+    /// An operation stays pending after its call has returned.
+    AnsweredOperationKept,
 }
 
 impl Mutation<Register> for Mutant {
@@ -83,6 +87,19 @@ impl Mutation<Register> for Mutant {
         state: &mut State<Register>,
         mut outputs: Vec<Output<Register>>,
     ) -> Vec<Output<Register>> {
+        if *self == Self::AnsweredOperationKept {
+            state.volatile.pending.merge_left(&before.volatile.pending);
+        }
+        if *self == Self::AsksOneQuorum {
+            let next = NodeId((correct.me.0 + 1) % correct.quorums.members().len() as u64);
+            outputs.retain(|output| match output {
+                Output::Send {
+                    to,
+                    message: Message::Query { .. } | Message::Store { .. },
+                } => *to == next,
+                _ => true,
+            });
+        }
         let begun: Vec<u64> = (state.volatile.pending.keys().copied())
             .filter(|number| is_storing(state, *number) && !is_storing(before, *number))
             .collect();

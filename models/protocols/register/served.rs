@@ -6,11 +6,17 @@ use quorate_protocols::storage::register::{
 };
 
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
-use super::{Cluster, FAIR_RUNS, Model, world};
+use super::{Cluster, FAIR_RUNS, Model, Mutant, world};
 use crate::prelude::*;
 use crate::trials::{
     self, BUSY, Bug, CALL_ID, Entry, INVALID, OUTSIDER, PROMPT, REFUSALS, TIMERS, Trial,
 };
+
+/// Under every cut of one node or one link, each node that is connected to a majority ends its
+/// operations, and serves a new put.
+const UNDER_CUTS: &str = "serves while a cut lasts";
+/// Once faults have ended, no operation stays pending, also with a minority down for good.
+const FREED: &str = "pending operations are freed";
 
 /// A world with all properties but [`BUSY`] and [`FAIR_RUNS`].
 fn served(replicas: usize, clients: &[&str], make: Make<'_, Register>) -> Model {
@@ -43,6 +49,46 @@ fn correct(replicas: usize, clients: &[&str]) -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
+/// True if none of these nodes has a pending operation.
+fn are_idle(state: &Snapshot<'_, Variant<Register>, super::History>, nodes: NodeSet) -> bool {
+    let mut running = state.running();
+    running.all(|(id, node)| !nodes.contains(id) || node.volatile.pending.is_empty())
+}
+
+/// Adds [`UNDER_CUTS`] and [`FREED`].
+fn with_lasting_cuts(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    let bound = Duration::from_secs(1);
+    world
+        .tolerates_cuts(
+            UNDER_CUTS,
+            bound,
+            Cut::partial(all),
+            move |state, cut| are_idle(state, cut.with_majority(all)),
+            |recovery, cut| {
+                let able = cut.with_majority(all);
+                let put = Call::Put {
+                    call_id: CALL_ID,
+                    key: "x".into(),
+                    value: "new".into(),
+                };
+                // The put is made at each of these nodes. It is never refused, so it has been
+                // served where it is no longer pending.
+                (recovery.without_history()).then_reaches(able, put, move |nodes| {
+                    let mut nodes = all.iter().zip(nodes).filter(|(id, _)| able.contains(*id));
+                    nodes
+                        .all(|(_, node)| node.up().is_some_and(|it| it.volatile.pending.is_empty()))
+                })
+            },
+        )
+        .recovers_with(
+            FREED,
+            bound,
+            move |state| are_idle(state, all),
+            |recovery| (recovery.without_history()).despite(all.len() - all.majority(), all),
+        )
+}
+
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(6_899, 25_535, || {
@@ -63,6 +109,13 @@ pub(super) fn worlds() -> Vec<Check> {
                 .contacts(NodeSet::first(2))
                 .crashes(0..1, 1)
                 .except("operations overlap")
+                .never("fire Retry")
+        }),
+        Check::holds(1_127, 3_899, || {
+            with_lasting_cuts(correct(3, &["A", "r"]))
+                .named("served-lasting-cuts")
+                .describe("as served: 3 replicas; a put and a get at n0 or n1; then any cut lasts")
+                .contacts(NodeSet::first(2))
                 .never("fire Retry")
         }),
         Check::holds(223, 223, || {
@@ -87,6 +140,20 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(INVALID, 1, move || seeded(Bug::OutsiderAdmitted)),
         Check::violates(TIMERS, 5, move || seeded(Bug::TimersNotCancelled)),
         Check::violates(PROMPT, 0, move || seeded(Bug::SentOnlyByTimers)),
+        Check::violates(UNDER_CUTS, 0, || {
+            let bug = Mutant::AsksOneQuorum;
+            with_lasting_cuts(served(3, &["A"], &with(bug)))
+                .only(&[UNDER_CUTS])
+                .named(&name_of(bug))
+                .describe("a coordinator asks only the next replica, with which it has a quorum")
+        }),
+        Check::violates(FREED, 0, || {
+            let bug = Mutant::AnsweredOperationKept;
+            with_lasting_cuts(served(3, &["A"], &with(bug)))
+                .only(&[FREED])
+                .named(&name_of(bug))
+                .describe("an operation stays pending after its call has returned")
+        }),
     ]
 }
 

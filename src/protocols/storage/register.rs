@@ -13,6 +13,8 @@
 //!   finished before it began, or one that overlaps it. *a tag names one value*. *calls return at most once*.
 //!   *calls return*: once a quorum is up and faults have ended, every call at a live node returns.
 //!   *calls return on every fair run*, whatever the timing.
+//!   *serves while a cut lasts*: if one node is deaf, mute or cut off, or one link is down, every
+//!   node that is connected to a quorum serves. *pending operations are freed*.
 //!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
 //!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: stores
 //!   beyond a limit, and replies that nothing waits for or that come from no member.
@@ -26,6 +28,14 @@
 //!   Other quorums and regular reads are checked without crashes. Limits and invalid messages are
 //!   tried on a copy of each state of a node in the served worlds: the run does not continue after
 //!   them.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | pending operations | The answers of a quorum: *pending operations are freed*. A node without a quorum keeps them until it has one, and at most [`PENDING_MAX`]. |
+//!
+//! A key has one version, and cannot be deleted. So there are no tombstones.
 
 use alloc::string::String;
 use alloc::vec::Vec;

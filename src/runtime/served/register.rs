@@ -1,6 +1,6 @@
 //! Clients' access to the quorum register.
 
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, Quorums, State};
 use quorate_protocols::storage::register::{
@@ -83,5 +83,10 @@ impl Served for Register {
             ("boot", durable.incarnation.to_string()),
             ("keys", durable.versions.len().to_string()),
         ]
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let pending = state.volatile.pending.len();
+        std::vec![Stored::freed("pending_operations", pending)]
     }
 }
