@@ -9,7 +9,7 @@ use quorate_protocols::commit::paxos_commit::{Message, PaxosCommit};
 use crate::prelude::*;
 use crate::two_phase_commit::specification::{Stage, refines};
 use crate::two_phase_commit::{
-    AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, History, ONE_LOCK, ONE_ORDER, RECOVERY,
+    AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, History, ONE_LOCK, ONE_ORDER, RECOVERY, UNDER_CUTS,
 };
 
 mod cluster;
@@ -22,7 +22,7 @@ use cluster::{
 };
 use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
-use properties::{VOTES_KEPT, is_alive, restarting, stopping};
+use properties::{VOTES_KEPT, is_alive, restarting, stopping, with_lasting_cuts};
 
 type Participant = Variant<PaxosCommit>;
 type Member = Node<Participant>;
@@ -85,7 +85,10 @@ pub fn protocol() -> Protocol {
     Protocol {
         name: "paxos_commit",
         summary: "Paxos Commit: all or nothing, and no single crash blocks it",
-        worlds: [worlds(), large_worlds()].into_iter().flatten().collect(),
+        worlds: [worlds(), lasting_cuts(), large_worlds()]
+            .into_iter()
+            .flatten()
+            .collect(),
         mutants: mutants.into_iter().flatten().collect(),
         obligations: obligations(),
     }
@@ -131,6 +134,42 @@ fn worlds() -> Vec<Check> {
         Check::holds_by_subsumption(93_275, 96_369, || {
             correct("two-in-a-row", DUO.with_crashes(1), &["AB"])
                 .describe("two participants and one acceptor; two transactions in a row; one crash")
+        }),
+    ]
+}
+
+/// Both participants have voted yes, and only they have accepted the votes.
+const VOTED: [&str; 4] = [
+    "client 0 calls n0",
+    "n1 receives from n0: Prepare",
+    "n1 receives from n0: Phase2a",
+    "n0 receives from n1: Phase2a",
+];
+
+fn lasting_cuts() -> Vec<Check> {
+    vec![
+        Check::holds(3_366, 16_818, || {
+            with_lasting_cuts(correct("lasting-cuts", PAIR, &["A"]))
+                .begins_after(&VOTED[..3])
+                .never("call Begin")
+                .never("deliver Prepare")
+                .describe(
+                    "two participants, which have voted, and a third node, all acceptors; then \
+                     any cut lasts",
+                )
+        }),
+        Check::holds(250, 918, || {
+            let cluster = Cluster {
+                acceptors: Acceptors::First(5),
+                ..PAIR.with_rounds(0)
+            };
+            with_lasting_cuts(correct("lasting-cuts-of-five", cluster, &["A"]))
+                .begins_after(&VOTED)
+                .never("call Begin")
+                .never("deliver Prepare")
+                .only(&[AC1, AC2, RECOVERY, UNDER_CUTS])
+                .never("fire Lead")
+                .describe("the same with five acceptors, and no ballot before the cut")
         }),
     ]
 }
@@ -229,6 +268,12 @@ fn leader_mutants() -> Vec<Check> {
             mutant(Mutant::OneLeader, cluster, &["A"])
                 .named("one-leader-restarts")
                 .describe("only the coordinator leads, and it forgets the transaction in a crash")
+        }),
+        Check::violates(UNDER_CUTS, 2, || {
+            with_lasting_cuts(mutant(Mutant::OneLeader, PAIR, &["A"]))
+                .only(&[UNDER_CUTS])
+                .named("one-leader-cut-off")
+                .describe("only the coordinator leads, and a participant cannot hear it")
         }),
         Check::violates(CALLS_RETURN, 2, || {
             mutant(Mutant::NoRetries, PAIR, &["A"]).describe("no message is sent again")

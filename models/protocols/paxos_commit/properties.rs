@@ -6,7 +6,8 @@ use super::cluster::Cluster;
 use super::{Member, Model, Participant};
 use crate::prelude::*;
 use crate::two_phase_commit::{
-    AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, History, RECOVERY, with_properties,
+    AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, History, RECOVERY, UNDER_CUTS, then_commits,
+    with_properties,
 };
 
 /// A participant remembers each transaction for which it voted yes.
@@ -61,6 +62,25 @@ pub(super) fn restarting(
                 .despite(1, others)
         })
         .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
+}
+
+/// Adds [`UNDER_CUTS`] to a world in which every node is an acceptor.
+pub(super) fn with_lasting_cuts(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    world.tolerates_cuts(
+        UNDER_CUTS,
+        Duration::from_secs(5),
+        Cut::partial(all),
+        move |state, cut| {
+            let mut able = cut.with_majority(all).iter();
+            able.all(|id| state.node(id).is_some_and(is_settled))
+        },
+        |recovery, cut| {
+            // The coordinator must reach every participant. These need not reach each other.
+            let coordinator = cut.well_connected(all).iter().take(1).collect();
+            then_commits(recovery, coordinator, cut.with_majority(all))
+        },
+    )
 }
 
 /// A world in which nodes that crash never restart. *AC5* replaces *recovery*, which restarts them, and

@@ -2,7 +2,7 @@
 //! shares.
 
 use quorate_checker::property::Recovery;
-use quorate_protocols::commit::two_phase_commit::{Branches, Call, Commit, Event, Writes};
+use quorate_protocols::commit::two_phase_commit::{Branches, Call, Commit, Event, Outcome, Writes};
 
 mod crash_stop;
 mod history;
@@ -38,6 +38,9 @@ pub(crate) const RECOVERY: &str = "recovery";
 const TERMINATION: &str = "termination";
 /// In a recovery every call at a live node returns.
 pub(crate) const CALLS_RETURN: &str = "calls return";
+/// While a cut lasts, the nodes that are connected to a majority decide, and commit a new
+/// transaction.
+pub(crate) const UNDER_CUTS: &str = "decides while a cut lasts";
 
 /// The most timers of a recovery: inquiries of each node in doubt, retries of each decision, and the time-out
 /// of a vote, during which retries go on.
@@ -104,6 +107,26 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
         world = world.client(calls.collect::<Vec<_>>());
     }
     world
+}
+
+/// Asks that a new transaction of these participants commits. It writes the key of the scripts,
+/// so their locks must have been released.
+pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
+    recovery: Recovery<M, History>,
+    coordinator: NodeSet,
+    participants: NodeSet,
+) -> Recovery<M, History> {
+    let writes = Writes::from_iter([("x".to_owned(), "new".to_owned())]);
+    let branches = participants.iter().map(|node| (node, writes.clone()));
+    let begin = Call::Begin {
+        call_id: CallId::MAX,
+        branches: branches.collect(),
+    };
+    recovery.without_history().then_serves(
+        coordinator,
+        begin,
+        |event| matches!(event, Event::Done { outcome, .. } if *outcome == Outcome::Commit),
+    )
 }
 
 /// Adds the properties of every protocol of atomic commit. `branches` finds the votes and locks on a node's
@@ -178,6 +201,28 @@ fn is_settled(node: &Member) -> bool {
     node.up().is_some_and(|state| {
         state.volatile.voting.is_empty() && state.durable.branches.in_doubt().next().is_none()
     })
+}
+
+/// Adds [`UNDER_CUTS`] to a world of [`TWO`]. No participant can learn the outcome from a
+/// coordinator that is deaf, mute or cut off, so these three cuts are left out.
+fn with_lasting_cuts(world: Model) -> Model {
+    let all = TWO.all();
+    let coordinator = NodeId(2);
+    let mut cuts = Cut::partial(all);
+    cuts.retain(|cut| cut.with_majority(all).contains(coordinator));
+    world.tolerates_cuts(
+        UNDER_CUTS,
+        Duration::from_secs(3),
+        cuts,
+        move |state, cut| {
+            let mut able = cut.with_majority(all).iter();
+            able.all(|id| state.node(id).is_some_and(is_settled))
+        },
+        |recovery, cut| {
+            let reached = all.iter().filter(|id| cut.connects(coordinator, *id));
+            then_commits(recovery, coordinator.into(), reached.collect())
+        },
+    )
 }
 
 fn correct(name: &str, cluster: Cluster, clients: &[&str], crashes: u32) -> Model {
@@ -289,6 +334,11 @@ fn worlds() -> Vec<Check> {
             correct("two-of-three-crash", THREE_OF_THREE, &["A", "B"], 1)
                 .describe("the same, and one crash of any node")
         }),
+        Check::holds(819, 2_469, || {
+            with_lasting_cuts(correct("lasting-cuts", TWO, &["A"], 1)).describe(
+                "two participants and a coordinator; one transaction, one crash; then a cut lasts",
+            )
+        }),
         Check::holds(53_976, 234_032, || {
             correct("two-in-a-row", TWO, &["AB"], 1).describe(
                 "two participants and a coordinator; two transactions in a row; one crash",
@@ -370,6 +420,14 @@ fn decision_mutants() -> Vec<Check> {
         Check::violates(RECOVERY, 3, || {
             mutant(Mutant::NoInquiry, TWO, &["A"], 0)
                 .describe("a participant in doubt does not ask for the outcome")
+        }),
+        Check::violates(RECOVERY, 0, || {
+            mutant(Mutant::RecordNeverEnded, TWO, &["A"], 0)
+                .describe("the coordinator keeps a commit record that all have acknowledged")
+        }),
+        Check::violates(UNDER_CUTS, 2, || {
+            with_lasting_cuts(mutant(Mutant::AsksOnlyTheCoordinator, TWO, &["A"], 0))
+                .describe("a participant in doubt does not ask the other participants")
         }),
         Check::violates(TERMINATION, 9, || {
             mutant(Mutant::NoInquiry, TWO, &["A"], 1)

@@ -51,6 +51,10 @@ pub(super) enum Mutant {
     NoInquiry,
     /// The coordinator sends the request to prepare once, and waits for votes without a time-out.
     NoRetries,
+    /// The coordinator ignores acknowledgements, and so keeps every commit record.
+    RecordNeverEnded,
+    /// A participant in doubt asks the coordinator, and no other participant.
+    AsksOnlyTheCoordinator,
 }
 
 impl Mutation<Commit> for Mutant {
@@ -112,6 +116,11 @@ impl Mutant {
             (Self::CommitInDoubt, Timer::Inquire(transaction)) => {
                 decide(state, *transaction, Outcome::Commit, out);
             }
+            (Self::AsksOnlyTheCoordinator, Timer::Inquire(transaction)) => {
+                let transaction = *transaction;
+                out.set_timer(Timer::Inquire(transaction));
+                out.send(transaction.coordinator, Message::Inquire { transaction });
+            }
             (Self::DecisionSentOnce, Timer::Retry(transaction)) => {
                 return state.volatile.unacknowledged.contains_key(transaction);
             }
@@ -160,6 +169,7 @@ impl Mutant {
                 };
                 out.send(from, decision);
             }
+            (Self::RecordNeverEnded, Message::Acknowledge { .. }) => {}
             (Self::EndAtFirstAcknowledgement, Message::Acknowledge { transaction }) => {
                 let missing = state.volatile.unacknowledged.get(transaction).copied();
                 for other in missing.unwrap_or_default() {

@@ -29,12 +29,23 @@
 //!   transactions with keys in common at two nodes take effect in the same order at both. *recovery*: once
 //!   every node is up and faults end, every participant decides and no key stays locked. *calls return*: once
 //!   faults end, every call at a live node returns. *yes votes are kept*, whatever crashes.
+//!   *decides while a cut lasts*: if one node is deaf, mute or cut off, or one link is down, every
+//!   node that is connected to a majority of the acceptors decides, and new transactions commit.
 //! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not Byzantine. Nothing
 //!   is assumed of the network or of time, except that for AC5 and for recovery leaders do not preempt each
 //!   other for ever: their delays differ.
 //! - **Leaves out.** Forgetting outcomes: an acceptor keeps two ballots and two sets of nodes for each
 //!   transaction, and a participant one word. *Faster Paxos Commit* (§4.3), which saves one message delay for
 //!   more messages. Reads; waiting for locks.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | pending calls of a coordinator | The outcome: *calls return*. At most [`VOTING_MAX`]. |
+//! | prepared writes, their locks, and the ballots that a node leads | The outcome: *recovery*, *AC5 non-blocking* if the coordinator stays down, and *decides while a cut lasts*. |
+//! | promises and accepted values | Nothing: an acceptor keeps two ballots and two sets of nodes for each transaction. |
+//! | outcomes at a participant | Nothing: one word stays for each transaction. |
 
 use alloc::vec::Vec;
 use core::ops::Range;

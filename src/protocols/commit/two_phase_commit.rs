@@ -23,6 +23,8 @@
 //!   two transactions with keys in common at two nodes take effect in the same order at both. *recovery*:
 //!   once every node is up and faults end, every participant decides and no key stays locked. *termination*:
 //!   the same on every fair run. *calls return*: once faults end, every call at a live node returns.
+//!   *decides while a cut lasts*: if one link is down, or one participant is deaf, mute or cut off,
+//!   the other nodes decide. A participant that cannot ask the coordinator learns from another.
 //! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not Byzantine. Nothing
 //!   is assumed of the network or of time.
 //! - **Leaves out.** *AC5 non-blocking*: every participant that stays up decides. No protocol in which one
@@ -30,7 +32,16 @@
 //!   node knows the decision, and the locks stay (`commit/coordinator-stays-down`). [Paxos
 //!   Commit](crate::commit::paxos_commit) guarantees it. Also left out: reads; waiting for locks; forgetting
 //!   outcomes. A participant keeps one word for each transaction, because a delayed request to prepare can
-//!   arrive at any time.
+//!   arrive at any time. A coordinator that is deaf, mute or cut off blocks as one that is down.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | votes that a coordinator counts | The decision, at the latest after a timeout: *calls return*. At most [`VOTING_MAX`] transactions. |
+//! | prepared writes and their locks | The outcome: *recovery* and *decides while a cut lasts*. They stay while no reachable node knows it. |
+//! | commit records | The acknowledgements of all participants: *recovery*. A record stays while the link to a participant is down, but no new transaction with that participant commits meanwhile. |
+//! | outcomes at a participant | Nothing: one word stays for each transaction. |
 
 use alloc::vec::Vec;
 use core::ops::Range;
