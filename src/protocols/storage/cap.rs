@@ -59,9 +59,9 @@
 //!   leader, so clients should use one node; leases; removing tombstones, and digests instead of whole
 //!   versions, for which see [`crate::storage::gossip`].
 //! - **Limits of the check.** The worlds `cap/served-*` have [`Setting::CP`] and [`Setting::AP`] as
-//!   they are, mostly with three nodes and one crash. Two nodes compete for all eight claims only in
-//!   a cluster of two. The worlds of lasting cuts begin with a put under way, and one has five
-//!   nodes. Cuts that heal, and the expiry of request ids, are checked in CP with smaller limits.
+//!   they are, with up to three nodes and one crash, or five nodes and one put. Two nodes compete
+//!   for all eight claims only in a cluster of two. In CP, the worlds of lasting cuts begin with a
+//!   put under way; cuts that heal, and the expiry of request ids, are checked with smaller limits.
 //!   Worlds with commands judge the replies, and not the tags. Limits and invalid messages are
 //!   tried on a copy of each state of a node in the served worlds: the run does not continue after
 //!   them.

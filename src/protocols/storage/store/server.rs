@@ -7,8 +7,9 @@
 //! When the term ends, a forwarded get is forwarded again, and the outcome of a forwarded write is unknown, as it is
 //! to a deposed leader.
 //!
-//! A server also asks for pre-votes before it campaigns, and steps down as a leader that no majority
-//! answers. So a member with broken links neither blocks the others nor deposes their leader.
+//! A server also asks for pre-votes before it campaigns, and steps down as a leader that no
+//! majority answers. So a member with broken links neither blocks the others nor deposes their
+//! leader.
 //!
 //! Call ids must differ between members and between boots.
 
