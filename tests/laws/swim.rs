@@ -418,12 +418,13 @@ fn message() -> impl Strategy<Value = Message> {
 }
 
 fn timer() -> impl Strategy<Value = Timer> {
-    (node(), 0..3_u8, 0..6_u8).prop_map(|(peer, health, kind)| match kind {
+    (node(), 0..3_u8, 0..7_u8).prop_map(|(peer, health, kind)| match kind {
         0 => Timer::Probe { peer, health },
         1 => Timer::Direct { health },
         2 => Timer::Indirect { health },
         3 => Timer::Suspicion { peer },
         4 => Timer::Exchange { after: peer },
+        5 => Timer::Inquire { peer },
         _ => Timer::Announce { peer },
     })
 }

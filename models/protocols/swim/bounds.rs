@@ -75,6 +75,8 @@ impl Mutation<Swim> for Bounds {
         let is_beyond = match &input {
             Input::Timer(Timer::Probe { .. }) => self.probes <= state.volatile.number % NUMBERS,
             Input::Timer(Timer::Suspicion { .. }) => self.suspicion == Suspicion::Stays,
+            // Inquiries matter only while a cut lasts, so they wait for the recovery.
+            Input::Timer(Timer::Inquire { .. }) => self.probes != u64::MAX,
             Input::Timer(_) | Input::Call(_) | Input::Message { .. } => false,
         };
         match input {

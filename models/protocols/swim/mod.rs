@@ -159,7 +159,9 @@ fn world(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
         machines[0].machine().confirmations_max > 0,
     );
     let crashes = u32::from(!setting.can_crash.is_empty());
-    let world = World::new(name, machines, history).crashes(setting.can_crash, crashes);
+    let world = World::new(name, machines, history)
+        .crashes(setting.can_crash, crashes)
+        .never("fire Inquire");
     with_properties(world, setting, make)
 }
 

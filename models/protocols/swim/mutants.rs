@@ -52,6 +52,10 @@ pub(super) enum Mutant {
     ForgetsUpdates,
     /// A suspicion lasts twice as long as configured.
     SlowSuspicion,
+    /// A member contacts a member that it believes dead only over the direct link.
+    NeverInquires,
+    /// An update is piggybacked without end.
+    UpdatesNeverExpire,
 }
 
 impl Mutation<Swim> for Mutant {
@@ -82,7 +86,11 @@ impl Mutation<Swim> for Mutant {
                 Some(Input::Timer(Timer::Indirect { health }))
             }
             (Self::NeverConfirmed, Input::Timer(Timer::Suspicion { .. }))
-            | (Self::DeadNeverContacted, Input::Timer(Timer::Announce { .. }))
+            | (
+                Self::DeadNeverContacted,
+                Input::Timer(Timer::Announce { .. } | Timer::Inquire { .. }),
+            )
+            | (Self::NeverInquires, Input::Timer(Timer::Inquire { .. }))
             | (Self::NoExchange, Input::Timer(Timer::Exchange { .. })) => None,
             (Self::SlowSuspicion, Input::Timer(timer @ Timer::Suspicion { peer }))
                 if !state.volatile.suspicions.contains_key(&peer) =>
@@ -138,6 +146,9 @@ impl Mutation<Swim> for Mutant {
         if *self == Self::DeadForgotten {
             let view = &mut state.volatile.view;
             view.retain(|_, member_state| member_state.status != Status::Dead);
+        }
+        if *self == Self::UpdatesNeverExpire {
+            state.volatile.updates.extend(&before.volatile.updates);
         }
         if *self == Self::ForgetsUpdates {
             state.volatile.updates.clear();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_checker::action::Cut;
 use quorate_checker::mutant::Make;
 use quorate_checker::state::{Snapshot, nobody_waits};
 
@@ -23,6 +24,11 @@ pub(super) const CONVERGE: &str = "views converge";
 pub(super) const RELAY: &str = "helpers relay";
 /// In a recovery, all members believe a failed one dead within [`Swim::detection_ms_max`].
 pub(super) const IN_TIME: &str = "failures are detected in time";
+/// While a cut lasts, members that are connected, perhaps through a third, believe each other
+/// alive, and believe the other members dead.
+pub(super) const RIGHT: &str = "views are right while a cut lasts";
+/// In a recovery, every member's updates and suspicions run out, even if a member stays down.
+pub(super) const FREED: &str = "updates and suspicions are freed";
 
 pub(super) const REFUTED: &str = "somebody refutes";
 pub(super) const BELIEVED_DEAD: &str = "a member is believed dead";
@@ -117,6 +123,48 @@ pub(super) fn detects_in_time(world: Model) -> Model {
             let mut members = state.running();
             members.all(|(id, member)| member.volatile.view[&id].status != Status::Left)
         })
+    })
+}
+
+/// Adds [`RIGHT`] and [`FREED`].
+pub(super) fn with_lasting_cuts(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    let within = Duration::from_secs(5);
+    let is_freed = |snapshot: &Snapshot<'_, Member, History>| {
+        let running: NodeSet = snapshot.running().map(|(id, _)| id).collect();
+        snapshot.running().all(|(id, member)| {
+            let volatile = &member.volatile;
+            // An update waits while there is no third member to pass it on to.
+            let waits = |subject: &NodeId| running == NodeSet::from_iter([id, *subject]);
+            volatile.updates.keys().all(waits)
+                && volatile.suspicions.is_empty()
+                && (volatile.view.values()).all(|state| state.status != Status::Suspect)
+        })
+    };
+    world
+        .tolerates_cuts(
+            RIGHT,
+            within,
+            Cut::partial(all),
+            move |snapshot, cut| views_follow_the_cut(snapshot, cut.with_majority(all)),
+            // The goal says who is alive, so no further value has to stay the same.
+            |recovery, _| {
+                let period = Duration::from_secs(4);
+                recovery.without_history().then_keeps(period, |_| ())
+            },
+        )
+        .recovers_with(FREED, 2 * within, is_freed, |recovery| {
+            let recovery = recovery.without_history().without_messages();
+            recovery.despite(1, all)
+        })
+}
+
+/// The goal of [`RIGHT`]: each connected member believes exactly the connected members alive.
+fn views_follow_the_cut(snapshot: &Snapshot<'_, Member, History>, connected: NodeSet) -> bool {
+    let mut members = snapshot.running().filter(|(id, _)| connected.contains(*id));
+    members.all(|(_, member)| {
+        let mut states = member.volatile.view.iter();
+        states.all(|(id, state)| state.is_live() == connected.contains(*id))
     })
 }
 

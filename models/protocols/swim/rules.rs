@@ -535,6 +535,23 @@ fn announced_to(step: &Step<'_>) -> Vec<NodeId> {
     }
 }
 
+/// The inquiry about a dead member that the step must send. Any live member may be the receiver.
+fn inquiry(step: &Step<'_>) -> Option<(NodeId, Message)> {
+    let Input::Timer(Timer::Inquire { peer }) = step.input else {
+        return None;
+    };
+    let volatile = &step.after.volatile;
+    let helpers = live(step.machine, volatile);
+    let mut receivers = step.sent.iter().map(|(to, _)| to);
+    let receiver = receivers.find(|to| helpers.contains(to));
+    let helper = *receiver.or(helpers.first())?;
+    let mut states = about(step, helper);
+    let incarnation = volatile.view[&peer].incarnation;
+    states.insert(peer, MemberState::new(Status::Suspect, incarnation));
+    let held = volatile.view.get(&helper).copied();
+    Some((helper, Message::Announce { held, states }))
+}
+
 fn next_dead(volatile: &Volatile, after: NodeId) -> Option<NodeId> {
     let dead = (volatile.view.iter()).filter(|(_, state)| state.status == Status::Dead);
     (dead.map(|(node, _)| *node)).min_by_key(|node| (*node <= after, *node))
@@ -568,6 +585,7 @@ fn sends_with_reason(step: &Step<'_>) -> bool {
         let (held, states) = (after.view.get(&peer).copied(), about(step, peer));
         expected.push((peer, Message::Announce { held, states }));
     }
+    expected.extend(inquiry(step));
     if let Input::Call(Call::Leave { .. }) = step.input {
         let states = about(step, swim.me);
         let leave = |peer| {
@@ -647,6 +665,8 @@ fn timers_match(step: &Step<'_>) -> bool {
         let status = volatile.view.get(&peer).map(|state| state.status);
         expected.extend((status == Some(Status::Suspect)).then_some(Timer::Suspicion { peer }));
         expected.extend(awaits_contact(swim, volatile, peer).then_some(Timer::Announce { peer }));
+        let inquires = status == Some(Status::Dead) && swim.neighbours_max.is_none();
+        expected.extend(inquires.then_some(Timer::Inquire { peer }));
     }
     let health = 0;
     match &volatile.probe {
@@ -682,9 +702,10 @@ fn timers_match(step: &Step<'_>) -> bool {
         {
             None
         }
-        Timer::Announce { .. } | Timer::Suspicion { .. } | Timer::Exchange { .. } => {
-            Some(timer.clone())
-        }
+        Timer::Announce { .. }
+        | Timer::Suspicion { .. }
+        | Timer::Exchange { .. }
+        | Timer::Inquire { .. } => Some(timer.clone()),
     };
     let mut timers: Vec<Timer> = step.timers.iter().filter_map(comparable).collect();
     timers.sort();
@@ -710,7 +731,9 @@ fn delays_fit(step: &Step<'_>) -> bool {
             // An indirect answer takes two round trips.
             Timer::Indirect { health } => stretched(health) * 2 / 5,
             Timer::Suspicion { .. } => period * swim.suspicion_periods,
-            Timer::Announce { .. } | Timer::Exchange { .. } => period * swim.announce_periods,
+            Timer::Announce { .. } | Timer::Exchange { .. } | Timer::Inquire { .. } => {
+                period * swim.announce_periods
+            }
         };
         let delay = swim.delay(timer);
         delay.start == least && !delay.is_empty()

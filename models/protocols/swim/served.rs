@@ -8,7 +8,8 @@ use quorate_protocols::values::group::Group;
 
 use super::mutants::Mutant;
 use super::properties::{
-    BELIEVED_DEAD, IN_TIME, REFUTED, REVIVED, RUNS_AND_BELIEVED_DEAD, detects_in_time,
+    BELIEVED_DEAD, FREED, IN_TIME, REFUTED, REVIVED, RIGHT, RUNS_AND_BELIEVED_DEAD,
+    detects_in_time, with_lasting_cuts,
 };
 use super::rules::{self, EVIDENCE, REPLIES, ROUND_ROBIN, RULES, TIMERS, UPDATES};
 use super::{Model, ONE_PROBES, Setting, with_calls};
@@ -90,6 +91,24 @@ fn late_announcements(world: Model) -> Model {
     world.fires_only_in_recovery(|it| matches!(it, Timer::Announce { .. } | Timer::Exchange { .. }))
 }
 
+/// A world in which the first of three members probes twice while all messages are lost. So it may
+/// believe a running member dead, and have used up the pings that would spread this belief.
+fn lasting_cuts(name: &str, make: Make<'_, Swim>) -> Model {
+    let setting = Setting {
+        probes: [2, 0, 0],
+        served: Some(|me| Swim {
+            update_pings: 1,
+            ..Swim::new(me, Group::first(3))
+        }),
+        timers_max: 240,
+        ..THREE
+    };
+    let make = |swim| make(swim).within(CutOff);
+    with_lasting_cuts(super::world(name, setting, &make))
+        .except(REFUTED)
+        .except(REVIVED)
+}
+
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn worlds() -> Vec<Check> {
     vec![
@@ -98,6 +117,15 @@ pub(super) fn worlds() -> Vec<Check> {
                 "three members with nothing scaled down, one of which probes once; a client \
                      reads a view, and one member leaves",
             )
+        }),
+        Check::holds(26, 50, || {
+            late_announcements(lasting_cuts("served-cuts", &Variant::correct))
+                .never("deliver Ping")
+                .never("deliver PingRequest")
+                .describe(
+                    "three members as served; two probes of the first fail, and at any point one \
+                     link or one member is cut permanently",
+                )
         }),
         Check::holds(456, 1_160, || {
             let setting = Setting {
@@ -215,6 +243,14 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(TIMERS, 0, || {
             mutant(Mutant::NeverConfirmed, "suspicion-without-timer")
                 .describe("a suspect stays without a timer")
+        }),
+        Check::violates(RIGHT, 5, || {
+            lasting_cuts("never-inquires", &with(Mutant::NeverInquires))
+                .describe("a member stays dead in the view of one that has no link to it")
+        }),
+        Check::violates(FREED, 3, || {
+            lasting_cuts("updates-never-expire", &with(Mutant::UpdatesNeverExpire))
+                .describe("an update is piggybacked without end")
         }),
         Check::violates(IN_TIME, 0, || {
             detects_in_time(mutant(Mutant::SlowSuspicion, "slow-suspicion"))

@@ -11,7 +11,8 @@
 //! incarnation first, and the greater one overrides the smaller, in whatever order they arrive. Only the
 //! member itself begins an incarnation: at each boot, and to refute. Updates are piggybacked on pings and
 //! answers, a few on each. A member announces itself now and then to members it believes dead, because the
-//! two sides of a healed partition would otherwise believe each other dead for ever.
+//! two sides of a healed partition would otherwise believe each other dead for ever. It also
+//! *inquires* about them at a live member, because the direct link may stay broken.
 //!
 //! In a large group a member has a *partial view*: it pings only O(log N) [neighbours](Swim::neighbours), and
 //! replaces those that die. It learns of the others from updates. In case it misses one, it fetches the states
@@ -38,6 +39,9 @@
 //!   *helpers relay*: a member reaches another through a third, even after it has lost its disk, and with it
 //!   the numbers of its probes. *confirmations are independent*: between restarts, a member counts once.
 //!   *failures are detected in time*: within [`Swim::detection_ms_max`].
+//!   *views are right while a cut lasts*: with full views, members that reach each other in both
+//!   directions, directly or through a third, come to believe each other alive and keep doing so.
+//!   They believe a member dead that is deaf, mute or cut off. *updates and suspicions are freed*.
 //!
 //!   Of each step: *views follow the evidence*: a view changes exactly by received states, failed
 //!   probes and suspicions that run out. *probes go round*: each neighbour is pinged once a round,
@@ -50,11 +54,24 @@
 //! - **Leaves out.** Accuracy: any member may be suspected and declared dead by mistake. The paper's final
 //!   deaths (§4.2, where `Confirm` overrides every incarnation): here a later incarnation refutes a death, as
 //!   in memberlist. Lifeguard's negative answers from helpers. Addresses, and forgetting dead members.
+//!   Inquiries with partial views: a member that wrongly believes another one dead, and has no link
+//!   to it, may keep that belief until the link heals.
 //! - **Limits of the check.** The worlds `swim/served-*` have the parameters of [`Swim::new`], most
 //!   with shorter suspicions. Those in which probes can be answered have at most four members and
 //!   two helpers. Among six members with partial views, messages arrive only once faults have
 //!   ended, and among ten only a restart is checked. Larger groups are tested in simulations
 //!   (`cargo test --test simulator many`).
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | the states of live and dead members | at most 1,000; see *no revival by a stale alive* |
+//! | updates | pings to third members: *updates and suspicions are freed* |
+//! | suspicions | a refutation or a death: *updates and suspicions are freed* |
+//! | the probe in progress | at most one; its answer or its timeout |
+//! | the last ping request of each other member | at most [`RELAYS_MAX`] |
+//! | the next incarnation, on disk | one number |
 //!
 //! # Compared with other implementations
 //!
@@ -87,7 +104,7 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 mod probe;
 mod view;
 
-pub use probe::{Probe, Relay};
+pub use probe::{Probe, RELAYS_MAX, Relay};
 pub use view::Suspicion;
 
 /// The size from which a group confirms suspicions and has local health, and restarted members ask for a view.
@@ -229,7 +246,7 @@ pub enum Message {
         /// States that the sender knows.
         states: MemberStates,
     },
-    /// An announcement to a seed, or to a member believed dead.
+    /// An announcement to a seed, to a member believed dead, or to a helper in an inquiry.
     Announce {
         /// The state that the sender holds of the receiver.
         held: Option<MemberState>,
@@ -289,6 +306,11 @@ pub enum Timer {
     Exchange {
         /// The dead member of the last time.
         after: NodeId,
+    },
+    /// Without a partial view: asks a live member about one that is believed dead.
+    Inquire {
+        /// The member that is believed dead.
+        peer: NodeId,
     },
 }
 
@@ -512,6 +534,7 @@ impl Machine for Swim {
                 }
             }
             Timer::Exchange { after } => self.exchange(&state.volatile, after, out),
+            Timer::Inquire { peer } => self.inquire(&state.volatile, peer, out),
         }
     }
 
@@ -524,7 +547,7 @@ impl Machine for Swim {
             Timer::Direct { health } => (stretched(health) / 5, period / 5),
             Timer::Indirect { health } => (stretched(health) * 2 / 5, period / 5),
             Timer::Suspicion { .. } => (period * self.suspicion_periods.clamp(1, 1_000), period),
-            Timer::Announce { .. } | Timer::Exchange { .. } => {
+            Timer::Announce { .. } | Timer::Exchange { .. } | Timer::Inquire { .. } => {
                 // Spread out, so that a dead member gets a few announcements a period from all together.
                 let spread = u32::try_from(self.members.ids().len() / 2)
                     .unwrap_or(1)
@@ -634,6 +657,7 @@ impl Swim {
         for peer in known {
             out.cancel_timer(Timer::Suspicion { peer });
             out.cancel_timer(Timer::Announce { peer });
+            out.cancel_timer(Timer::Inquire { peer });
         }
         for peer in self.seeds {
             out.cancel_timer(Timer::Announce { peer });

@@ -11,7 +11,7 @@ use crate::values::group::hash;
 use quorate_machine::{NodeId, Outbox, State};
 
 /// Limit on [`Volatile::relays`].
-const RELAYS_MAX: usize = 64;
+pub const RELAYS_MAX: usize = 64;
 
 /// The probe in progress. A member has at most one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -81,7 +81,7 @@ impl Swim {
     }
 
     /// An id up to the greatest known one, scattered by this member and `number`.
-    fn scatter(&self, volatile: &Volatile, number: u64) -> NodeId {
+    pub(super) fn scatter(&self, volatile: &Volatile, number: u64) -> NodeId {
         let last = volatile.view.last_key_value().map_or(0, |(node, _)| node.0);
         NodeId(hash(self.me, number) % last.saturating_add(1))
     }

@@ -48,6 +48,28 @@ impl Swim {
         Message::Announce { held, states }
     }
 
+    /// Asks a live member for its view, and tells it of the doubt about `peer`, which is believed
+    /// dead. An announcement to `peer` itself cannot correct that belief across a broken link.
+    pub(super) fn inquire(&self, volatile: &Volatile, peer: NodeId, out: &mut Outbox<Self>) {
+        let dead = volatile.view.get(&peer);
+        let Some(dead) = dead.filter(|it| it.status == Status::Dead) else {
+            return;
+        };
+        out.set_timer(Timer::Inquire { peer });
+        // The helper changes with the number of the probe, so one of them will be reachable.
+        let start = self.scatter(volatile, volatile.number);
+        let helper = self.live(volatile).min_by_key(|it| (*it < start, *it));
+        let Some(helper) = helper else {
+            return;
+        };
+        // A suspicion is enough to make a running member refute, and unlike a death it removes no
+        // healthy member from the helper's view. memberlist's `mergeState` does the same.
+        let mut states = self.about(volatile, helper);
+        states.insert(peer, MemberState::new(Status::Suspect, dead.incarnation));
+        let held = volatile.view.get(&helper).copied();
+        out.send(helper, Message::Announce { held, states });
+    }
+
     /// Asks for the states of the next live member, and of the next dead one after `after`.
     pub(super) fn exchange(&self, volatile: &Volatile, after: NodeId, out: &mut Outbox<Self>) {
         if self.has_left(volatile) {
@@ -148,8 +170,12 @@ impl Swim {
         }
         if self.is_announced_to(&state.volatile, peer) {
             out.set_timer(Timer::Announce { peer });
+            out.set_timer(Timer::Inquire { peer });
         } else {
             out.cancel_timer(Timer::Announce { peer });
+            if known.is_some_and(|it| it.status == Status::Dead) {
+                out.cancel_timer(Timer::Inquire { peer });
+            }
         }
         let was_live = known.is_some_and(MemberState::is_live);
         match (was_live, member.is_live()) {
