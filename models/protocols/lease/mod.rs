@@ -32,6 +32,8 @@ const ONLY_DEPOSED: &str = "only stale tokens are refused";
 const PASSES_ON: &str = "a lease passes on";
 /// In a recovery, every call at a running node returns.
 const CALLS_RETURN: &str = "calls return";
+/// While a cut lasts, all calls and leases end, and a node that reaches the authority acquires.
+const SERVES: &str = "serves while a cut lasts";
 
 type Node = Timed<Variant<Lease>, Terms>;
 type Model = World<Node, History>;
@@ -239,6 +241,30 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
         )
 }
 
+/// A world of one client, in which any cut may begin and last.
+fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
+    let holders = NodeSet::first(HOLDERS);
+    world(name, bounds(&["ARW"], 1, 0), make)
+        .only(&[PASSES_ON, CALLS_RETURN])
+        .tolerates_cuts(
+            SERVES,
+            ROUNDS,
+            Cut::partial(NodeSet::first(HOLDERS + 2)),
+            |snapshot, _| snapshot.nodes().all(|node| node.timers().is_empty()),
+            |recovery, cut| {
+                let recovery = recovery.without_history();
+                let linked = holders.iter().filter(|it| cut.connects(*it, AUTHORITY));
+                let linked: NodeSet = linked.collect();
+                if linked.is_empty() {
+                    return recovery;
+                }
+                recovery.then_serves(linked, Call::Acquire { call_id: SUCCESSOR }, |event| {
+                    matches!(event, TimedEvent::Event(Event::Held { .. }))
+                })
+            },
+        )
+}
+
 /// Leases, their worlds and their mutants.
 pub fn protocol() -> Protocol {
     Protocol {
@@ -260,6 +286,14 @@ fn correct(name: &str, bounds: Bounds) -> Model {
 
 fn worlds() -> Vec<Check> {
     vec![
+        Check::holds(9, 14, || {
+            lasting_cuts("lasting-cuts", &Variant::correct)
+                .never("fire Retry")
+                .describe(
+                    "one client acquires, renews and writes; at any point one link or one node is \
+                     cut permanently",
+                )
+        }),
         Check::holds(29_697, 107_753, || {
             correct("no-crash", WRITE)
                 .describe("two clients acquire and write, each at any of two nodes")
@@ -312,6 +346,7 @@ const ACQUIRE_CRASH: Bounds = bounds(&["A", "A"], 1, 1);
 const WRITE: Bounds = bounds(&["AW", "AW"], 1, 0);
 const WRITE_CRASH: Bounds = bounds(&["AW", "AW"], 1, 1);
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(ONE_HOLDER, 12, || {
@@ -371,6 +406,10 @@ fn mutants() -> Vec<Check> {
         Check::violates(PASSES_ON, 2, || {
             mutant_succession(Mutant::DenialIsFinal)
                 .describe("a denied node does not ask again, although the lease is over soon")
+        }),
+        Check::violates(SERVES, 5, || {
+            lasting_cuts("waits-for-resource", &with(Mutant::WaitsForResource))
+                .describe("a holder does not stop while its write is unanswered")
         }),
         Check::violates(CALLS_RETURN, 1, || {
             let one_acquires = bounds(&["A"], 1, 0);

@@ -44,6 +44,8 @@ pub(super) enum Mutant {
     DenialIsFinal,
     /// A request is sent once, and awaited for ever.
     NoRetries,
+    /// A holder does not stop while its write is unanswered.
+    WaitsForResource,
 }
 
 impl Mutation<Lease> for Mutant {
@@ -82,6 +84,12 @@ impl Mutation<Lease> for Mutant {
                 if (state.volatile.holding.as_ref()).is_some_and(|one| one.number == number) =>
             {
                 out.set_timer(Timer::Stop(number)); // The clock must go on.
+                None
+            }
+            (Self::WaitsForResource, Input::Timer(Timer::Stop(number)))
+                if (state.volatile.holding.as_ref()).is_some_and(|one| one.writing.is_some()) =>
+            {
+                out.set_timer(Timer::Stop(number));
                 None
             }
             (Self::NeverExpires, Input::Timer(Timer::Expire))

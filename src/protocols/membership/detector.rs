@@ -22,7 +22,15 @@
 //!   are not Byzantine. A message is duplicated finitely often.
 //! - **Leaves out.** Sharing suspicions, and probing through other nodes first: see
 //!   [`swim`](crate::membership::swim). Clocks that run at different rates: only the ratio of timeout to
-//!   heartbeat interval matters.
+//!   heartbeat interval matters. Broken links: a node is suspected for as long as the link from it
+//!   is down.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | a verdict, an incarnation and a number of mistakes | one of each for each other member |
+//! | the number of boots, on disk | one number |
 
 use alloc::vec::Vec;
 use core::ops::Range;

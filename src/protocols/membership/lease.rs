@@ -20,6 +20,8 @@
 //!   accepted. *only stale tokens are refused*: the resource refuses a write only if it has accepted a larger
 //!   token. *a lease passes on*: once faults end, a node that alone asks for the lease gets it, whichever
 //!   node held it before, crashed or not. *calls return*: once faults end, every call at a live node returns.
+//!   *serves while a cut lasts*: under any cut all calls and leases end, and a node that still
+//!   reaches the authority in both directions then gets the lease.
 //!
 //!   Of each step: *outcomes are truthful*: each call is answered once, as [`Outcome`] says.
 //!   *requests are repeated until answered*. *grants and writes follow the specification* of
@@ -34,6 +36,18 @@
 //! - **Limits of the check.** The worlds have two holders. *one holder at a time* is checked with a
 //!   term of three ticks and a drift of one. Of the deployed term it is only checked that the timer
 //!   of a holder ends earlier than that of the authority, by at least the drift.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | the grant, on the authority's disk | the end of its term: *a lease passes on* |
+//! | the last granted request of each holder | one for each of at most 64 holders |
+//! | the last token, and the last write | one each; the next one replaces it |
+//! | a holder's pending calls, one of each kind | an answer, or the term's end: *calls return* |
+//!
+//! A write stays pending for as long as the resource does not answer and the caller renews the
+//! lease. The [singleton service](crate::membership::singleton) stops renewing in that case.
 
 use alloc::string::String;
 use alloc::vec::Vec;
