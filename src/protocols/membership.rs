@@ -5,7 +5,7 @@
 //! view of the live members changes, the service gets the new view. A [resolver](split_brain) decides which
 //! side of a partition goes on, the lowest worker of that side acquires a [lease], and each write carries the
 //! lease's token. Two more nodes do not take part in SWIM: the authority that grants leases, and the resource
-//! that is written to.
+//! that is written to. A worker that does not reach both of them gives way to the next worker.
 //!
 //! SWIM takes up to 1,000 workers. Those with the ids 0 to 63 are *candidates*: only they may run the service,
 //! and only they count when the resolver compares sides. The others detect failures, and know who is alive.
@@ -19,7 +19,11 @@
 //!   again*: once faults end and every node is up, the lowest worker runs and holds the lease, whichever
 //!   nodes had crashed or were believed dead. With the settings of [`Membership::new`], *the
 //!   majority runs the service*: once its view has settled, a worker runs exactly if it is the
-//!   lowest of more than half of the candidates, or of the half with the first one. *a healthy
+//!   lowest of more than half of the candidates, or of the half with the first one. Workers that
+//!   give way count towards that majority, but are passed over. *serves while a cut lasts*: while
+//!   one link is down in one direction or both, or one worker is deaf, mute or cut off, a worker
+//!   of the majority runs the service and keeps it. *a pending write is freed*, even if no worker
+//!   reaches the resource. *a healthy
 //!   cluster is stable*: without a fault, the first lease is renewed and no worker is suspected.
 //!   *only workers take part in SWIM*.
 //! - **Assumes.** The assumptions of the parts. For the first two guarantees, only that disks keep what they
@@ -27,11 +31,21 @@
 //! - **Leaves out.** Workers that join later, and workers that leave for good: a dead one still
 //!   counts towards the majority. Reachability between other workers: a node assumes that every
 //!   worker it believes alive sees the same workers. Where this is wrong two sides may decide to
-//!   run, and the lease admits one. Giving way: if the chosen worker reaches the other workers but
-//!   not the authority, the service runs nowhere until that link heals.
+//!   run, and the lease admits one. Replicas of the authority and of the resource: the service
+//!   runs nowhere while no worker of the majority reaches both.
 //! - **Limits of the check.** The worlds `membership/served-*` have the settings of
 //!   [`Membership::new`] and two or three workers. At most one probe fails in them, and those with
-//!   three workers begin after it has. No world has a worker that is not a candidate.
+//!   three workers begin after it has. No world has a worker that is not a candidate. Workers ping
+//!   the authority and the resource before a recovery only in `membership/served-giving-way`.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | the state of each worker, and SWIM's updates, suspicions and relays | see [`swim`] |
+//! | the grant, and the last request of each candidate | see [`lease`] |
+//! | the pending write | its answer, or the end of the lease: *a pending write is freed* |
+//! | the workers that are passed over | at most the 64 candidates |
 
 pub mod detector;
 pub mod lease;
@@ -257,6 +271,11 @@ impl Membership {
     ///
     /// The side with the majority of the candidates runs the service. A lease lasts a second, and
     /// a holder's clock may lose a tenth of that. SWIM has the settings of [`Swim::new`].
+    ///
+    /// If the running worker loses its link to the authority or to the resource, the next worker
+    /// runs within 3.1 s and a few round trips. Five pings go out in 1.1 s, and the decision takes
+    /// 0.4 s. The lease that was granted last then ends within 1.1 s, and the next worker asks for
+    /// it every 0.5 s at most.
     pub fn new(me: NodeId, members: &Group) -> Self {
         let mut workers = members.ids().to_vec();
         let resource = workers.pop().unwrap_or(me);
@@ -278,6 +297,7 @@ impl Membership {
                 settle_ms: 400,
                 turn_ms: 1_000,
                 requests_max: singleton::REQUESTS_UNBOUNDED,
+                ping_ms: Some(200),
             },
         }
     }

@@ -44,6 +44,7 @@ fn machine(me: u64) -> Membership {
             settle_ms: 200,
             turn_ms: 500,
             requests_max: singleton::REQUESTS_UNBOUNDED,
+            ping_ms: Some(200),
         },
     }
 }

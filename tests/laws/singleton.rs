@@ -16,6 +16,7 @@ fn node(me: u64, strategy: Rules) -> Singleton {
         settle_ms: 5_000,
         turn_ms: 10_000,
         requests_max: 3,
+        ping_ms: Some(200),
     }
 }
 
@@ -117,12 +118,24 @@ fn one_move() -> impl Strategy<Value = Move<Singleton>> {
         3 => Timer::Settle,
         1 => Timer::Turn,
         2 => Timer::KeepLease,
+        3 => Timer::Ping,
+        1 => from(Just(Timer::Silence(NodeId(0)))),
         1 => from(Just(Timer::Lease(lease::Timer::Expire))),
         1 => Timer::Lease(any_of! { lease::Timer::Stop(0..4_u64) }),
         1 => from(Just(Timer::Lease(lease::Timer::Retry))),
         1 => from(Just(Timer::Lease(lease::Timer::Reacquire))),
     };
-    let message = crate::lease::some_message().prop_map(Message::Lease);
+    let ping =
+        (0..8_u64, any::<bool>()).prop_map(|(number, is_able)| Message::Ping { number, is_able });
+    let pong = (0..8_u64, 0..3_usize).prop_map(|(number, count)| Message::Pong {
+        number,
+        unable: NodeSet::first(count),
+    });
+    let message = prop_oneof![
+        4 => crate::lease::some_message().prop_map(Message::Lease),
+        1 => ping,
+        1 => pong,
+    ];
     any_move([3, 8, 5], calls, node_below(5), message, timers)
 }
 

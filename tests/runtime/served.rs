@@ -200,8 +200,8 @@ fn gossip_serves_both_sides_of_a_partition_and_keeps_both_writes() {
 #[test]
 fn the_lowest_live_member_runs_the_singleton_service() {
     let mut members = Members::start("membership", 4, "--chaos");
-    eventually("a service", || members.info(0, "token") != "none");
-    assert_eq!(members.ask(0, "SET colour green"), "OK");
+    eventually("a service", || members.ask(0, "SET colour green") == "OK");
+    assert_ne!(members.info(0, "token"), "none");
     assert_eq!(members.info(3, "written"), "colour=green");
     let elsewhere = format!("NOTLEADER n0 {}", members.addresses()[0]);
     assert_eq!(members.ask(1, "SET colour red"), elsewhere);

@@ -16,7 +16,7 @@ use quorate_protocols::membership::lease::{self, Lease, Outcome};
 use quorate_protocols::membership::singleton::{self, Role, Singleton};
 use quorate_protocols::membership::split_brain::Strategy;
 use quorate_protocols::membership::swim::{self, Status, Swim};
-use quorate_protocols::membership::{Call, Event, Membership, Timer};
+use quorate_protocols::membership::{Call, Event, Membership, Message, Timer};
 use quorate_protocols::values::group::Group;
 
 use crate::singleton::{History as ServiceHistory, NEVER_FALL, ONE_WRITER, RUNS_AGAIN};
@@ -41,6 +41,8 @@ const RESOURCE: NodeId = NodeId(3);
 const RETRY: &str = "fire Singleton Lease Retry";
 /// The timer for another request, of which no node has any left within the bounds.
 const KEEP_LEASE: &str = "fire Singleton KeepLease";
+/// The timer that matters only while a cut lasts, and so waits for the recovery.
+const INQUIRE: &str = "fire Swim Inquire";
 /// The most timers that fire in a recovery.
 const ROUNDS: u32 = 400;
 
@@ -107,6 +109,9 @@ struct Bounds {
     is_served: bool,
     /// The most probes of each worker, from one boot to the next. There are as many workers.
     probes: &'static [u64],
+    /// The most pings of the first workers to the authority and the resource. Of those of each
+    /// worker only the last one can arrive. Other workers ping in recoveries alone.
+    pings: &'static [u64],
     /// The number of requests for the lease after which the timer makes no more.
     requests: u64,
     /// The number of writes of each client.
@@ -119,6 +124,7 @@ struct Bounds {
 const PROBED: Bounds = Bounds {
     is_served: false,
     probes: &[0, 1],
+    pings: &[],
     requests: 1,
     writes: &[1, 1],
     can_crash: NodeSet::EMPTY,
@@ -131,8 +137,19 @@ const WITHOUT_WRITES: Bounds = Bounds {
 /// The bounds of one node. Only timers begin probes and repeat requests.
 #[derive(Clone, Copy, Debug)]
 struct NodeBounds {
+    me: NodeId,
     probes: u64,
+    /// The bounds of all workers: [`Bounds::pings`].
+    pings: &'static [u64],
     requests: u64,
+}
+
+impl NodeBounds {
+    fn pings_of(&self, worker: NodeId) -> u64 {
+        let place = usize::try_from(worker.0).ok();
+        let pings = place.and_then(|place| self.pings.get(place));
+        pings.copied().unwrap_or(0)
+    }
 }
 
 impl Bound<Membership> for NodeBounds {
@@ -146,8 +163,21 @@ impl Bound<Membership> for NodeBounds {
             Timer::Singleton(singleton::Timer::KeepLease) => {
                 self.requests <= state.volatile.singleton.lease.requests
             }
+            Timer::Singleton(singleton::Timer::Ping) => {
+                self.pings_of(self.me) <= state.volatile.singleton.links.pings
+            }
+            // Only the first worker is passed over, and only in a world with pings.
+            Timer::Singleton(singleton::Timer::Silence(worker)) => {
+                self.pings.is_empty() || *worker != NodeId(0)
+            }
+            Timer::Swim(swim::Timer::Inquire { .. }) => true,
             Timer::Swim(_) | Timer::Singleton(_) => false,
         }
+    }
+
+    fn is_lost(&self, from: NodeId, message: &Message) -> bool {
+        matches!(message, Message::Singleton(singleton::Message::Ping { number, .. })
+            if *number < self.pings_of(from))
     }
 }
 
@@ -183,6 +213,7 @@ fn machine(me: NodeId) -> Membership {
             settle_ms: 20,
             turn_ms: 20,
             requests_max: singleton::REQUESTS_UNBOUNDED,
+            ping_ms: None,
         },
     }
 }
@@ -198,7 +229,9 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
         let place = usize::try_from(me.0).ok();
         let probes = place.and_then(|place| bounds.probes.get(place).copied());
         make(machine).within(NodeBounds {
+            me,
             probes: probes.unwrap_or(0),
+            pings: bounds.pings,
             requests: bounds.requests,
         })
     };
@@ -206,6 +239,7 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
     let machines = nodes.iter().map(node).collect();
     let mut world = World::new(name, machines, History::default())
         .contacts(NodeSet::first(workers))
+        .never(INQUIRE)
         .crashes(bounds.can_crash, u32::from(!bounds.can_crash.is_empty()));
     for (client, count) in (0..).zip(bounds.writes) {
         let write = |place: u64| {

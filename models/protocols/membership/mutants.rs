@@ -23,6 +23,12 @@ pub(super) enum Mutant {
     TrustsNonWorkers,
     /// A node that holds the lease does not renew it.
     NeverRenews,
+    /// No worker pings, and the authority passes over no worker.
+    NeverGivesWay,
+    /// A worker takes the authority's answer to a ping for that of the resource, too.
+    IgnoresResource,
+    /// A worker that has given way tries again after a while, although no ping was answered.
+    ReturnsUnanswered,
 }
 
 impl Mutation<Membership> for Mutant {
@@ -68,6 +74,24 @@ impl Mutation<Membership> for Mutant {
                 out.set_timer(timer);
                 None
             }
+            (
+                Self::NeverGivesWay,
+                Input::Timer(Timer::Singleton(
+                    singleton::Timer::Ping | singleton::Timer::Silence(_),
+                )),
+            ) => None,
+            (Self::IgnoresResource, input) => {
+                let links = &mut state.volatile.singleton.links;
+                links.answered_by_resource = links.answered_by_authority;
+                Some(input)
+            }
+            (Self::ReturnsUnanswered, input) => {
+                let links = &mut state.volatile.singleton.links;
+                if links.answered_by_resource + 20 < links.pings {
+                    links.answered_by_resource = links.pings;
+                }
+                Some(input)
+            }
             (_, input) => Some(input),
         }
     }
@@ -87,7 +111,13 @@ impl Mutation<Membership> for Mutant {
         let is_withheld = match self {
             Self::ViewsNotForwarded => before.view != after.view,
             Self::OnlyFailuresForwarded => seen(before) < seen(after),
-            Self::NoLease | Self::NoFence | Self::TrustsNonWorkers | Self::NeverRenews => false,
+            Self::NoLease
+            | Self::NoFence
+            | Self::TrustsNonWorkers
+            | Self::NeverRenews
+            | Self::NeverGivesWay
+            | Self::IgnoresResource
+            | Self::ReturnsUnanswered => false,
         };
         if is_withheld {
             *after = before.clone();

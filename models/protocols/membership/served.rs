@@ -8,7 +8,7 @@ use quorate_protocols::membership::{Call, Event, Membership, Message, Timer, lea
 use super::mutants::Mutant;
 use super::{BELIEVED_DEAD, BOTH_RUN, Bounds, History, KEEP_LEASE, Model, RETRY, live_workers};
 use crate::prelude::*;
-use crate::singleton::{has_its_timers, role_in};
+use crate::singleton::{SERVES, has_its_timers, linked_workers, role_in};
 use crate::trials::steps::{Inputs, NodeState, Rule, with_rules};
 
 /// Once SWIM's view has settled, the lowest worker of a majority runs the service, and no other.
@@ -17,9 +17,18 @@ const MAJORITY: &str = "the majority runs the service";
 const WORKERS_ONLY: &str = "only workers take part in SWIM";
 /// Without a fault, the lowest worker renews its first lease for ever, and nobody is suspected.
 const STABLE: &str = "a healthy cluster is stable";
+/// Under every cut, a write that waits for the resource is answered.
+const WRITE_FREED: &str = "a pending write is freed";
+
+/// The longest time from a cut until the service runs again: see [`Membership::new`].
+const FAILOVER: Duration = Duration::from_millis(3_100);
 
 /// The timer of a probe, of which no worker has any left within the bounds.
 const PROBE: &str = "fire Swim Probe";
+/// The timer of a worker's pings, of which it has none left within the bounds.
+const PING: &str = "fire Singleton Ping";
+/// The timer by which the authority passes over a worker.
+const SILENCE: &str = "fire Singleton Silence";
 
 type Step<'a> = crate::trials::steps::Step<'a, Membership>;
 
@@ -38,6 +47,7 @@ const RULES: &[Rule<Membership>] = &[
 const TWO: Bounds = Bounds {
     is_served: true,
     probes: &[0, 0],
+    pings: &[],
     requests: 1,
     writes: &[],
     can_crash: NodeSet::EMPTY,
@@ -67,8 +77,15 @@ fn majority_runs(step: &Step<'_>) -> bool {
         // The service can move only if the authority ends each term, even after a restart.
         let expire = Timer::Singleton(singleton::Timer::Lease(lease::Timer::Expire));
         let grant = step.after.durable.lease.authority.grant.as_ref();
-        return after.singleton == singleton::Volatile::default()
-            && step.timers == BTreeSet::from_iter(grant.map(|_| expire));
+        let mut timers = BTreeSet::from_iter(grant.map(|_| expire));
+        let mut expected = singleton::Volatile::default();
+        if singleton.lease.me == singleton.lease.authority {
+            // The authority watches each worker that it does not pass over already.
+            expected.links.passed_over = after.singleton.links.passed_over;
+            let watched = up.difference(expected.links.passed_over).iter();
+            timers.extend(watched.map(|it| Timer::Singleton(singleton::Timer::Silence(it))));
+        }
+        return after.singleton == expected && step.timers == timers;
     }
     let settle = Timer::Singleton(singleton::Timer::Settle);
     let seen = live_workers(&after.swim);
@@ -81,11 +98,22 @@ fn majority_runs(step: &Step<'_>) -> bool {
         Timer::Singleton(timer) => Some(timer.clone()),
         Timer::Swim(_) => None,
     });
+    let mut of_service: BTreeSet<singleton::Timer> = of_service.collect();
+    let keeps_pinging = of_service.remove(&singleton::Timer::Ping);
     let is_settled = !step.timers.contains(&settle);
+    let before = &step.before.volatile;
+    let passed_over = after.singleton.links.passed_over;
+    let is_chosen = |passed_over: NodeSet| {
+        seen.difference(passed_over).iter().next() == Some(singleton.lease.me)
+    };
+    let has_changed = seen != live_workers(&before.swim)
+        || is_chosen(passed_over) != is_chosen(before.singleton.links.passed_over);
+    let role = role_in(singleton, roster, &reports, passed_over);
     // A view that does not change must not postpone the decision.
-    step.started.contains(&settle) == (seen != live_workers(&step.before.volatile.swim))
-        && (!is_settled || after.singleton.role == role_in(singleton, roster, &reports))
-        && has_its_timers(&after.singleton, &of_service.collect())
+    step.started.contains(&settle) == has_changed
+        && (!is_settled || after.singleton.role == role)
+        && keeps_pinging
+        && has_its_timers(&after.singleton, &of_service)
 }
 
 fn only_workers_take_part(step: &Step<'_>) -> bool {
@@ -128,10 +156,15 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     with_rules(super::world(name, bounds, make), RULES, inputs)
 }
 
+/// Declares that pings wait for the recovery.
+fn without_pings(world: Model) -> Model {
+    world.never(PING).never(SILENCE)
+}
+
 /// A world of two workers, which is also asked to be stable from its start.
 fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     let crashes = u32::from(!bounds.can_crash.is_empty());
-    world(name, bounds, make)
+    without_pings(world(name, bounds, make))
         .never(PROBE)
         .except(BELIEVED_DEAD)
         .except(BOTH_RUN)
@@ -158,7 +191,7 @@ const DEPOSED: &[&str] = &[
 
 /// A world that begins after [`DEPOSED`], in which a client writes at each of the two workers.
 fn takeover(name: &str, bounds: Bounds) -> Model {
-    world(name, bounds, &Variant::correct)
+    without_pings(world(name, bounds, &Variant::correct))
         .begins_after(DEPOSED)
         .never(PROBE)
         .never(RETRY)
@@ -176,8 +209,147 @@ fn write(call_id: CallId) -> Call {
     Call::Write { call_id, value }
 }
 
+/// The workers that could run the service during a cut.
+fn able_workers(cut: &Cut, lease: &lease::Lease) -> NodeSet {
+    linked_workers(cut, lease).intersection(cut.with_majority(lease.holders))
+}
+
+/// The token of the last lease.
+fn last_token(state: &Snapshot<'_, Variant<Membership>, History>) -> Option<lease::Epoch> {
+    let tokens = state.disks().map(|(_, disk)| disk.lease.authority.epoch);
+    tokens.max()
+}
+
+/// True if no worker waits for the resource.
+fn no_write_is_pending(state: &Snapshot<'_, Variant<Membership>, History>) -> bool {
+    state.running().all(|(_, node)| {
+        let holding = node.volatile.singleton.lease.holding.as_ref();
+        holding.is_none_or(|holding| holding.writing.is_none())
+    })
+}
+
+/// Adds [`SERVES`], under each cut that leaves a worker that could run the service. The other cuts
+/// take away the authority or the resource, which are not replicated.
+fn serves_despite_cuts(world: Model) -> Model {
+    let first = world.machines().next().expect("a worker").machine();
+    let lease = first.singleton.lease.clone();
+    let mut cuts = Cut::partial(NodeSet::first(world.len()));
+    cuts.retain(|cut| !able_workers(cut, &lease).is_empty());
+    let is_served = {
+        let lease = lease.clone();
+        move |state: &Snapshot<'_, Variant<Membership>, History>, cut: &Cut| {
+            let able = able_workers(cut, &lease);
+            no_write_is_pending(state)
+                && state.running().any(|(id, node)| {
+                    let service = &node.volatile.singleton;
+                    let token = service.lease.holding.as_ref().map(|it| it.epoch);
+                    able.contains(id) && service.role == Role::Runs && token == last_token(state)
+                })
+        }
+    };
+    let is_written = |event: &Event| {
+        let (call_id, outcome) = (100, lease::Outcome::Written);
+        let done = lease::Event::Done { call_id, outcome };
+        *event == Event::Singleton(singleton::Event::Lease(done))
+    };
+    world.tolerates_cuts(SERVES, FAILOVER, cuts, is_served, |recovery, cut| {
+        recovery
+            .without_history()
+            .then_keeps(Duration::from_secs(4), last_token)
+            .then_serves(able_workers(cut, &lease), write(100), is_written)
+    })
+}
+
+/// Three workers have decided, and the first has asked for the lease.
+const DECIDED: &[&str] = &[
+    "n0's timer fires: Singleton(Settle",
+    "n1's timer fires: Singleton(Settle",
+    "n2's timer fires: Singleton(Settle",
+];
+
+/// A world that begins after [`DECIDED`], in which a client writes.
+fn decided(name: &str, make: Make<'_, Membership>) -> Model {
+    let bounds = Bounds {
+        probes: &[0, 0, 0],
+        ..TWO
+    };
+    world(name, bounds, make)
+        .begins_after(DECIDED)
+        .except(BELIEVED_DEAD)
+        .except(BOTH_RUN)
+        .client_at(NodeId(0), [write(0)])
+        .sometimes("a write is under way", |state| !no_write_is_pending(state))
+}
+
+/// Adds [`WRITE_FREED`], under every cut.
+fn frees_writes(world: Model) -> Model {
+    let cuts = Cut::partial(NodeSet::first(world.len()));
+    world.tolerates_cuts(
+        WRITE_FREED,
+        FAILOVER,
+        cuts,
+        |state, _| no_write_is_pending(state),
+        |recovery, _| recovery.without_history(),
+    )
+}
+
+/// The first of two workers holds the lease, and then five of its pings go unanswered. The
+/// authority passes it over, and tells the second worker.
+const UNANSWERED: &[&str] = &[
+    "n0's timer fires: Singleton(Settle",
+    "n1's timer fires: Singleton(Settle",
+    "n2 receives from n0",
+    "n0 receives from n2",
+    "n0's timer fires: Singleton(Ping",
+    "n0's timer fires: Singleton(Ping",
+    "n0's timer fires: Singleton(Ping",
+    "n0's timer fires: Singleton(Ping",
+    "n0's timer fires: Singleton(Ping",
+    "n2's timer fires: Singleton(Silence(n0",
+    "n1's timer fires: Singleton(Ping",
+    "n2 receives from n1",
+    "n1 receives from n2",
+];
+
+/// A world that begins after [`UNANSWERED`]. Recoveries must bring the service back.
+fn giving_way(name: &str) -> Model {
+    let bounds = Bounds {
+        pings: &[5, 1],
+        ..TWO
+    };
+    world(name, bounds, &Variant::correct)
+        .begins_after(UNANSWERED)
+        .except(BELIEVED_DEAD)
+        .never(PROBE)
+        .never(RETRY)
+        .never(KEEP_LEASE)
+        .never(PING)
+        .never(SILENCE)
+        .sometimes("the second worker takes over", |state| {
+            let second = state.node(NodeId(1)).and_then(Node::up);
+            second.is_some_and(|it| it.volatile.singleton.lease.holding.is_some())
+        })
+}
+
 pub(super) fn worlds() -> Vec<Check> {
     vec![
+        Check::holds(26, 50, || {
+            let world = decided("served-cuts", &Variant::correct);
+            frees_writes(serves_despite_cuts(without_pings(world)))
+                .never(PROBE)
+                .never(RETRY)
+                .never(KEEP_LEASE)
+                .describe(
+                    "three workers as served; the first acquires the lease and writes, and at any \
+                     point one link or one node is cut permanently",
+                )
+        }),
+        Check::holds(2_376, 11_341, || {
+            giving_way("served-giving-way").describe(
+                "two workers as served; the first holds the lease, and gives way to the second \
+                 because its pings are not answered",
+            )
+        }),
         Check::holds(406, 1_120, || {
             let bounds = Bounds { requests: 2, ..TWO };
             healthy("served-renewal", bounds, &Variant::correct)
@@ -229,6 +401,22 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(WORKERS_ONLY, 0, || {
             world("trusts-non-workers", TWO, &with(Mutant::TrustsNonWorkers))
                 .describe("a worker takes news of SWIM from the authority")
+        }),
+        Check::violates(SERVES, 0, || {
+            let world = decided("never-gives-way", &with(Mutant::NeverGivesWay));
+            serves_despite_cuts(world)
+                .describe("the lowest worker stays chosen although it cannot get the lease")
+        }),
+        Check::violates(SERVES, 0, || {
+            let world = decided("returns-unanswered", &with(Mutant::ReturnsUnanswered));
+            serves_despite_cuts(world).describe(
+                "a worker that does not reach the resource takes the service back again and again",
+            )
+        }),
+        Check::violates(WRITE_FREED, 3, || {
+            frees_writes(decided("ignores-resource", &with(Mutant::IgnoresResource))).describe(
+                "a worker that does not reach the resource renews its lease, and waits without end",
+            )
         }),
         Check::violates(STABLE, 0, || {
             healthy("never-renews", TWO, &with(Mutant::NeverRenews))

@@ -4,8 +4,10 @@
 //! every view that SWIM or another detector could have is covered.
 
 use quorate_protocols::membership::Membership;
-use quorate_protocols::membership::lease::Lease;
-use quorate_protocols::membership::singleton::{Call, REQUESTS_UNBOUNDED, Role, Singleton};
+use quorate_protocols::membership::lease::{self, Lease, Outcome};
+use quorate_protocols::membership::singleton::{
+    Call, Event, REQUESTS_UNBOUNDED, Role, Singleton, Timer,
+};
 use quorate_protocols::membership::split_brain::{Alone, Roster, Strategy};
 use quorate_protocols::values::group::Group;
 
@@ -32,6 +34,8 @@ const ASIDE: &str = "no service after stepping aside";
 pub const RUNS_AGAIN: &str = "the service runs again";
 /// Once the second node sees that it is alone, it runs, unless the first still does.
 const TAKES_OVER: &str = "a survivor takes over";
+/// While a cut lasts, a worker that reaches the authority and the resource runs, and keeps running.
+pub const SERVES: &str = "serves while a cut lasts";
 
 type Model = World<Variant<Singleton>, History>;
 
@@ -96,6 +100,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
             settle_ms: 20,
             turn_ms: 20,
             requests_max,
+            ping_ms: None,
         })
     };
     let nodes = NodeSet::first(WORKERS + 2);
@@ -172,6 +177,7 @@ fn four_workers(name: &str, strategy: &Strategy, make: Make<'_, Singleton>) -> M
             let mut singleton = Membership::new(me, &Group::first(6)).singleton;
             singleton.strategy = strategy.clone();
             singleton.requests_max = requests_max;
+            singleton.ping_ms = None;
             // Attempts multiply the states, so one of the worlds is enough for them.
             if *strategy == Strategy::DownAll {
                 singleton.lease.attempts = 2;
@@ -215,6 +221,70 @@ fn four_workers(name: &str, strategy: &Strategy, make: Make<'_, Singleton>) -> M
             )
         },
     )
+}
+
+/// The workers that reach the authority and the resource in both directions during a cut.
+pub(crate) fn linked_workers(cut: &Cut, lease: &Lease) -> NodeSet {
+    let is_linked = |worker: &NodeId| {
+        cut.connects(*worker, lease.authority) && cut.connects(*worker, lease.resource)
+    };
+    lease.holders.iter().filter(is_linked).collect()
+}
+
+/// A world of two workers that ping, in which any cut may begin and last. The detectors see both
+/// workers throughout, so only the pings can move the service.
+fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
+    let workers = NodeSet::first(WORKERS);
+    let nodes = NodeSet::first(WORKERS + 2);
+    let settings = |me| Membership::new(me, &Group::first(WORKERS + 2)).singleton;
+    let machines = nodes.iter().map(|me| make(settings(me))).collect();
+    let lease = settings(NodeId(0)).lease;
+    let mut cuts = Cut::partial(nodes);
+    cuts.retain(|cut| !linked_workers(cut, &lease).is_empty());
+    let is_served = {
+        let lease = lease.clone();
+        move |state: &Snapshot<'_, Variant<Singleton>, History>, cut: &Cut| {
+            let chosen = linked_workers(cut, &lease).iter().next();
+            chosen.and_then(|id| state.node(id)).is_some_and(runs)
+        }
+    };
+    let last_token = |state: &Snapshot<'_, Variant<Singleton>, History>| {
+        state.disks().map(|(_, disk)| disk.authority.epoch).max()
+    };
+    let (call_id, outcome) = (100, Outcome::Written);
+    let is_written =
+        move |event: &Event| *event == Event::Lease(lease::Event::Done { call_id, outcome });
+    let within = Duration::from_millis(3_200);
+    World::new(name, machines, History::default())
+        .client_at(NodeId(0), [sees(&[0, 1])])
+        .client_at(NodeId(1), [sees(&[0, 1])])
+        .begins_after(&[
+            "client 0 calls",
+            "client 1 calls",
+            "n1's timer fires: Settle",
+        ])
+        .fires_only_in_recovery(|timer| {
+            matches!(timer, Timer::Ping | Timer::Silence(_) | Timer::KeepLease)
+        })
+        .never(RETRY)
+        .never("call")
+        .recovers_with(
+            RUNS_AGAIN,
+            within,
+            |state| state.nodes().any(runs),
+            |recovery| recovery.without_history().despite(1, workers),
+        )
+        .tolerates_cuts(SERVES, within, cuts, is_served, |recovery, cut| {
+            let value = "new".to_owned();
+            recovery
+                .without_history()
+                .then_keeps(Duration::from_secs(4), last_token)
+                .then_serves(
+                    linked_workers(cut, &lease),
+                    Call::Write { call_id, value },
+                    is_written,
+                )
+        })
 }
 
 /// One world for each strategy.
@@ -274,6 +344,12 @@ fn correct(name: &str, bounds: Bounds) -> Model {
 
 fn worlds() -> Vec<Check> {
     vec![
+        Check::holds(9, 14, || {
+            lasting_cuts("lasting-cuts", &Variant::correct).describe(
+                "two nodes that see each other; the first acquires the lease, and at any point one \
+                 link or one node is cut permanently",
+            )
+        }),
         Check::holds(19_050, 86_595, || {
             correct("split", SPLIT).describe(
                 "two nodes, each of which may learn that it is alone; two clients write, each at any of them",
@@ -333,6 +409,12 @@ fn mutants() -> Vec<Check> {
         Check::violates(RUNS_AGAIN, 6, || {
             let make = with(Mutant::AsksOnce);
             healing("asks-once", &make).describe("a node asks for the lease once")
+        }),
+        Check::violates(SERVES, 0, || {
+            let make = with(Mutant::WaitsToBeToldToGiveWay);
+            lasting_cuts("waits-to-be-told-to-give-way", &make).describe(
+                "a node that does not hear the authority keeps asking, and so keeps the lease",
+            )
         }),
         Check::violates(ROLES, 0, || {
             let make = with(Mutant::RunsOnAnyView);

@@ -22,6 +22,8 @@ pub(super) enum Mutant {
     AsksOnce,
     /// A node takes its side for all members.
     RunsOnAnyView,
+    /// A node gives way only if an answer of the authority names it.
+    WaitsToBeToldToGiveWay,
 }
 
 impl Mutation<Singleton> for Mutant {
@@ -38,7 +40,8 @@ impl Mutation<Singleton> for Mutant {
             | Self::NoFence
             | Self::WritesAfterSteppingAside
             | Self::AsksOnce
-            | Self::RunsOnAnyView => {}
+            | Self::RunsOnAnyView
+            | Self::WaitsToBeToldToGiveWay => {}
         }
         correct(durable, out)
     }
@@ -57,6 +60,12 @@ impl Mutation<Singleton> for Mutant {
                     roster.up = reports.keys().copied().collect();
                 }
                 Some(input)
+            }
+            (Self::WaitsToBeToldToGiveWay, Input::Timer(Timer::Ping)) => {
+                let passed_over = state.volatile.links.passed_over;
+                correct.on_timer(state, Timer::Ping, out);
+                state.volatile.links.passed_over = passed_over;
+                None
             }
             (Self::NoLease, Input::Timer(timer)) => {
                 correct.on_timer(state, timer, out);

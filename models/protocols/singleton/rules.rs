@@ -122,15 +122,20 @@ fn goes_on(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
     }
 }
 
-/// The role that follows from a view.
-pub(crate) fn role_in(singleton: &Singleton, roster: Roster, reports: &Reports) -> Role {
+/// The role that follows from a view, if these workers are passed over.
+pub(crate) fn role_in(
+    singleton: &Singleton,
+    roster: Roster,
+    reports: &Reports,
+    passed_over: NodeSet,
+) -> Role {
     let heard: NodeSet = reports.keys().copied().collect();
     let is_on_side = |node: &NodeId| {
         reports.get(node) == Some(&heard) && reports.values().all(|it| it.contains(*node))
     };
     let side: NodeSet = heard.iter().filter(is_on_side).collect();
     let is_direct = reports.values().all(|reached| reached.is_subset(heard));
-    if !is_direct || side.iter().next() != Some(singleton.lease.me) {
+    if !is_direct || side.difference(passed_over).iter().next() != Some(singleton.lease.me) {
         return Role::Aside;
     }
     // Other sides may or may not count the members that are joining or leaving.
@@ -149,7 +154,7 @@ fn roles_follow_the_view(step: &Step<'_>) -> bool {
     let (before, after) = (&step.before.volatile, &step.after.volatile);
     let role = match (&step.input, &before.view) {
         (Input::Timer(Timer::Settle), Some((roster, reports))) => {
-            role_in(step.machine, *roster, reports)
+            role_in(step.machine, *roster, reports, before.links.passed_over)
         }
         (Input::Timer(Timer::Turn), _) => Role::Runs,
         _ => before.role,

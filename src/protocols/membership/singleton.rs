@@ -5,6 +5,9 @@
 //! ([`split_brain`](crate::membership::split_brain)). The node that is to run acquires a [`lease`] and renews
 //! it. Its writes carry the lease's token, so that the resource refuses those of earlier holders.
 //!
+//! The node that is to run is the lowest of its side that reaches both the authority and the
+//! resource. Workers find that out by pings: see [`Singleton::ping_ms`].
+//!
 //! Each part makes the next one's work rarer, and only the last one is needed for safety at the resource: the
 //! detectors may be wrong in any way.
 //!
@@ -15,14 +18,29 @@
 //!   accepts no writes of its application from then on. *the service runs again*: once the detectors see
 //!   every node, the lowest node runs, whatever they reported before and whichever node crashed.
 //!   *a survivor takes over* from a node that stays down. *roles follow the view*: a node runs only
-//!   as the lowest of a side that goes on by its [`Strategy`]. *only a running node asks for the
-//!   lease*, and it asks until it has used up [`Singleton::requests_max`].
+//!   as the lowest of a side that goes on by its [`Strategy`], not counting the nodes that give
+//!   way. *only a running node asks for the lease*, and it asks until it has used up
+//!   [`Singleton::requests_max`]. *serves while a cut lasts*: with pings, a node that does not
+//!   reach the authority or the resource in both directions gives way to a node that does, and
+//!   the service then stays where it is.
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not Byzantine. Nothing
 //!   is assumed of time or of the detectors, except that for *the service runs again* the detectors are right
 //!   eventually.
 //! - **Leaves out.** The detector. Any one will do that calls [`Call::ViewChanged`] whenever its view
 //!   changes: that of [`split_brain`](crate::membership::split_brain), or SWIM, as composed in
 //!   [`membership`](crate::membership). Releasing the lease: a node that steps aside lets it run out.
+//!   Links that work only now and then: the service may move each time that one fails or returns.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | the detector's last view | the next view replaces it |
+//! | the state of the [links](Links) | three numbers and a set of at most 64 workers |
+//! | the grant and the requests | see [`lease`] |
+//! | the pending write | its answer, or the end of the lease after the node has given way |
+
+mod links;
 
 use alloc::string::String;
 use core::ops::Range;
@@ -33,6 +51,8 @@ use serde::{Deserialize, Serialize};
 use crate::membership::lease::{self, Durable, Holder, Lease, Outcome, Part, RequestId};
 use crate::membership::split_brain::{Roster, Strategy, Turn, Verdict, View, resolve};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
+
+pub use links::{Links, UNANSWERED_MAX};
 
 /// One node: a worker, which may run the service, the authority, or the resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -48,6 +68,13 @@ pub struct Singleton {
     /// The most requests to acquire or renew the lease for one view of the detector, or
     /// [`REQUESTS_UNBOUNDED`].
     pub requests_max: u32,
+    /// The interval at which a worker pings the authority and the resource, in milliseconds. A
+    /// worker gives way to the next one if more than [`UNANSWERED_MAX`] pings in a row are not
+    /// answered, so a round trip must take fewer intervals than that.
+    ///
+    /// With `None` no worker gives way, and the service runs nowhere while the lowest worker is
+    /// cut off from the authority or from the resource.
+    pub ping_ms: Option<u64>,
 }
 
 /// Inputs of the local detector, and requests of the local application.
@@ -74,6 +101,20 @@ pub enum Call {
 pub enum Message {
     /// A message of the lease protocol.
     Lease(lease::Message),
+    /// From a worker to the authority and to the resource: a test of the link.
+    Ping {
+        /// The number of the ping.
+        number: u64,
+        /// True if the authority and the resource have both answered a recent ping.
+        is_able: bool,
+    },
+    /// The answer to a ping.
+    Pong {
+        /// The number of the ping.
+        number: u64,
+        /// From the authority: the workers that are unable to run the service.
+        unable: NodeSet,
+    },
 }
 
 /// Timers of a node.
@@ -87,6 +128,10 @@ pub enum Timer {
     KeepLease,
     /// A timer of the lease protocol.
     Lease(lease::Timer),
+    /// At a worker: pings the authority and the resource.
+    Ping,
+    /// At the authority: counts a worker as unable, because it has not reported working links.
+    Silence(NodeId),
 }
 
 /// Events for observers.
@@ -123,6 +168,8 @@ pub struct Volatile {
     pub requests_left: u32,
     /// The state of the lease protocol.
     pub lease: Holder,
+    /// The state of the links to the authority and to the resource.
+    pub links: Links,
 }
 
 /// A value of [`Singleton::requests_max`]: no bound.
@@ -143,6 +190,7 @@ impl Machine for Singleton {
         let mut inner_out = Outbox::default();
         let lease = self.lease.boot(durable, &mut inner_out);
         forward(&mut inner_out, out);
+        self.watch_links(out);
         Volatile {
             lease,
             ..Volatile::default()
@@ -153,10 +201,8 @@ impl Machine for Singleton {
         match call {
             Call::ViewChanged { roster, reports } => {
                 if self.lease.part() == Part::Holder {
-                    // A new view withdraws what the last one led to.
                     state.volatile.view = Some((roster, reports));
-                    out.cancel_timer(Timer::Turn);
-                    out.set_timer(Timer::Settle);
+                    Self::begin_settling(out);
                 }
             }
             Call::Write { call_id, .. } if state.volatile.role != Role::Runs => {
@@ -179,10 +225,13 @@ impl Machine for Singleton {
         message: Message,
         out: &mut Outbox<Self>,
     ) {
-        let Message::Lease(message) = message;
-        self.step(state, out, |lease, state, out| {
-            lease.on_message(state, from, message, out);
-        });
+        match message {
+            Message::Lease(message) => self.step(state, out, |lease, state, out| {
+                lease.on_message(state, from, message, out);
+            }),
+            Message::Ping { number, is_able } => self.on_ping(state, from, number, is_able, out),
+            Message::Pong { number, unable } => self.on_pong(state, from, number, unable, out),
+        }
     }
 
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
@@ -197,17 +246,25 @@ impl Machine for Singleton {
             Timer::Lease(timer) => self.step(state, out, |lease, state, out| {
                 lease.on_timer(state, timer, out);
             }),
+            Timer::Ping => self.ping(state, out),
+            Timer::Silence(worker) => {
+                state.volatile.links.passed_over.insert(worker);
+            }
         }
     }
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         let term_ms = self.lease.term_ms.max(4);
+        let ping_ms = self.ping_ms.unwrap_or(0).max(1);
+        let with_slack = |from: u64| (from, from.saturating_add(ping_ms.div_ceil(10)));
         let (from, to) = match timer {
             Timer::Settle => (self.settle_ms, self.settle_ms.saturating_add(1)),
             Timer::Turn => (self.turn_ms, self.turn_ms.saturating_add(1)),
             // Well before the term is over.
             Timer::KeepLease => (term_ms / 4, term_ms / 2),
             Timer::Lease(timer) => return self.lease.delay(timer),
+            Timer::Ping => with_slack(ping_ms),
+            Timer::Silence(_) => with_slack(ping_ms.saturating_mul(UNANSWERED_MAX + 1)),
         };
         Duration::from_millis(from)..Duration::from_millis(to)
     }
@@ -225,24 +282,38 @@ impl Machine for Singleton {
 }
 
 impl Singleton {
-    /// Decides from the detector's view, because it is stable.
-    fn on_settle(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        let Some((roster, reports)) = state.volatile.view.clone() else {
-            return;
-        };
-        let me = self.lease.me;
-        let view = View {
-            me,
+    /// Withdraws what the last view led to, and waits until the new one is stable.
+    fn begin_settling(out: &mut Outbox<Self>) {
+        out.cancel_timer(Timer::Turn);
+        out.set_timer(Timer::Settle);
+    }
+
+    /// The detector's last view, as the resolver takes it.
+    fn view(&self, volatile: &Volatile) -> Option<View> {
+        let (roster, reports) = volatile.view.clone()?;
+        Some(View {
+            me: self.lease.me,
             roster,
             reports,
+        })
+    }
+
+    /// True if this node is the lowest of its side that is not passed over. The nodes that are
+    /// passed over still count towards the size of the side.
+    fn is_chosen(view: &View, passed_over: NodeSet) -> bool {
+        let side = view.side().unwrap_or_default();
+        side.difference(passed_over).iter().next() == Some(view.me)
+    }
+
+    /// Decides from the detector's view, because it is stable.
+    fn on_settle(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        let Some(view) = self.view(&state.volatile) else {
+            return;
         };
-        // The lowest node of a side runs the service.
-        let is_lowest = view
-            .side()
-            .is_some_and(|side| side.iter().next() == Some(me));
+        let is_chosen = Self::is_chosen(&view, state.volatile.links.passed_over);
         let role = match resolve(&self.strategy, &view) {
-            Verdict::Stay | Verdict::Contend(Turn::First) if is_lowest => Role::Runs,
-            Verdict::Contend(Turn::Second) if is_lowest => Role::Second,
+            Verdict::Stay | Verdict::Contend(Turn::First) if is_chosen => Role::Runs,
+            Verdict::Contend(Turn::Second) if is_chosen => Role::Second,
             Verdict::Stay | Verdict::Leave | Verdict::Contend(_) => Role::Aside,
         };
         state.volatile.requests_left = self.requests_max;

@@ -5,18 +5,18 @@
 //! latest one and shows it in its status.
 
 use super::gossip::Members;
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, State};
 use quorate_protocols::membership::lease::{self, Epoch, Outcome, VALUE_BYTES_MAX};
 use quorate_protocols::membership::singleton::{self, Role};
-use quorate_protocols::membership::swim::Status;
+use quorate_protocols::membership::swim::{RELAYS_MAX, Status};
 use quorate_protocols::membership::{Call, Event, Membership};
 
 impl Served for Membership {
     const NAME: &'static str = "membership";
     const VERSION: &'static str = "membership/1";
-    const REVISION: u32 = 1;
+    const REVISION: u32 = 2;
     type ClusterParameters = Members;
     type Session = ();
 
@@ -104,9 +104,11 @@ impl Served for Membership {
             let grant = lease.authority.grant.as_ref();
             let granted = grant.map_or_else(|| "nobody".to_string(), |grant| grant.to.to_string());
             let token = lease.authority.epoch.max(lease.resource.epoch);
+            let passed_over = state.volatile.singleton.links.passed_over;
             return std::vec![
                 ("token", token.0.to_string()),
                 ("granted", granted),
+                ("passed_over", passed_over.to_string()),
                 ("written", lease.resource.value.clone()),
             ];
         }
@@ -140,13 +142,38 @@ impl Served for Membership {
             ("view", view.join("; ")),
         ]
     }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let swim = &state.volatile.swim;
+        let authority = &state.durable.lease.authority;
+        let holding = state.volatile.singleton.lease.holding.as_ref();
+        let is_writing = holding.is_some_and(|holding| holding.writing.is_some());
+        let workers = self.swim.members.ids().len();
+        let candidates = self.candidates().len();
+        std::vec![
+            Stored::at_most("member_states", swim.view.len(), workers),
+            // Of two workers, each keeps the update about the other: there is no third to tell.
+            Stored::at_most(
+                "member_updates",
+                swim.updates.len(),
+                usize::from(workers == 2)
+            ),
+            Stored::freed("suspicions", swim.suspicions.len()),
+            Stored::at_most("relays", swim.relays.len(), RELAYS_MAX),
+            Stored::at_most("grants", usize::from(authority.grant.is_some()), 1),
+            Stored::at_most("lease_requests", authority.latest.len(), candidates),
+            Stored::freed("pending_writes", usize::from(is_writing)),
+        ]
+    }
 }
 
-/// The worker that runs the service, as far as this node knows: the lowest live one, unless that is this
-/// node.
+/// The worker that runs the service, as far as this node knows: the lowest live one that is not
+/// passed over. None if this node is to run the service itself.
 fn runner(state: &State<Membership>) -> Option<NodeId> {
     let view = state.volatile.swim.view.iter();
-    let mut seen = view.filter(|(_, member_state)| member_state.is_live());
+    let passed_over = state.volatile.singleton.links.passed_over;
+    let mut seen =
+        view.filter(|(node, member_state)| member_state.is_live() && !passed_over.contains(**node));
     let lowest = seen.next().map(|(node, _)| *node);
     let is_aside = state.volatile.singleton.role == Role::Aside;
     lowest.filter(|_| is_aside)

@@ -1,0 +1,152 @@
+//! Giving way: a worker that does not reach the authority and the resource leaves the service to
+//! the next worker.
+//!
+//! The detector cannot tell, because it watches only the links between workers. So each worker
+//! pings the authority and the resource, and tells the authority whether both answer. The
+//! authority's answer names the workers that are *unable* to run the service. This news travels
+//! through the authority because every worker that could take over reaches the authority,
+//! whichever links between workers are down.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Message, Singleton, Timer};
+use crate::membership::lease::Part;
+use quorate_machine::{NodeId, NodeSet, Outbox, State};
+
+/// The number of pings in a row that may go unanswered. After one more, a link counts as down.
+pub const UNANSWERED_MAX: u64 = 4;
+
+/// A node's knowledge of the links from the workers to the authority and to the resource.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Links {
+    /// The number of this worker's last ping, counted from 1 after each boot.
+    pub pings: u64,
+    /// The number of the last ping that the authority has answered.
+    pub answered_by_authority: u64,
+    /// The number of the last ping that the resource has answered.
+    pub answered_by_resource: u64,
+    /// The workers that are unable to run the service. At the authority, these have not reported
+    /// working links for a while. A worker has the set from the authority's last answer, and adds
+    /// itself while one of its own links is down.
+    pub passed_over: NodeSet,
+}
+
+impl Links {
+    /// The number of the last ping that the authority and the resource have both kept up with.
+    fn answered(&self) -> u64 {
+        self.answered_by_authority.min(self.answered_by_resource)
+    }
+
+    /// True if the authority or the resource does not answer this worker in time.
+    fn is_down(&self) -> bool {
+        UNANSWERED_MAX < self.pings.saturating_sub(self.answered())
+    }
+}
+
+impl Singleton {
+    /// Sets the first timers. Until one fires, every worker counts as able, so that a restart of
+    /// the authority does not move the service away from the lowest worker.
+    pub(super) fn watch_links(&self, out: &mut Outbox<Self>) {
+        if self.ping_ms.is_none() {
+            return;
+        }
+        match self.lease.part() {
+            Part::Holder => out.set_timer(Timer::Ping),
+            Part::Authority => {
+                for worker in self.lease.holders {
+                    out.set_timer(Timer::Silence(worker));
+                }
+            }
+            Part::Resource | Part::Other => {}
+        }
+    }
+
+    /// Pings the authority and the resource.
+    pub(super) fn ping(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        if self.lease.part() != Part::Holder {
+            return;
+        }
+        self.change_links(state, out, |links| {
+            links.pings = links.pings.saturating_add(1);
+        });
+        let links = &state.volatile.links;
+        let ping = Message::Ping {
+            number: links.pings,
+            // A worker that restarts behind a cut must not depose its successor by a mere guess.
+            is_able: 0 < links.answered() && !links.is_down(),
+        };
+        out.set_timer(Timer::Ping);
+        out.broadcast([self.lease.authority, self.lease.resource], &ping);
+    }
+
+    /// Answers the ping of a worker.
+    pub(super) fn on_ping(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        number: u64,
+        is_able: bool,
+        out: &mut Outbox<Self>,
+    ) {
+        let part = self.lease.part();
+        if !self.lease.holders.contains(from) || !matches!(part, Part::Authority | Part::Resource) {
+            return;
+        }
+        let links = &mut state.volatile.links;
+        if part == Part::Authority && is_able {
+            links.passed_over.remove(from);
+            out.set_timer(Timer::Silence(from));
+        }
+        let unable = links.passed_over;
+        out.send(from, Message::Pong { number, unable });
+    }
+
+    /// Notes an answer, unless the answer to a later ping has overtaken it.
+    pub(super) fn on_pong(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        number: u64,
+        unable: NodeSet,
+        out: &mut Outbox<Self>,
+    ) {
+        if state.volatile.links.pings < number {
+            return; // The answer to a ping from before a restart.
+        }
+        self.change_links(state, out, |links| {
+            if from == self.lease.authority && links.answered_by_authority < number {
+                links.answered_by_authority = number;
+                links.passed_over = unable;
+            } else if from == self.lease.resource && links.answered_by_resource < number {
+                links.answered_by_resource = number;
+            }
+        });
+    }
+
+    /// Changes a worker's knowledge of the links, and decides again if that concerns its own role.
+    ///
+    /// Other changes must not restart the settling time. Otherwise the flapping links of workers
+    /// that are not chosen anyway could postpone a decision without end.
+    fn change_links(
+        &self,
+        state: &mut State<Self>,
+        out: &mut Outbox<Self>,
+        change: impl FnOnce(&mut Links),
+    ) {
+        let links = &mut state.volatile.links;
+        let before = links.passed_over;
+        change(links);
+        // A worker that does not hear the authority must judge itself. Its requests may still
+        // arrive, and would keep the lease from every other worker.
+        if links.is_down() {
+            links.passed_over.insert(self.lease.me);
+        }
+        let after = links.passed_over;
+        if before != after
+            && let Some(view) = self.view(&state.volatile)
+            && Self::is_chosen(&view, before) != Self::is_chosen(&view, after)
+        {
+            Self::begin_settling(out);
+        }
+    }
+}
