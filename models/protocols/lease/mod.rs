@@ -286,7 +286,7 @@ fn correct(name: &str, bounds: Bounds) -> Model {
 
 fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(9, 14, || {
+        Check::holds(689, 1_725, || {
             lasting_cuts("lasting-cuts", &Variant::correct)
                 .never("fire Retry")
                 .describe(

@@ -209,6 +209,11 @@ fn write(call_id: CallId) -> Call {
     Call::Write { call_id, value }
 }
 
+/// Every cut of one link or one node, among three workers, the authority and the resource.
+fn all_cuts() -> Vec<Cut> {
+    Cut::partial(NodeSet::first(5))
+}
+
 /// The workers that could run the service during a cut.
 fn able_workers(cut: &Cut, lease: &lease::Lease) -> NodeSet {
     linked_workers(cut, lease).intersection(cut.with_majority(lease.holders))
@@ -228,12 +233,11 @@ fn no_write_is_pending(state: &Snapshot<'_, Variant<Membership>, History>) -> bo
     })
 }
 
-/// Adds [`SERVES`], under each cut that leaves a worker that could run the service. The other cuts
-/// take away the authority or the resource, which are not replicated.
-fn serves_despite_cuts(world: Model) -> Model {
+/// Adds [`SERVES`], under each of the `cuts` that leaves a worker that could run the service. The
+/// others take away the authority or the resource, which are not replicated.
+fn serves_despite_cuts(world: Model, mut cuts: Vec<Cut>) -> Model {
     let first = world.machines().next().expect("a worker").machine();
     let lease = first.singleton.lease.clone();
-    let mut cuts = Cut::partial(NodeSet::first(world.len()));
     cuts.retain(|cut| !able_workers(cut, &lease).is_empty());
     let is_served = {
         let lease = lease.clone();
@@ -283,11 +287,10 @@ fn decided(name: &str, make: Make<'_, Membership>) -> Model {
 
 /// Adds [`WRITE_FREED`], under every cut.
 fn frees_writes(world: Model) -> Model {
-    let cuts = Cut::partial(NodeSet::first(world.len()));
     world.tolerates_cuts(
         WRITE_FREED,
         FAILOVER,
-        cuts,
+        all_cuts(),
         |state, _| no_write_is_pending(state),
         |recovery, _| recovery.without_history(),
     )
@@ -335,7 +338,7 @@ pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(26, 50, || {
             let world = decided("served-cuts", &Variant::correct);
-            frees_writes(serves_despite_cuts(without_pings(world)))
+            frees_writes(serves_despite_cuts(without_pings(world), all_cuts()))
                 .never(PROBE)
                 .never(RETRY)
                 .never(KEEP_LEASE)
@@ -404,12 +407,12 @@ pub(super) fn mutants() -> Vec<Check> {
         }),
         Check::violates(SERVES, 0, || {
             let world = decided("never-gives-way", &with(Mutant::NeverGivesWay));
-            serves_despite_cuts(world)
-                .describe("the lowest worker stays chosen although it cannot get the lease")
+            serves_despite_cuts(world, vec![Cut::Link(NodeId(0), NodeId(3))])
+                .describe("the lowest worker stays chosen although it cannot reach the authority")
         }),
         Check::violates(SERVES, 0, || {
             let world = decided("returns-unanswered", &with(Mutant::ReturnsUnanswered));
-            serves_despite_cuts(world).describe(
+            serves_despite_cuts(world, all_cuts()).describe(
                 "a worker that does not reach the resource takes the service back again and again",
             )
         }),

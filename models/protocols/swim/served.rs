@@ -118,7 +118,7 @@ pub(super) fn worlds() -> Vec<Check> {
                      reads a view, and one member leaves",
             )
         }),
-        Check::holds(26, 50, || {
+        Check::holds(35, 39, || {
             late_announcements(lasting_cuts("served-cuts", &Variant::correct))
                 .never("deliver Ping")
                 .never("deliver PingRequest")
