@@ -324,6 +324,28 @@ impl Node {
 }
 
 #[test]
+fn the_last_member_is_not_retired() {
+    let (call_id, node) = (1, NodeId(0));
+    let mut member = Node::new(0, 1);
+    let answer = member.answer_to(Call::Retire { call_id, node });
+    assert_eq!(answer, Answer::IsLastMember);
+    assert_eq!(member.stage(0), Some(Stage::Up));
+}
+
+#[test]
+fn no_member_is_admitted_whose_absence_would_stop_the_others() {
+    let (call_id, node) = (1, NodeId(3));
+    for (quorum, expected) in [(2, Answer::WouldStopService), (3, Answer::Begun)] {
+        let mut member = Node::new(0, 3);
+        member.machine.strategy = Rules::StaticQuorum(quorum);
+        member
+            .receives(1, &[0, 1, 2], &ups(3))
+            .receives(2, &[0, 1, 2], &ups(3));
+        assert_eq!(member.answer_to(Call::Admit { call_id, node }), expected);
+    }
+}
+
+#[test]
 fn a_member_advances_once_all_have_reported_its_stage() {
     let (call_id, node) = (1, NodeId(2));
     let admit = Call::Admit { call_id, node };

@@ -33,10 +33,21 @@
 //!   are not Byzantine. A disk keeps the members.
 //! - **Leaves out.** Removing members that are gone for good: a member leaves while it is up. Contending for
 //!   a lease: under [`Strategy::LeaseMajority`] this machine steps aside, and
-//!   [`singleton`](crate::membership::singleton) contends.
+//!   [`singleton`](crate::membership::singleton) contends. Choosing between nodes that reach each
+//!   other only indirectly: as in Akka, both ends of a broken link step aside, so one broken link
+//!   stops all of three nodes until it heals. [`membership`](crate::membership) has no such limit,
+//!   because SWIM probes around the link and a lease excludes a second side.
 //! - **Limits of the check.** `cargo test` checks crashes and repeated cuts with two nodes, and a
 //!   single cut with three. A crash or a second cut among three nodes, and four nodes, are only in
 //!   deep worlds, which need `DEEP=1`.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | the stage of each member, on disk | at most [`MEMBERS_MAX`], removed members included |
+//! | a join or a leave in progress | it ends once all nodes reach each other: *rejoin* |
+//! | the last report of each reachable node | the timer of its missing heartbeats, or its removal |
 //!
 //! # Corosync
 //!
@@ -188,6 +199,12 @@ pub enum Answer {
     /// Nothing was done: not all members reach each other and agree on every stage, or the member is past
     /// that step.
     NotNow,
+    /// Nothing was done, because no member would be left to serve. Admit another member first.
+    IsLastMember,
+    /// Nothing was done, because every member would step aside until the new one answers. Raise a
+    /// [static quorum](Strategy::StaticQuorum) first. To a single member, add one with a greater
+    /// number, so that the present member wins a tie.
+    WouldStopService,
 }
 
 /// The status of a node. It serves in all of them but the last.

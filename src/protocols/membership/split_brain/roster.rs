@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Answer, Roster, SplitBrain, Status, Timer, set_status};
+use super::{Answer, Roster, SplitBrain, Status, Strategy, Timer, Verdict, resolve, set_status};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
 /// The exclusive upper bound of the members' numbers.
@@ -105,8 +105,24 @@ impl SplitBrain {
         if !is_next || !self.is_settled(state) {
             return Answer::NotNow;
         }
+        if stage == Stage::Leaving && state.durable.roster().up == NodeSet::from(node) {
+            return Answer::IsLastMember;
+        }
+        if stage == Stage::Joining && !self.goes_on_without(state, node) {
+            return Answer::WouldStopService;
+        }
         self.set_stage(state, node, stage, out);
         Answer::Begun
+    }
+
+    /// True if the present members would go on although a joining node never answers. A join cannot
+    /// be withdrawn, so a mistyped number would otherwise stop the cluster permanently.
+    fn goes_on_without(&self, state: &State<Self>, joining: NodeId) -> bool {
+        let mut view = self.view(state);
+        view.roster.joining.insert(joining);
+        // These strategies stop for any missing member, so they could never admit one otherwise.
+        matches!(self.strategy, Strategy::DownAll | Strategy::LeaseMajority)
+            || resolve(&self.strategy, &view) == Verdict::Stay
     }
 
     /// Merges the stages of a heartbeat.
