@@ -346,7 +346,6 @@ const ACQUIRE_CRASH: Bounds = bounds(&["A", "A"], 1, 1);
 const WRITE: Bounds = bounds(&["AW", "AW"], 1, 0);
 const WRITE_CRASH: Bounds = bounds(&["AW", "AW"], 1, 1);
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(ONE_HOLDER, 12, || {
