@@ -267,7 +267,7 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
             matches!(timer, Timer::Ping | Timer::Silence(_) | Timer::KeepLease)
         })
         .never(RETRY)
-        .never("call")
+        .never("call ViewChanged")
         .recovers_with(
             RUNS_AGAIN,
             within,
