@@ -336,15 +336,17 @@ fn giving_way(name: &str) -> Model {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(26, 50, || {
-            let world = decided("served-cuts", &Variant::correct);
+        Check::holds(195, 444, || {
+            let world = decided("served-cuts", &Variant::correct)
+                .without_crashes()
+                .crashes(NodeSet::from_iter([NodeId(0), NodeId(3)]), 1);
             frees_writes(serves_despite_cuts(without_pings(world), all_cuts()))
                 .never(PROBE)
                 .never(RETRY)
                 .never(KEEP_LEASE)
                 .describe(
-                    "three workers as served; the first acquires the lease and writes, and at any \
-                     point one link or one node is cut permanently",
+                    "three workers as served; the first acquires the lease and writes; it or the \
+                     authority may crash; at any point one link or one node is cut permanently",
                 )
         }),
         Check::holds(2_376, 11_341, || {
