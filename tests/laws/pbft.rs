@@ -711,9 +711,13 @@ proptest! {
                 sum += 1;
                 last = Some(serial);
             }
-            // There is no reply to earlier requests.
-            let reply = Reply::Value(Some(sum.to_string()));
-            prop_assert_eq!(service.reply(&one), (last == Some(serial)).then_some(reply));
+            // Only the reply to the last request is kept.
+            let reply = if last == Some(serial) {
+                Reply::Value(Some(sum.to_string()))
+            } else {
+                Reply::Forgotten
+            };
+            prop_assert_eq!(service.reply(&one), Some(reply));
         }
     }
 }

@@ -19,7 +19,8 @@ use quorate_checker::state::nobody_waits;
 use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{
-    Batch, Call, Event, Pbft, Reads, Request, Sequence, Signature, Signed, Sizes, View, Watermarks,
+    Batch, Call, Event, Pbft, Reads, Request, Sequence, Signature, Signed, Sizes, TimeoutReset,
+    View, Watermarks,
 };
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 
@@ -83,6 +84,13 @@ pub const TIDY: &str = "nothing obsolete is kept";
 pub const TIMERS: &str = "timers run while something waits";
 /// A call is refused, and an ordered request has no effect, exactly for the documented reasons.
 pub const REASONS: &str = "refusals have their reasons";
+/// Whatever requests a client sends to correct replicas, they keep their view, and nothing stays
+/// pending.
+pub const NOT_DEPOSED: &str = "no client deposes a correct primary";
+/// Under each lasting cut, the replicas that reach a quorum serve, and their views come to rest.
+pub const SERVES_DESPITE_CUT: &str = "serves while a cut lasts";
+/// In a view that works, each replica returns to the shortest timeout, even if no client calls.
+pub const TIMEOUTS_SHRINK: &str = "timeouts shrink again";
 
 const REPLACED: &str = "another batch is prepared in a later view";
 
@@ -195,7 +203,7 @@ impl Config {
         let mut config = Self::new(Sizes::with_quorum(2, 0, 2), &[], 1);
         config.request_ids = RequestIds::Retried;
         config.clients_max = 1;
-        // A checkpoint discards the first batches: a request in the log is not ordered again.
+        // A retry may also come after a checkpoint has discarded its first batch.
         config.watermarks.interval = 2;
         config
     }
@@ -230,6 +238,7 @@ impl Config {
             orders_max: u64::MAX,
             clients_max: self.clients_max,
             reads: self.reads,
+            timeout_reset: TimeoutReset::AfterExecution,
             ..Pbft::new(me, self.sizes, self.watermarks, self.keys)
         }
     }

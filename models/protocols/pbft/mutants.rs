@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, Machine as _, Map, NodeId, Outbox, Output, State};
+use quorate_machine::{Input, Machine as _, Map, NodeId, Outbox, Output, State, handle};
 use quorate_protocols::consensus::pbft::{
     Assignment, Certificate, Durable, Event, Keys as _, Message, NewView, Pbft, Prepare, Sequence,
-    Signature, Signed, Stage, Timer, View, ViewChange, ViewStatus, Volatile, Watermarks,
+    Signature, Signed, Stage, TimeoutReset, Timer, View, ViewChange, ViewStatus, Volatile,
+    Watermarks, client,
 };
 use quorate_protocols::values::kv::{Records, Reply};
 
@@ -90,6 +91,15 @@ pub(super) enum Mutant {
     TransferNeverAbandoned,
     /// A node takes any number of calls.
     CallsUnlimited,
+    /// A request from the future is not done after its execution. Sent again, it stays pending, and
+    /// the primary does not order it a second time.
+    FutureIdStaysPending,
+    /// A request gets no answer once a later one of its client was executed.
+    OldSerialUnanswered,
+    /// Each message of the primary restarts the timer that suspects it, as a heartbeat would.
+    TalkingPrimaryTrusted,
+    /// Only an execution resets the timeout.
+    IdleTimeoutStays,
 }
 
 impl Mutation<Replica> for Mutant {
@@ -140,6 +150,14 @@ impl Mutation<Replica> for Mutant {
                     ..correct.clone()
                 };
                 unlimited.on_call(state, call, out);
+                None
+            }
+            (Self::IdleTimeoutStays, input) => {
+                let as_in_the_paper = Pbft {
+                    timeout_reset: TimeoutReset::AfterExecution,
+                    ..correct.clone()
+                };
+                handle(&as_in_the_paper, state, input, out);
                 None
             }
             (_, Input::Message { from, message }) => {
@@ -268,6 +286,33 @@ impl Mutant {
             {
                 return None;
             }
+            (Self::TalkingPrimaryTrusted, _)
+                if from == sizes.primary(durable.view)
+                    && durable.status == ViewStatus::Active
+                    && (!state.volatile.pending.is_empty() || has_open_slot(durable)) =>
+            {
+                let failed_views = state.volatile.failed_views;
+                out.set_timer(Timer::Suspect { failed_views });
+            }
+            (Self::FutureIdStaysPending, Message::Request(request))
+                if durable.service.executed.0 <= request.value.request_id.since
+                    && (durable.batches.values()).any(|(_, batch)| batch.0.contains(request)) =>
+            {
+                let volatile = &mut state.volatile;
+                if volatile.pending.is_empty() {
+                    volatile.pending.insert(client(request), request.clone());
+                    let failed_views = volatile.failed_views;
+                    out.set_timer(Timer::Suspect { failed_views });
+                    out.set_timer(Timer::Resend);
+                }
+                return None;
+            }
+            (Self::OldSerialUnanswered, Message::Request(request)) => {
+                let last = durable.service.sessions.get(&client(request));
+                if last.is_some_and(|last| request.value.request_id.serial < last.serial) {
+                    return None;
+                }
+            }
             (Self::IgnoresLaterViews, Message::Status { view, .. }) if durable.view < *view => {
                 return None;
             }
@@ -395,6 +440,13 @@ impl Mutant {
             _ => {}
         }
     }
+}
+
+fn has_open_slot(durable: &Durable) -> bool {
+    durable
+        .slots
+        .values()
+        .any(|it| it.stage != Stage::Committed)
 }
 
 /// Makes a vote one for the accepted order.

@@ -179,10 +179,6 @@ impl Step<'_> {
         let service = &self.before.durable.service;
         let pending = &self.before.volatile.pending;
         let serial = request.value.request_id.serial;
-        let last = service.sessions.get(&client_of(request));
-        if last.is_some_and(|last| serial < last.serial) {
-            return Duty::Ignore;
-        }
         match pending.get(&client_of(request)) {
             _ if has_had_its_turn(service, request) => Duty::Respond,
             Some(known) if serial <= known.value.request_id.serial => Duty::Respond,
@@ -286,6 +282,15 @@ impl Step<'_> {
     fn check_execution(&self, found: &mut Breaches) {
         let (old, new) = (&self.before.durable.service, &self.after.durable.service);
         for event in self.events() {
+            // A later batch of the same step may expire the session of an id from the future.
+            if let Event::Executed {
+                sequence, batch, ..
+            } = event
+                && *sequence == new.executed
+            {
+                let are_done = batch.0.iter().all(|it| has_had_its_turn(new, it));
+                found.require(TIDY, "an executed request is done", are_done);
+            }
             // Only for the first batch of a step are the sessions known that it met.
             if let Event::Executed {
                 sequence,
@@ -340,13 +345,8 @@ impl Step<'_> {
     fn check_nothing_is_lost(&self, found: &mut Breaches) {
         let before = &self.before.volatile;
         let State { durable, volatile } = self.after;
-        let is_executed = |request: &Signed<Request>| {
-            self.events().any(
-                |event| matches!(event, Event::Executed { batch, .. } if batch.0.contains(request)),
-            )
-        };
         let is_exact = before.pending.iter().all(|(client, request)| {
-            let is_over = is_executed(request) || has_had_its_turn(&durable.service, request);
+            let is_over = has_had_its_turn(&durable.service, request);
             volatile.pending.contains_key(client) != is_over
         });
         found.require(PROMPT, "a request is pending until its turn", is_exact);
@@ -447,11 +447,13 @@ fn client_of(request: &Signed<Request>) -> Client {
 }
 
 /// True if the request or a later one of its client was executed, or its session may have expired.
+/// Also true if no sequence number is later than its id.
 fn has_had_its_turn(service: &Service, request: &Signed<Request>) -> bool {
     let request_id = request.value.request_id;
     let last = service.sessions.get(&client_of(request));
     last.is_some_and(|last| request_id.serial <= last.serial)
         || request_id.since < service.sessions.forgotten()
+        || request_id.since == u64::MAX
 }
 
 /// True if the view has not started at this replica, and is not over.

@@ -35,6 +35,9 @@ use super::{
 };
 use crate::kv::RETRY;
 
+mod cuts;
+mod requests;
+
 type Model = World<Variant<Replica>, History>;
 
 const N0: NodeId = NodeId(0);
@@ -76,6 +79,9 @@ struct Scenario {
     /// The Byzantine replica, and its messages with their receivers.
     byzantine: Option<(NodeId, Vec<(NodeId, Message)>)>,
     bug: Option<Mutant>,
+    /// False for a seeded bug that a recovery must show. The audit would end that recovery at the
+    /// first wrong step, before the bug has done its harm.
+    is_audited: bool,
 }
 
 /// The result of the run with which a world begins.
@@ -198,6 +204,7 @@ impl Scenario {
             happens,
             byzantine: None,
             bug,
+            is_audited: true,
         }
     }
 
@@ -214,7 +221,23 @@ impl Scenario {
             Some(bug) => Variant::mutant(node.clone(), bug),
             None => Variant::correct(node.clone()),
         };
-        Variant::correct(node.clone()).bounded(Audit(inner))
+        if self.is_audited {
+            Variant::correct(node.clone()).bounded(Audit(inner))
+        } else {
+            inner
+        }
+    }
+
+    /// The nodes before the recovery: with their past, and within the phase of this scenario.
+    fn bounded(&self, byzantine: NodeSet) -> Vec<Variant<Replica>> {
+        let bounded = |(index, node): (usize, _)| {
+            self.audited(node).bounded(Phase {
+                disk: self.past.disks.get(index).cloned().unwrap_or_default(),
+                byzantine,
+                happens: self.happens,
+            })
+        };
+        self.nodes.iter().enumerate().map(bounded).collect()
     }
 
     /// The world without its clients, with all properties.
@@ -224,20 +247,7 @@ impl Scenario {
         } = self.nodes[0];
         let faulty = self.byzantine.take();
         let byzantine: NodeSet = faulty.iter().flat_map(|(it, _)| [*it, OUTSIDER]).collect();
-        let bounded = |(index, node)| {
-            self.audited(node).bounded(Phase {
-                disk: self
-                    .past
-                    .disks
-                    .get::<usize>(index)
-                    .cloned()
-                    .unwrap_or_default(),
-                byzantine,
-                happens: self.happens,
-            })
-        };
-        let machines = self.nodes.iter().enumerate().map(bounded).collect();
-        let mut world = World::new(name, machines, self.past.history.clone());
+        let mut world = World::new(name, self.bounded(byzantine), self.past.history.clone());
         if let Some((_, messages)) = faulty {
             let checkpoint = self.past.snapshot(&self.nodes[0]).checkpoint();
             world = world.byzantine(
@@ -834,6 +844,7 @@ fn flood(name: &str) -> Model {
     without(
         scenario.world(name),
         &[
+            "deliver Answer",
             "deliver Fetch",
             "deliver Status",
             "fire Resend",
@@ -886,6 +897,7 @@ fn limits(name: &str, bug: Option<Mutant>) -> Model {
         happens: |_, _, input| matches!(message(input), Some(Message::Request(_))),
         byzantine: None,
         bug,
+        is_audited: true,
     };
     for node in &mut scenario.nodes {
         node.waiting_max = 2;
@@ -918,7 +930,7 @@ fn limits(name: &str, bug: Option<Mutant>) -> Model {
 }
 
 pub(super) fn worlds() -> Vec<Check> {
-    vec![
+    let mut worlds = vec![
         Check::holds(402, 1_297, || false_votes("served-false-votes", None)),
         Check::holds(592, 1_765, || false_orders("served-false-orders")),
         Check::holds(246, 827, || false_views("served-false-views", None)),
@@ -928,16 +940,19 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(576, 1_876, || stale_state("served-stale-state")),
         Check::holds(202, 565, || late_batch("served-late-batch")),
-        Check::holds(142, 490, || relayed_votes("served-relayed-votes")),
-        Check::holds(96, 417, || flood("served-flood")),
+        Check::holds(135, 474, || relayed_votes("served-relayed-votes")),
+        Check::holds(192, 929, || flood("served-flood")),
         Check::holds(64, 125, || batches("served-batches")),
         Check::holds(102, 204, || limits("served-limits", None)),
-    ]
+    ];
+    worlds.extend(requests::worlds());
+    worlds.extend(cuts::worlds());
+    worlds
 }
 
-/// A seeded bug for each property of the audit.
+/// A seeded bug for each property of the audit, and for those of clients and cuts.
 pub(super) fn bugs() -> Vec<Check> {
-    vec![
+    let mut bugs = vec![
         Check::violates(REFUSES, 1, || {
             false_views("orders-left-out", Some(Mutant::OrdersLeftOut))
                 .describe("a backup accepts a new view that leaves out the prepared requests")
@@ -970,5 +985,8 @@ pub(super) fn bugs() -> Vec<Check> {
             limits("calls-unlimited", Some(Mutant::CallsUnlimited))
                 .describe("a node takes more calls than its limit")
         }),
-    ]
+    ];
+    bugs.extend(requests::bugs());
+    bugs.extend(cuts::bugs());
+    bugs
 }

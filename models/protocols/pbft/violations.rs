@@ -310,7 +310,7 @@ fn request_ids() -> Vec<Check> {
             clients("retry-signed-by-another", &config, &["++", ""])
                 .describe("a client retries at another node, which signs the request as its own")
         }),
-        Check::violates(LINEARIZABLE, 18, || {
+        Check::violates(LINEARIZABLE, 15, || {
             let config = Config::one_session().with(Mutant::ExpiredSessionAccepted);
             clients("expired-session-accepted", &config, &["++", "+"])
                 .describe("a request of a forgotten session is executed again")

@@ -19,6 +19,11 @@
 //!     ([`crate::values::kv::Records`]). *requests are executed*: after recovery, a silent or faulty primary
 //!     is replaced, and pending requests are executed. *a quorum serves* a new request then, with up to f replicas
 //!     down for good. *requests are executed on every fair run* whose last view has a correct primary.
+//!   - *no client deposes a correct primary*: whatever the fields of its requests, and whichever
+//!     replicas get them and how often, correct replicas keep their view. Nothing stays pending.
+//!   - *serves while a cut lasts*: while one link is down in one or both directions, or one replica
+//!     is deaf, mute or cut off, each replica that is connected to a quorum serves its clients, and
+//!     keeps its view. *timeouts shrink again* in a view that works, even if no client calls.
 //!   - In each step, *invalid messages have no effect*, nor have stale or repeated votes, and
 //!     *sent messages are valid*. *no step is put off*: a node acts, answers and tells the others
 //!     as soon as it can. *retransmission is exact*: a replica resends what another may lack.
@@ -27,9 +32,10 @@
 //!     unless its id is used, forgotten or from the future.
 //! - **Assumes.** At most f of n replicas are Byzantine, n > 3f, and any number of clients.
 //!   Signatures cannot be forged, and digests do not collide ([`Keys`]). Correct replicas crash,
-//!   and restart from a disk that keeps what it acknowledged. Progress also assumes that no client
-//!   sends a request id whose `since` lies in the future. Such a request is executed as forgotten
-//!   but stays pending if it is sent again, so that idle replicas change views without end.
+//!   and restart from a disk that keeps what it acknowledged. Progress also assumes that the
+//!   primary keeps up with its clients. Their rate is not limited, so a lasting flood of requests
+//!   can delay one of them beyond the timeout, and cause a view change. A cut counts as one of the
+//!   f faults.
 //! - **Leaves out.** MACs instead of signatures, and with them the set Q and the acknowledgements in the
 //!   thesis's view change, which replace signatures. Tentative execution (§5.1). Proactive recovery.
 //!   Incremental state transfer (thesis §5.3.2): a state is sent whole, page by page, so a replica that
@@ -43,7 +49,8 @@
 //!   There, *stable checkpoints are correct* and *the log is bounded* are checked across a view
 //!   change only in deep worlds such as `pbft/checkpoint-byzantine-first`, which `cargo test` runs
 //!   only with `DEEP=1`. Four views, and a view change among seven replicas, are also only in deep
-//!   worlds.
+//!   worlds. A Byzantine client sends one request with any combination of a few values for each
+//!   field, or two from a list of five, and falls silent in the recovery.
 //!
 //! **Reads** are ordered like other requests, or optimistic ([`Reads`], §5.1). An optimistic read asks all
 //! replicas, and needs a quorum of equal answers. A replica answers once it has executed everything that it
@@ -51,6 +58,30 @@
 //! read could be older than a write that f + 1 replicas had answered (`pbft/reads-at-once`). If no quorum
 //! agrees, the read is ordered, so it is as live as a write (Berger, Reiser, Bessani, *Making Reads in BFT
 //! State Machine Replication Fast, Linearizable, and Live*, SRDS 2021, describe what fails otherwise).
+//!
+//! # What is stored, and what frees it
+//!
+//! *nothing obsolete is kept* checks in each step that the log, the votes and the requests are
+//! freed as this table says. "Window" and "interval" are those of the [`Watermarks`].
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | orders and certificates (disk) | A stable checkpoint. At most a window of each: *the log is bounded*. |
+//! | batches (disk) | A stable checkpoint. At most a window for each view since the last one. |
+//! | snapshots (disk) | A later stable checkpoint. At most window / interval + 1. They keep deleted keys until then. |
+//! | the message that started the view (disk) | The next view change. At most one. |
+//! | sessions (disk) | The sessions of other clients. At most [`Pbft::clients_max`]. |
+//! | pending requests | Their execution: *no client deposes a correct primary*. At most [`Pbft::pending_max`]. |
+//! | waiting reads | The execution of all prepared batches. At most [`Pbft::pending_max`]. |
+//! | calls in progress | Enough equal answers: *requests are executed*. At most [`Pbft::waiting_max`]. |
+//! | prepares and commits | The commit of their batch, or the end of the view. For at most a window of batches. |
+//! | votes for checkpoints | A stable checkpoint. At most window / interval + 1 of each replica. |
+//! | view changes | The start of their view, or of a later one. At most one of each replica. |
+//! | a state that is being received | Its last page, or execution that overtakes it. At most one. |
+//!
+//! A replica that has left a view alone executes nothing until the others change views too, and
+//! catches up only at their checkpoints. In an idle cluster it keeps its pending requests and its
+//! waiting reads.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -121,7 +152,11 @@ pub struct Pbft<K> {
     pub orders_max: u64,
     /// The way to execute reads of this node's clients.
     pub reads: Reads,
-    /// The number of clients whose sessions the state keeps at least. Must be equal at all replicas.
+    /// The occasions on which the timeout that suspects the primary returns to its shortest.
+    pub timeout_reset: TimeoutReset,
+    /// The number of clients whose sessions the state keeps at least. Must be equal at all
+    /// replicas, and no less than [`Pbft::batch_requests_max`]: otherwise a batch could expire the
+    /// sessions that say that its own requests are done.
     pub clients_max: u32,
     /// The largest size of all keys and values in a batch of several requests, in bytes. Replicas
     /// refuse larger batches, so it must be equal at all of them.
@@ -151,6 +186,7 @@ impl<K> Pbft<K> {
             // One batch is agreed on while the next is collected.
             orders_max: 2,
             reads: Reads::Optimistic,
+            timeout_reset: TimeoutReset::AfterExecutionOrWhenIdle,
             clients_max: CLIENTS_MAX,
             batch_bytes_max: BATCH_BYTES_MAX,
             page_bytes_max: PAGE_BYTES_MAX,
@@ -167,6 +203,17 @@ pub enum Reads {
     Ordered,
     /// Ask all replicas, and order it only if no quorum gives equal answers (§5.1).
     Optimistic,
+}
+
+/// The evidence that a view works, on which a replica takes back the doubling of its timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum TimeoutReset {
+    /// A batch is executed (§4.5.2). A cluster without requests keeps a long timeout, which then
+    /// delays the next failover.
+    AfterExecution,
+    /// A batch is executed, or the view has started and nothing waits for its primary. A faulty
+    /// primary gains nothing from this: while a request is pending, timeouts still double.
+    AfterExecutionOrWhenIdle,
 }
 
 /// The replicas, and the number of equal messages that each decision needs.
@@ -329,7 +376,7 @@ pub struct Volatile {
     /// The latest view change of each replica, if it is for a later view than this node's, or for the view
     /// that this node waits for.
     pub view_changes: Map<NodeId, Signed<ViewChange>>,
-    /// The number of successive views since something was executed.
+    /// The number of views that this replica has left since one worked: see [`TimeoutReset`].
     pub failed_views: u32,
     /// The latest view that an accepted answer reported. Its primary gets this node's requests first.
     pub client_view: View,
@@ -413,11 +460,11 @@ impl<K: Keys> Machine for Pbft<K> {
                 .checkpoints
                 .insert(*sequence, Map::from_iter([(self.me, vote)]));
         }
-        let state = State {
+        let mut state = State {
             durable: durable.clone(),
             volatile,
         };
-        self.update_timers(&Progress::default(), &state, out);
+        self.update_timers(&Progress::default(), &mut state, out);
         state.volatile
     }
 
@@ -661,8 +708,13 @@ impl<K: Keys> Pbft<K> {
     /// Sets and cancels timers after a step (§4.5). The primary is watched while something waits for it. The
     /// delay starts anew when the view changes, or when the *oldest* request is executed: if any execution would do,
     /// a Byzantine primary could keep its view with batches of its own, and leave out those of others for ever.
-    fn update_timers(&self, before: &Progress, state: &State<Self>, out: &mut Outbox<Self>) {
-        let after = self.progress(state);
+    fn update_timers(&self, before: &Progress, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        let mut after = self.progress(state);
+        let is_idle = state.durable.status == ViewStatus::Active && !after.waits;
+        if is_idle && self.timeout_reset == TimeoutReset::AfterExecutionOrWhenIdle {
+            state.volatile.failed_views = 0;
+            after.failed_views = 0;
+        }
         let is_served = match before.oldest {
             Some(_) => before.oldest != after.oldest,
             None => before.executed < after.executed,

@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::request_ids::{self, ClientSession};
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::{Cluster, ConfigurationError, LocalMember};
 use crate::keys::{KeyRing, KeyStats, PublicKey};
 use crate::parts::MESSAGE_BYTES_MAX;
-use quorate_machine::{CallId, NodeId, State};
+use quorate_machine::{CallId, Map, NodeId, State};
 use quorate_protocols::consensus::pbft::{
     BATCH_REQUESTS_MAX, Call, Event, Keys, OPERATION_BYTES_MAX, Pbft, Refusal, Sizes, ViewStatus,
     Watermarks,
@@ -112,6 +112,8 @@ fn machine<K: MemberKeys>(cluster: &Cluster, node: NodeId, keys: K) -> Pbft<K> {
 impl<K: MemberKeys> Served for Pbft<K> {
     const NAME: &'static str = "pbft";
     const VERSION: &'static str = "pbft/2";
+    // Revision 0 records no session for a request id from the future, so its state would diverge.
+    const REVISION: u32 = 1;
     type ClusterParameters = ClusterParameters;
     type Session = ProxySession;
 
@@ -264,6 +266,39 @@ impl<K: MemberKeys> Served for Pbft<K> {
             ("stable_digest", digest),
             ("pending", volatile.pending.len().to_string()),
             ("keys", durable.service.values.count().to_string()),
+        ]
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let State { durable, volatile } = state;
+        let size = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+        let Watermarks { interval, window } = self.watermarks;
+        let checkpoints_max = size(window / interval) + 1;
+        let window = size(window);
+        let replicas = self.sizes.replicas.len();
+        // Each view may order other batches for the same sequence numbers.
+        let batches_max = window.saturating_mul(size(durable.view.next().0));
+        let sessions = durable.service.sessions.len();
+        let checkpoint_votes = volatile.checkpoints.values().map(Map::len).sum();
+        let transfers = usize::from(volatile.fetching.is_some());
+        std::vec![
+            Stored::at_most("orders", durable.slots.len(), window),
+            Stored::at_most("certificates", durable.certificates.len(), window),
+            Stored::at_most("batches", durable.batches.len(), batches_max),
+            Stored::at_most("snapshots", durable.snapshots.len(), checkpoints_max),
+            Stored::at_most("sessions", sessions, size(self.clients_max.into())),
+            // A replica that has left a view alone keeps these two until the next checkpoint.
+            Stored::at_most("requests", volatile.pending.len(), self.pending_max),
+            Stored::at_most("reads", volatile.reads.len(), self.pending_max),
+            Stored::freed("calls", volatile.waiting.len()),
+            Stored::at_most("tallies", volatile.votes.len(), window),
+            Stored::at_most(
+                "checkpoint_votes",
+                checkpoint_votes,
+                replicas * checkpoints_max,
+            ),
+            Stored::at_most("view_changes", volatile.view_changes.len(), replicas),
+            Stored::freed("transfers", transfers),
         ]
     }
 

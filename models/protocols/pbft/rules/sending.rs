@@ -162,7 +162,9 @@ fn next_batch(
     let State { durable, volatile } = state;
     let is_ordered = |request: &Signed<Request>| {
         let earlier = durable.slots.range(..order.sequence);
-        let others = earlier.filter(|(_, slot)| slot.digest != order.digest);
+        let others = earlier.filter(|(sequence, slot)| {
+            durable.service.executed < **sequence && slot.digest != order.digest
+        });
         let mut batches = others.filter_map(|(_, slot)| durable.batches.get(&slot.digest));
         batches.any(|(_, batch)| batch.0.contains(request))
     };

@@ -116,7 +116,8 @@ fn check_ordering(replica: &Replica, state: &State<Replica>, found: &mut Breache
         && is_in_window(replica, durable.low(), next)
         && next.0 <= executed.0 + replica.orders_max;
     let is_ordered = |request: &Signed<Request>| {
-        let mut batches = (durable.slots.values()).filter_map(|it| durable.batches.get(&it.digest));
+        let unexecuted = durable.slots.range(executed.next()..);
+        let mut batches = unexecuted.filter_map(|(_, it)| durable.batches.get(&it.digest));
         batches.any(|(_, batch)| batch.0.contains(request))
     };
     let is_idle = !may_order || volatile.pending.values().all(is_ordered);

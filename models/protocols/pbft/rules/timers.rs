@@ -98,12 +98,14 @@ pub(super) fn check(step: &Step<'_>, found: &mut Breaches) {
             ..
         }
     );
-    let failed_views = if old.service.executed < new.service.executed {
+    let is_idle = new.status == ViewStatus::Active
+        && !needed.iter().any(|it| matches!(it, Timer::Suspect { .. }));
+    let failed_views = if is_idle || old.service.executed < new.service.executed {
         0
     } else {
         step.before.volatile.failed_views + u32::from(old.view < new.view && !is_new_view)
     };
-    let rule = "the timeout doubles with each view that is left, until something is executed";
+    let rule = "the timeout doubles with each view that is left, until one executes or is idle";
     found.require(
         TIMERS,
         rule,

@@ -31,56 +31,66 @@ pub fn client(request: &Signed<Request>) -> Client {
 }
 
 impl Service {
-    /// Looks up a request in the sessions, as of `sequence`.
-    fn look(&self, request: &Signed<Request>, sequence: Sequence) -> Seen<'_> {
+    /// Looks up a request in the sessions.
+    fn look(&self, request: &Signed<Request>) -> Seen<'_> {
         let Request {
             request_id,
             operation,
         } = &request.value;
-        let client = client(request);
+        // An id that is ahead of this replica is not refused here: the replica may only lag. Its
+        // sequence number decides, in `execute`.
         self.sessions
-            .look(&client, *request_id, operation, sequence.0)
+            .look(&client(request), *request_id, operation, u64::MAX)
     }
 
-    /// True if the request was executed, or must not be executed at any sequence number.
+    /// True if the request has had its turn, or must not have one.
+    ///
+    /// This is the only definition of "done". Replicas store, order, wait for and execute exactly
+    /// the requests that are not done, and answer all others. A request that was not done after its
+    /// execution would keep backups waiting, and they would depose a correct primary.
     pub fn is_done(&self, request: &Signed<Request>) -> bool {
-        self.look(request, Sequence(u64::MAX)) != Seen::Fresh
+        self.look(request) != Seen::Fresh
     }
 
-    /// The reply to a request that had its turn. None if the client has continued with a later request.
+    /// The reply to a request, exactly if that [is done](Service::is_done).
     pub fn reply(&self, request: &Signed<Request>) -> Option<Reply> {
-        match self.look(request, self.executed) {
+        match self.look(request) {
             Seen::Done(reply) => Some(reply.clone()),
             Seen::Conflict => Some(Reply::Conflict),
-            Seen::Forgotten => {
-                let last = self.sessions.get(&client(request));
-                let waits = last.is_none_or(|last| last.serial < request.value.request_id.serial);
-                waits.then_some(Reply::Forgotten)
-            }
+            // Even if the client has continued with a later request: a proxy that resumed an old
+            // session waits for this answer, and would keep the call for ever without it.
+            Seen::Forgotten => Some(Reply::Forgotten),
             Seen::Fresh => None,
         }
     }
 
-    /// Executes a request at the current sequence number, unless it was executed before (§4.1). Returns true
-    /// if it took effect.
+    /// Executes a request at the current sequence number, unless it is done (§4.1). Afterwards it
+    /// is done. Returns true if it took effect.
     pub fn execute(&mut self, request: &Signed<Request>, clients_max: u32) -> bool {
-        let sequence = self.executed;
-        if self.look(request, sequence) != Seen::Fresh {
+        if self.is_done(request) {
             return false;
         }
         let Request {
             request_id,
             operation,
         } = &request.value;
+        // An id from the future would still look new after its session has expired, so it could
+        // take effect twice. The request is refused, and the refusal is recorded like any reply.
+        let takes_effect = request_id.since < self.executed.0;
+        let reply = if takes_effect {
+            self.values.execute(operation)
+        } else {
+            Reply::Forgotten
+        };
         let record = Record {
             serial: request_id.serial,
             digest: operation.digest(),
-            reply: self.values.execute(operation),
-            moment: sequence.0,
+            reply,
+            moment: self.executed.0,
         };
         let clients_max = clients_max as usize;
         self.sessions.record(client(request), record, clients_max);
-        true
+        takes_effect
     }
 }
 

@@ -60,7 +60,7 @@ impl<K: Keys> Pbft<K> {
     /// Answers the client of an executed request.
     fn answer(&self, state: &mut State<Self>, request: &Signed<Request>, out: &mut Outbox<Self>) {
         let Some(reply) = state.durable.service.reply(request) else {
-            return; // The client has continued with a later request.
+            return; // Callers pass requests that are done.
         };
         let answer = Answer {
             view: state.durable.view,
@@ -81,9 +81,11 @@ impl<K: Keys> Pbft<K> {
     pub(super) fn order(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         while state.durable.status == ViewStatus::Active && self.is_primary(&state.durable) {
             let durable = &state.durable;
-            let ordered = durable.slots.values();
+            // Executed batches do not count. If one of their requests is pending, it is from the
+            // future and its session has expired, so backups wait for it to be ordered again.
+            let ordered = durable.slots.range(durable.service.executed.next()..);
             let ordered: Vec<&Batch> = ordered
-                .filter_map(|slot| self.batch(durable, &slot.digest))
+                .filter_map(|(_, slot)| self.batch(durable, &slot.digest))
                 .collect();
             let is_ordered =
                 |request: &&Signed<Request>| ordered.iter().any(|batch| batch.0.contains(request));
@@ -379,10 +381,9 @@ impl<K: Keys> Pbft<K> {
                 self.answer(state, request, out);
             }
             let service = &state.durable.service;
-            // A request that had no effect at its sequence number has none at another.
             state
                 .volatile
-                .retain_pending(|request| !service.is_done(request) && !batch.0.contains(request));
+                .retain_pending(|request| !service.is_done(request));
             out.emit(Event::Executed {
                 sequence,
                 batch,

@@ -26,7 +26,8 @@
 //! correct. And a replica that has left for a view starts its timer only when a quorum has left, too. Otherwise one
 //! that is cut off runs on through the views alone, and when the others need it, they reach it only after all the
 //! doubled timeouts between (`pbft/times-out-alone`). View changes for later views count towards this quorum: their
-//! senders no longer repeat the earlier ones.
+//! senders no longer repeat the earlier ones. The timeout returns to its shortest once a view works
+//! ([`super::TimeoutReset`]).
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
