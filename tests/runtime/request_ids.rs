@@ -5,9 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use quorate_machine::{Machine, NodeId, boot};
 use quorate_protocols::clients::service::Tenant;
+use quorate_protocols::consensus::pbft::Pbft;
 use quorate_runtime::caller::Policy;
+use quorate_runtime::keys::KeyRing;
 use quorate_runtime::resp::Value;
+use quorate_runtime::served::{Command, Served};
 
 use crate::members::{Members, ask};
 use crate::observed::ObservedCaller;
@@ -211,4 +215,31 @@ fn the_database_executes_a_repeated_command_once() {
     let outcome = ask(&mut two, "INCR n");
     assert!(outcome.starts_with("UNKNOWN "), "{outcome}");
     assert_eq!(ask(&mut two, "INCR n"), "41");
+}
+
+/// The replicas record a read that they have to order. If its id came from the token, the same read
+/// would get the old reply after the token is resumed, and the write would count as overtaken.
+#[test]
+fn reads_of_pbft_take_no_ids_from_a_session_token() {
+    type Replica = Pbft<KeyRing>;
+    let members = Members::start("pbft", 4, "");
+    let replica = Replica::machine(&members.cluster, NodeId(0));
+    let state = boot(&replica, <Replica as Machine>::Durable::default()).state;
+    let mut session = Replica::session(7);
+    replica.assign_request_id(&mut session, &state, None);
+    let token = postcard::to_stdvec(&session).unwrap();
+    let read_and_write = |call_id| {
+        let mut resumed = postcard::from_bytes(&token).unwrap();
+        let key = String::from("key");
+        let commands = [Command::Get { key: key.clone() }, Command::Delete { key }];
+        commands.map(|command| {
+            let call = replica.call(call_id, &mut resumed, &state, command);
+            call.unwrap().request_id
+        })
+    };
+    let [first_read, write] = read_and_write(100);
+    let [second_read, repeated_write] = read_and_write(200);
+    assert_eq!(write, repeated_write);
+    assert_ne!(first_read, second_read);
+    assert_ne!(first_read.client, write.client);
 }

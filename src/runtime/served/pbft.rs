@@ -21,7 +21,7 @@ use quorate_protocols::consensus::pbft::{
     BATCH_REQUESTS_MAX, Call, Event, Keys, OPERATION_BYTES_MAX, Pbft, Refusal, Sizes, ViewStatus,
     Watermarks,
 };
-use quorate_protocols::values::kv::Operation;
+use quorate_protocols::values::kv::{Operation, RequestId};
 
 /// The maximum number of sequence numbers between checkpoints.
 const INTERVAL_MAX: u64 = 32;
@@ -31,6 +31,28 @@ const INTERVAL_MAX: u64 = 32;
 pub struct ProxySession {
     client: ClientSession,
     by: Option<NodeId>,
+    /// True once the client has asked for a token, with which it can go back to an earlier serial.
+    has_token: bool,
+    /// The client id under which this connection reads from then on. It is no part of the token.
+    #[serde(skip)]
+    reader: Option<ClientSession>,
+}
+
+impl ProxySession {
+    /// The id of a read, which the replicas record if they have to order it.
+    ///
+    /// The serials of a session with a token will not do. A read would overtake the serial that is
+    /// assigned to the next write, and after the token is resumed, a read would repeat an earlier
+    /// serial and get the old reply.
+    fn issue_read(&mut self, call_id: CallId, read: &Operation, executed: u64) -> RequestId {
+        if !self.has_token {
+            return self.client.issue_new(read, executed);
+        }
+        self.client.expect_value();
+        // No other call of any member or boot has this id, so it can serve as a new client id.
+        let reader = self.reader.get_or_insert(ClientSession::new(call_id));
+        reader.issue_new(read, executed)
+    }
 }
 
 /// The settings on which all members must agree.
@@ -114,6 +136,7 @@ impl<K: MemberKeys> Served for Pbft<K> {
     const VERSION: &'static str = "pbft/2";
     // Revision 0 records no session for a request id from the future, so its state would diverge.
     const REVISION: u32 = 1;
+    const UNIQUE_CALL_IDS: bool = true;
     type ClusterParameters = ClusterParameters;
     type Session = ProxySession;
 
@@ -151,6 +174,8 @@ impl<K: MemberKeys> Served for Pbft<K> {
         ProxySession {
             client: ClientSession::new(unique),
             by: None,
+            has_token: false,
+            reader: None,
         }
     }
 
@@ -160,6 +185,7 @@ impl<K: MemberKeys> Served for Pbft<K> {
 
     fn assign_request_id(&self, session: &mut ProxySession, state: &State<Self>, _: Option<&str>) {
         if *session.by.get_or_insert(self.me) == self.me {
+            session.has_token = true;
             session.client.assign(state.durable.service.executed.0);
         }
     }
@@ -184,7 +210,7 @@ impl<K: MemberKeys> Served for Pbft<K> {
         let executed = state.durable.service.executed.0;
         // The assigned id is for the next command that changes something.
         let request_id = if operation.is_read() {
-            session.client.issue_new(&operation, executed)
+            session.issue_read(call_id, &operation, executed)
         } else {
             session.client.issue(&operation, executed)
         };
