@@ -8,7 +8,7 @@ use quorate_checker::laws::{self, Move};
 use quorate_machine::{CallId, Input, Machine as _, NodeId, Output, State, boot};
 use quorate_protocols::storage::gossip::{
     Batch, Call, Cell, Conflicts, Cursor, Digest, Durable, Event, Exchange, Gossip, KEY_BYTES_MAX,
-    Message, Overwrites, Refusal, SIBLINGS_MAX, Side, Timer, Update, VALUE_BYTES_MAX, Value,
+    Message, Overwrites, Refusal, SIBLINGS_MAX, Side, Tally, Timer, Update, VALUE_BYTES_MAX, Value,
 };
 use quorate_protocols::values::clock::{Dot, Vector, Version};
 use quorate_protocols::values::group::Group;
@@ -391,6 +391,20 @@ fn side() -> impl Strategy<Value = Side> {
     prop_oneof![Just(Side::default()), any]
 }
 
+fn poll_or_tally() -> impl Strategy<Value = Message> {
+    let poll = (time(), any::<u64>()).prop_map(|(wanted, hash)| Message::Poll { wanted, hash });
+    let tally = (vector(), vector()).prop_map(|(closed, acknowledged)| Tally {
+        closed,
+        acknowledged,
+    });
+    let answer = (time(), tally, vector()).prop_map(|(stable, tally, written)| Message::Tally {
+        stable,
+        tally,
+        written,
+    });
+    prop_oneof![poll, answer]
+}
+
 fn message() -> impl Strategy<Value = Message> {
     let cursor = (time(), time()).prop_map(|(upto, until)| Cursor { upto, until });
     let batch = prop_oneof![
@@ -423,6 +437,7 @@ fn message() -> impl Strategy<Value = Message> {
             side,
             seen
         }),
+        poll_or_tally(),
     ]
 }
 
@@ -453,7 +468,8 @@ fn timer() -> impl Strategy<Value = Timer> {
             Just(Timer::Visit(peer)),
             Just(Timer::Bypass(peer, NodeId(0))),
             Just(Timer::Repair(peer)),
-            Just(Timer::Sweep)
+            Just(Timer::Sweep),
+            Just(Timer::Overdue)
         ]
     })
 }

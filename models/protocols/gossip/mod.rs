@@ -66,6 +66,7 @@ impl Setting {
             retries_max: self.retries_max,
             is_partial: self.is_partial,
             bypassed_max: if self.is_partial { 1 } else { usize::MAX },
+            has_polls: false,
         }
     }
 }
@@ -221,7 +222,9 @@ fn one_contact(world: Model) -> Model {
 
 /// Before the recovery, writes travel along the trees alone.
 fn late_exchanges(world: Model) -> Model {
-    world.fires_only_in_recovery(|timer| matches!(timer, Timer::Gossip(_) | Timer::Visit(_)))
+    world.fires_only_in_recovery(|timer| {
+        matches!(timer, Timer::Gossip(_) | Timer::Visit(_) | Timer::Overdue)
+    })
 }
 
 /// A world with partial views, in which a client calls the first node.

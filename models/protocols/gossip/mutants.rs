@@ -44,6 +44,9 @@ pub(super) enum Mutant {
     CutsLongValues,
     TrustsOutsiders,
     NoForwarding,
+    SweepsByTreeAlone,
+    ServesOwnWritesOnly,
+    TrustsTallies,
 }
 
 impl Mutation<Gossip> for Mutant {
@@ -80,6 +83,7 @@ impl Mutation<Gossip> for Mutant {
             }
             Input::Timer(Timer::Repair(_)) if *self == Self::NoLazyRepair => None,
             Input::Timer(Timer::Bypass(..)) if *self == Self::NoBypass => None,
+            Input::Timer(Timer::Overdue) if *self == Self::SweepsByTreeAlone => None,
             Input::Timer(Timer::Visit(_)) if *self == Self::NoVisits => None,
             Input::Timer(timer @ Timer::Bypass(child, _)) if *self == Self::BypassesAll => {
                 state.volatile.bypassed.insert(child);
@@ -193,6 +197,12 @@ impl Mutant {
             (Self::FirstBlockOnly, Message::Digest(digest)) if digest.block > 0 => return None,
             (Self::HidesStrays, Message::Digest(digest)) => digest.strays.retain(|_, _| false),
             (Self::TrustsReports, Message::Report { seen, .. }) => *seen = Vector::new(),
+            (Self::TrustsTallies, Message::Tally { written, .. }) => *written = Vector::new(),
+            (Self::ServesOwnWritesOnly, Message::Fetch { after, .. })
+                if after.node != correct.me =>
+            {
+                return None;
+            }
             (Self::SweepsOwnOnly, Message::Sweep { wanted, .. }) => *wanted = 0,
             (Self::TakesLateCopies, Message::Delta(update, _)) => state
                 .durable

@@ -36,7 +36,9 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> b
         | Message::Summary(_)
         | Message::Digest(_)
         | Message::Delta(..)
-        | Message::Report { .. } => true,
+        | Message::Report { .. }
+        | Message::Poll { .. }
+        | Message::Tally { .. } => true,
     }
 }
 
@@ -65,6 +67,8 @@ pub(super) fn obsolete_at_receiver(
                     .is_some_and(|it| *wanted <= it.volatile.sweep.wanted)
         }
         Message::Report { known, .. } => crashes == 0 && is_answered(to, sent.from, *known),
-        Message::Ack(_) | Message::Summary(_) => false,
+        Message::Ack(_) | Message::Summary(_) | Message::Poll { .. } | Message::Tally { .. } => {
+            false
+        }
     }
 }

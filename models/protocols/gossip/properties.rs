@@ -1,8 +1,11 @@
 //! Properties of gossip.
 
+use std::time::Duration;
+
+use quorate_checker::action::Cut;
 use quorate_checker::mutant::Variant;
 use quorate_checker::state::{Node, Snapshot, WithoutMessages, nobody_waits};
-use quorate_machine::NodeSet;
+use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::gossip::{Cell, Conflicts, Durable, Gossip};
 use quorate_protocols::values::clock::{Dot, Vector};
 
@@ -27,6 +30,12 @@ pub(super) const REPAIRS: &str = "the tree repairs itself";
 
 /// A node with a partial view bypasses no more children than its limit.
 pub(super) const BOUNDED_VIEWS: &str = "views are bounded";
+
+/// While a cut lasts, the members that a path joins agree, and get a new write of one of them.
+pub(super) const SERVES: &str = "serves while a cut lasts";
+/// While a cut lasts that leaves a path between any two members, all drop their tombstones and
+/// their tallies.
+pub(super) const FREED: &str = "tombstones are freed";
 
 pub(super) const SPREADS: &str = "a write reaches another node";
 pub(super) const COLLECTED: &str = "a tombstone is collected";
@@ -140,6 +149,55 @@ pub(super) fn repairs(world: Model) -> Model {
                 .then_reaches(first, call('N', 99), agree)
         },
     )
+}
+
+/// The members that have a link to another one which works in both directions. Under the cuts of
+/// [`under_cuts`], paths of such links join all of them.
+fn joined(cut: &Cut, all: NodeSet) -> NodeSet {
+    let has_link = |node: &NodeId| {
+        all.iter()
+            .any(|other| other != *node && cut.connects(*node, other))
+    };
+    all.iter().filter(has_link).collect()
+}
+
+/// Adds [`SERVES`] and [`FREED`], under every partial cut and every bridge.
+pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Duration) -> Model {
+    let all = NodeSet::first(world.len());
+    let mut cuts = Cut::partial(all);
+    // A bridge of three nodes is one cut link.
+    if all.len() > 3 {
+        let splits = Cut::all(all.len() as u64).into_iter();
+        cuts.extend(splits.filter(|cut| matches!(cut, Cut::Bridge { .. })));
+    }
+    let mut with_paths = cuts.clone();
+    with_paths.retain(|cut| joined(cut, all) == all);
+    let agree = move |state: &State<'_>, cut: &Cut| {
+        let joined = joined(cut, all);
+        let nodes = state.running().filter(|(id, _)| joined.contains(*id));
+        let returned: Vec<_> = nodes.map(|(_, node)| values(&node.durable)).collect();
+        returned.windows(2).all(|pair| pair[0] == pair[1])
+    };
+    let is_clean = |state: &State<'_>, _: &Cut| {
+        let mut sweeps = state.running().map(|(_, node)| &node.volatile.sweep);
+        is_equal_and_clean(state, Conflicts::Siblings)
+            && sweeps.all(|sweep| !sweep.is_overdue && sweep.tally.entries() == 0)
+    };
+    world
+        .tolerates_cuts(SERVES, serves_within, cuts, agree, |recovery, cut| {
+            let joined = joined(cut, all);
+            let writer = joined.iter().take(1).collect();
+            recovery
+                .without_history()
+                .then_reaches(writer, call('9', 99), move |nodes| {
+                    let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
+                    let mut disks = nodes.map(|(_, node)| node.durable());
+                    disks.all(|disk| disk.is_some_and(|disk| disk.values("9") == ["9"]))
+                })
+        })
+        .tolerates_cuts(FREED, freed_within, with_paths, is_clean, |recovery, _| {
+            recovery.without_history()
+        })
 }
 
 fn all_disks(state: &Disks<'_>, is: impl Fn(&Durable) -> bool) -> bool {

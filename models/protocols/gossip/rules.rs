@@ -374,6 +374,9 @@ fn timers_match(step: &Step<'_>) -> bool {
         .collect();
     expected.extend(volatile.repairs.keys().copied().map(Timer::Repair));
     expected.extend((volatile.sweep.stable < volatile.sweep.wanted).then_some(Timer::Sweep));
+    let sweep = &volatile.sweep;
+    let is_patient = step.machine.has_polls && sweep.stable < sweep.wanted && !sweep.is_overdue;
+    expected.extend(is_patient.then_some(Timer::Overdue));
     let others: Vec<&Timer> = step.timers.difference(&expected).collect();
     let has_exchanges = match others[..] {
         [Timer::Gossip(_)] => !step.machine.is_partial,
@@ -387,6 +390,10 @@ fn timers_match(step: &Step<'_>) -> bool {
             (step.before.volatile.unacknowledged).contains_key(&(*child, *origin))
         }
         Timer::Sweep => step.before.volatile.sweep.stable < step.before.volatile.sweep.wanted,
+        Timer::Overdue => {
+            let before = &step.before.volatile.sweep;
+            before.stable < before.wanted && before.stable == sweep.stable
+        }
         Timer::Gossip(_) | Timer::Visit(_) => true,
         Timer::Repair(_) => false,
     };
@@ -415,6 +422,7 @@ fn exchanges_take_turns(step: &Step<'_>) -> bool {
     let first = next(step).map(|timer| step.then(timer));
     let tour = std::iter::successors(first, |last| Some(last.then(next(last)?)));
     let sent = tour.take(peers.ids().len()).flat_map(|turn| turn.sent);
+    let sent = sent.filter(|(_, message)| !matches!(message, Message::Poll { .. }));
     let mut receivers: Vec<NodeId> = sent.map(|(to, _)| to).collect();
     receivers.sort_unstable();
     receivers == peers.ids()
@@ -446,7 +454,9 @@ fn update_to_push(step: &Step<'_>) -> Option<Update> {
             | Message::Digest(_)
             | Message::Fetch { .. }
             | Message::Sweep { .. }
-            | Message::Report { .. } => None,
+            | Message::Report { .. }
+            | Message::Poll { .. }
+            | Message::Tally { .. } => None,
         },
         (Input::Call(_) | Input::Timer(_), _) => None,
     }
@@ -699,6 +709,10 @@ fn sweeps_carry_only_news(step: &Step<'_>) -> bool {
         if let Message::Sweep { wanted, known } = message {
             return known.acknowledged < *wanted && !sweep.pending.contains_key(to);
         }
+        if let Message::Poll { wanted, hash } = message {
+            let is_own = *wanted == sweep.wanted && *hash == sweep.tally.hash_at(sweep.stable);
+            return sweep.is_overdue && is_own;
+        }
         let Message::Report { known, side, seen } = message else {
             return true;
         };
@@ -711,6 +725,10 @@ fn sweeps_carry_only_news(step: &Step<'_>) -> bool {
     };
     let is_received = match step.message() {
         Some((_, Message::Sweep { wanted, .. })) => *wanted <= sweep.wanted,
+        Some((_, Message::Poll { wanted, hash })) => {
+            let differs = *hash != sweep.tally.hash_at(sweep.stable);
+            *wanted <= sweep.wanted && step.sent.len() == usize::from(differs)
+        }
         Some((from, Message::Report { known, side, seen })) => {
             let before = &step.before.volatile.sweep;
             if *known != before.side(from) || before.pending.contains_key(&from) {

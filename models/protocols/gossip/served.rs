@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use quorate_checker::bounded::Bound;
 use quorate_protocols::storage::gossip::{Call, Gossip, Message, Timer, VALUE_BYTES_MAX};
 use quorate_protocols::values::group::Group;
 
@@ -12,7 +13,7 @@ use super::history::History;
 use super::mutants::Mutant;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
-    self, BOUNDED_VIEWS, CLIENT_NOT_BACK, COEXIST, COLLECTED, RECOVERY, SPREADS,
+    self, BOUNDED_VIEWS, CLIENT_NOT_BACK, COEXIST, COLLECTED, FREED, RECOVERY, SERVES, SPREADS,
 };
 use super::rules::{self, FETCHES, IGNORED, PUSHES, RULES, SWEEPS, TIMERS, TRUTHFUL, latest};
 use super::{Model, call, late_exchanges};
@@ -117,6 +118,7 @@ fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
     let world = properties::all(world, first.conflicts, scenario.scripts);
     let bypassed_max = if first.is_partial { 1 } else { usize::MAX };
     with_rules(world, RULES, inputs)
+        .fires_only_in_recovery(|timer| *timer == Timer::Overdue)
         .always_of_nodes(BOUNDED_VIEWS, move |nodes| {
             let mut states = nodes.iter().filter_map(|node| node.up());
             states.all(|state| state.volatile.bypassed.len() <= bypassed_max)
@@ -281,9 +283,53 @@ fn only_writes(world: Model) -> Model {
 fn without_sweeps(world: Model) -> Model {
     world
         .fires_only_in_recovery(|it| {
-            matches!(it, Timer::Gossip(_) | Timer::Visit(_) | Timer::Sweep)
+            matches!(
+                it,
+                Timer::Gossip(_) | Timer::Visit(_) | Timer::Sweep | Timer::Overdue
+            )
         })
         .except(COLLECTED)
+}
+
+/// Asks for progress under lasting cuts, of members with full views.
+fn under_cuts(world: Model) -> Model {
+    properties::under_cuts(world, Duration::from_secs(3), Duration::from_secs(10))
+}
+
+/// The bound of a node that loses the digests of exchanges, and gets polls only from the nodes with
+/// adjacent ids. Of three nodes, the one in the middle must then pass on what the others know.
+#[derive(Debug)]
+struct AdjacentPolls(NodeId);
+
+impl Bound<Gossip> for AdjacentPolls {
+    fn is_beyond(&self, _: &State<Gossip>, _: &Timer) -> bool {
+        false
+    }
+
+    fn is_lost(&self, from: NodeId, message: &Message) -> bool {
+        let is_distant = from.0.abs_diff(self.0.0) > 1;
+        matches!(message, Message::Digest(_) | Message::Summary(_))
+            || (is_distant && matches!(message, Message::Poll { .. }))
+    }
+}
+
+/// A world in which only polls remove tombstones before the recovery.
+fn polling(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
+    let bounded = |gossip: Gossip| {
+        let bound = AdjacentPolls(gossip.me);
+        make(gossip).within(bound)
+    };
+    world(name, scenario, &bounded)
+        .fires_only_in_recovery(|timer| !matches!(timer, Timer::Gossip(_) | Timer::Overdue))
+        .except(COEXIST)
+}
+
+/// Such a world of the correct machine.
+fn correct_polling(name: &str, scenario: Scenario) -> Model {
+    polling(name, scenario, &Variant::correct).drop_obsolete(
+        |_, _| true,
+        |sent, _| AdjacentPolls(sent.to).is_lost(sent.from, sent.message),
+    )
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
@@ -298,6 +344,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 history,
             )
             .client("A?-?".chars().zip(0..).map(|(letter, id)| call(letter, id)))
+            .fires_only_in_recovery(|timer| *timer == Timer::Overdue)
             .crashes(NodeId(0), 1);
             // The rules of steps need a peer.
             properties::all(world, gossip.conflicts, &["A?-?"])
@@ -353,10 +400,86 @@ pub(super) fn worlds() -> Vec<Check> {
                 scripts: &["-"],
                 ..THREE
             };
-            late_exchanges(correct("served-sweep", scenario, 0))
+            under_cuts(late_exchanges(correct("served-sweep", scenario, 0)))
                 .except(COEXIST)
                 .describe(
                     "three members as served sweep a tombstone; exchanges wait for the recovery",
+                )
+        }),
+        Check::holds(160, 447, || {
+            let scenario = Scenario {
+                scripts: &["A-"],
+                has_message_rules: false,
+                ..THREE
+            };
+            under_cuts(only_writes(correct("served-cut", scenario, 1)))
+                .except(COEXIST)
+                .except(COLLECTED)
+                .describe(
+                    "three members as served, one crash; any pushes of a put and its delete are \
+                     lost, and then a cut lasts",
+                )
+        }),
+        Check::holds(3, 3, || {
+            let scenario = Scenario {
+                scripts: &["A-"],
+                has_message_rules: false,
+                ..PARTIAL
+            };
+            let world = only_writes(cut_off("served-partial-cut", scenario)).except(COEXIST);
+            properties::under_cuts(world, Duration::from_secs(5), Duration::from_secs(45)).describe(
+                "four members with partial views; a put and its delete spread, and the \
+                     tombstone is removed, while a cut lasts",
+            )
+        }),
+        Check::holds(500, 1_003, || {
+            let scenario = Scenario {
+                scripts: &["-"],
+                ..TWO
+            };
+            correct_polling("served-polls", scenario)
+                .never("deliver Digest Digest")
+                .describe("two members as served; polls remove a tombstone")
+        }),
+        Check::holds_by_subsumption(1_084, 1_708, || {
+            let scenario = Scenario {
+                scripts: &["-", "B"],
+                has_message_rules: false,
+                ..TWO
+            };
+            correct_polling("served-polls-crash", scenario)
+                .never("deliver Digest Digest")
+                .crashes(NodeSet::first(2), 1)
+                .describe("two members as served, one crash; polls race with a delete and a put")
+        }),
+        Check::holds_by_subsumption(878, 1_486, || {
+            let scenario = Scenario {
+                scripts: &["-", "", "B"],
+                has_message_rules: false,
+                ..THREE
+            };
+            correct_polling("served-polls-relayed", scenario)
+                .never("call Put")
+                .never("call Delete")
+                .never("deliver Summary")
+                .except(COLLECTED)
+                .sometimes_without_messages("polls make a time stable everywhere", |state| {
+                    let mut nodes = state.running();
+                    nodes.all(|(_, node)| node.volatile.sweep.stable > 0)
+                })
+                .begins_after(&[
+                    "client 0 calls",
+                    "client 1 calls",
+                    "n1 receives from n0: Push",
+                    "n1 receives from n2: Push",
+                    "n2 receives from n0: Push",
+                    "n0's timer fires: Overdue",
+                    "n1's timer fires: Overdue",
+                    "n2's timer fires: Overdue",
+                ])
+                .describe(
+                    "three members as served pass on each other's acknowledgements of a delete, \
+                     while a concurrent put is still on its way",
                 )
         }),
         Check::holds(199, 605, || {
@@ -511,6 +634,38 @@ pub(super) fn mutants() -> Vec<Check> {
                 scripts,
             ))
             .describe("a time is stable before a write of that time has arrived")
+        }),
+        Check::violates(FREED, 1, || {
+            let world = mutant(
+                "sweeps-by-tree-alone",
+                Mutant::SweepsByTreeAlone,
+                THREE,
+                &["-"],
+            );
+            // The rules would notice that the timer has no effect.
+            under_cuts(only_writes(world)).except(TIMERS).describe(
+                "acknowledgements travel only along one tree, so one cut link keeps all tombstones",
+            )
+        }),
+        Check::violates(SERVES, 0, || {
+            let world = mutant(
+                "serves-own-writes-only",
+                Mutant::ServesOwnWritesOnly,
+                THREE,
+                &["A"],
+            );
+            under_cuts(only_writes(world))
+                .except(FETCHES)
+                .except(RECOVERY)
+                .describe("a node passes on no write of another origin in an exchange")
+        }),
+        Check::violates(STABLE, 10, || {
+            let scenario = Scenario {
+                scripts: &["-", "B"],
+                ..TWO
+            };
+            polling("trusts-tallies", scenario, &with(Mutant::TrustsTallies))
+                .describe("a member counts as closed before its writes have arrived")
         }),
         Check::violates(ONE_EXCHANGE, 1, || {
             let scripts = &["", "", "A"];

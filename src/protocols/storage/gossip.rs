@@ -19,6 +19,8 @@
 //! A delete writes a *tombstone*, so that no older value returns from a node that missed the delete. A
 //! tombstone is removed once every member is known to have seen all writes up to its time. From then on
 //! nothing that it deleted is new to any node, and a late copy is recognized by its time.
+//! *Sweeps* gather that knowledge over one spanning tree. If they make no progress, as when a link
+//! of the tree is cut, *polls* gather it along the paths of anti-entropy.
 //!
 //! - **Source.** Demers et al., *Epidemic Algorithms for Replicated Database Maintenance*, PODC
 //!   1987: §1.3 anti-entropy, §2 death certificates; El-Ansary et al., *Efficient Broadcast in
@@ -36,7 +38,9 @@
 //!   and store the same, and no tombstone is left. *the tree repairs itself*: even without anti-entropy, a
 //!   write after the last fault reaches every running node, with the earlier ones of its origin if they fit a
 //!   batch. With partial views, only while no node has to bypass more than [`Gossip::bypassed_max`]:
-//!   *views are bounded*.
+//!   *views are bounded*. The store *serves while a cut lasts*: members that are joined by a path
+//!   of links that work in both directions get each other's writes. If such paths join all members,
+//!   *tombstones are freed*, too.
 //!
 //!   Of each mechanism, with siblings: *answers are truthful*: a call is refused exactly for the
 //!   reasons of [`Refusal`], and then has no effect. *invalid messages are ignored*. *timers match
@@ -50,8 +54,8 @@
 //!   have different 64-bit hashes. The siblings of a key fit one message, which in the runtime has
 //!   5 MiB. Disks keep what they acknowledged. Members crash and restart, and are not Byzantine.
 //!   Clients return only contexts that they were given. No assumption on the network or on time;
-//!   but no tombstone is removed while a member is away, or while a link of the tree that carries
-//!   the acknowledgements is cut.
+//!   but no tombstone is removed while a member is away, or cannot send, or cannot receive.
+//!   Different tallies have different 64-bit hashes.
 //! - **Leaves out.** *reads of a client do not go back*: a client that moves between nodes may read
 //!   an older value than before (`gossip/moving-client`); see [`crate::storage::causal`] for what
 //!   that takes. Also left out: changing the members; sampling of unknown members, as by
@@ -64,7 +68,21 @@
 //!   exchanges race with writes; in the other worlds they begin once faults have ended. Partial
 //!   views meet siblings and deletes among four members. With more members, as in
 //!   `gossip/served-forty-three`, messages arrive only in the order of sending. Clusters of more
-//!   than 64 members are only simulated.
+//!   than 64 members are only simulated. Polls race with writes and crashes only in the worlds
+//!   `gossip/served-polls*`. Under the lasting cuts of the worlds no path needs more than two hops.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | tombstones, on disk | a sweep or polls, once all members have acknowledged: *tombstones are freed* |
+//! | the tally of the polls | at most two entries for each member; dropped with the tombstones: *tombstones are freed* |
+//! | unacknowledged pushes | one for each child and origin; the acknowledgement or a timeout: *timers match the state* |
+//! | repairs | one for each origin; its last batch or [`Gossip::retries_max`] timeouts: *repairs fetch what is missing* |
+//! | bypassed children | at most [`Gossip::bypassed_max`] members: *views are bounded* |
+//! | reports of a sweep | at most two for each neighbour in the tree |
+//! | the digest, on disk | one entry for each member |
+//! | the index | one entry for each stored key and member that wrote it |
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -79,11 +97,13 @@ use crate::values::group::Group;
 use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, State};
 
 mod exchange;
+mod poll;
 mod store;
 mod sweep;
 mod tree;
 
 pub use exchange::{BATCH_BYTES_MAX, Batch, Cursor, Digest, Exchange, Repair};
+pub use poll::Tally;
 pub use store::{
     Cell, Change, Durable, Index, KEY_BYTES_MAX, SIBLINGS_MAX, VALUE_BYTES_MAX, stamp,
 };
@@ -119,6 +139,9 @@ pub struct Gossip {
     pub is_partial: bool,
     /// Limit on the children that are bypassed at a time. Anti-entropy serves the subtrees of further ones.
     pub bypassed_max: usize,
+    /// True if a node polls its peers when its sweep is overdue. Without polls, one cut link of the
+    /// tree of the sweeps keeps all tombstones.
+    pub has_polls: bool,
 }
 
 /// Resolution of conflicting writes of a key.
@@ -234,6 +257,22 @@ pub enum Message {
         /// Writes that the receiver must have seen before this counts.
         seen: Vector,
     },
+    /// Asks for the receiver's tally.
+    Poll {
+        /// Time of a tombstone that waits for it.
+        wanted: u64,
+        /// The [hash](Tally::hash_at) of the sender's tally.
+        hash: u64,
+    },
+    /// Answers a poll.
+    Tally {
+        /// The sender's stable time.
+        stable: u64,
+        /// The sender's tally.
+        tally: Tally,
+        /// For each member, the writes that the receiver must have seen to count it as closed.
+        written: Vector,
+    },
 }
 
 /// Timers of a node.
@@ -249,6 +288,8 @@ pub enum Timer {
     Sweep,
     /// Begins an exchange with this member, if the view is partial. One is set at a time.
     Visit(NodeId),
+    /// Begins to poll, because a tombstone waits and the stable time has not advanced.
+    Overdue,
 }
 
 /// Replies to calls.
@@ -323,7 +364,8 @@ impl Machine for Gossip {
             self.schedule_exchange(Timer::Visit, &self.members, None, out);
         }
         let mut sweep = Sweep::default();
-        sweep.want(store::latest_tombstone(durable.cells.values()), out);
+        let tombstone = store::latest_tombstone(durable.cells.values());
+        self.want(&mut sweep, tombstone, out);
         Volatile {
             index: Index::of(self, durable),
             sweep,
@@ -384,6 +426,12 @@ impl Machine for Gossip {
             Message::Report { known, side, seen } => {
                 self.on_report(state, from, known, (side, seen), out);
             }
+            Message::Poll { wanted, hash } => self.on_poll(state, from, wanted, hash, out),
+            Message::Tally {
+                stable,
+                tally,
+                written,
+            } => self.on_tally(state, stable, &tally, &written, out),
         }
     }
 
@@ -392,14 +440,20 @@ impl Machine for Gossip {
             Timer::Gossip(peer) => {
                 self.schedule_exchange(Timer::Gossip, &self.view(), Some(peer), out);
                 self.begin_exchange(state, peer, out);
+                self.poll(state, peer, out);
             }
             Timer::Visit(peer) => {
                 self.schedule_exchange(Timer::Visit, &self.members, Some(peer), out);
                 self.begin_exchange(state, peer, out);
+                self.poll(state, peer, out);
             }
             Timer::Bypass(child, origin) => self.bypass(&mut state.volatile, child, origin, out),
             Timer::Repair(origin) => self.retry(state, origin, out),
             Timer::Sweep => self.sweep(state, out),
+            Timer::Overdue => {
+                let sweep = &mut state.volatile.sweep;
+                sweep.is_overdue = sweep.stable < sweep.wanted;
+            }
         }
     }
 
@@ -410,6 +464,9 @@ impl Machine for Gossip {
             Timer::Gossip(_) => (500, 560),
             Timer::Sweep => (500, 1_000),
             Timer::Visit(_) => (3_000, 5_000),
+            // A sweep crosses the tree twice: 16 hops among 1,000 members, whose tallies are long.
+            Timer::Overdue if self.is_partial => (20_000, 22_000),
+            Timer::Overdue => (2_000, 2_200),
         };
         Duration::from_millis(from)..Duration::from_millis(to)
     }
@@ -438,6 +495,9 @@ impl Gossip {
     /// - Anti-entropy with random peers takes O(log N) rounds, log₂ N + ln N + O(1) by push alone; with pull,
     ///   each round squares the fraction of nodes that lack a write (Demers et al., §1.3). Here peers follow a
     ///   [tour](Group::next_peer), so that any two members also meet within N − 1 rounds, or visits.
+    /// - A sweep talks only to neighbours in one tree. While it is overdue, each exchange takes one
+    ///   more message of some 20 bytes. If the tallies differ, the answer has up to three times for
+    ///   each member: roughly 15 KB among 1,000 members, a little more than twice a second.
     pub fn new(me: NodeId, members: Group) -> Self {
         let is_partial = members.is_large();
         Self {
@@ -452,6 +512,7 @@ impl Gossip {
             retries_max: 12,
             is_partial,
             bypassed_max: if is_partial { 4 } else { usize::MAX },
+            has_polls: true,
         }
     }
 
@@ -518,7 +579,7 @@ impl Gossip {
         }
         let is_new = durable.take(self.conflicts, key, versions, &mut volatile.index);
         let tombstone = store::latest_tombstone(durable.cells.get(key).into_iter());
-        volatile.sweep.want(tombstone, out);
+        self.want(&mut volatile.sweep, tombstone, out);
         is_new
     }
 

@@ -3,7 +3,7 @@
 //! A write replaces the values that its member knows. Concurrent writes at different members therefore leave
 //! several values, and the next write at a member that knows them all replaces them all.
 
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::gossip::{
@@ -30,7 +30,7 @@ impl Members {
 impl Served for Gossip {
     const NAME: &'static str = "gossip";
     const VERSION: &'static str = "gossip/1";
-    const REVISION: u32 = 1;
+    const REVISION: u32 = 2;
     type ClusterParameters = Members;
     type Session = ();
 
@@ -110,12 +110,29 @@ impl Served for Gossip {
             let mut versions = cell.versions().iter();
             versions.any(|version| version.value.is_some())
         });
-        let versions = cells.values().flat_map(Cell::versions);
-        let tombstones = versions.filter(|version| version.value.is_none()).count();
         std::vec![
             ("keys", keys.count().to_string()),
-            ("tombstones", tombstones.to_string()),
+            ("tombstones", tombstones(state).to_string()),
             ("digest", super::format_vector(&state.durable.seen)),
         ]
     }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let volatile = &state.volatile;
+        let members = self.members.ids().len();
+        let bypassed_max = self.bypassed_max.min(members);
+        std::vec![
+            Stored::freed("tombstones", tombstones(state)),
+            Stored::freed("tally_entries", volatile.sweep.tally.entries()),
+            Stored::freed("unacknowledged_pushes", volatile.unacknowledged.len()),
+            Stored::freed("repairs", volatile.repairs.len()),
+            Stored::at_most("bypassed_members", volatile.bypassed.len(), bypassed_max),
+            Stored::at_most("pending_reports", volatile.sweep.pending.len(), members),
+        ]
+    }
+}
+
+fn tombstones(state: &State<Gossip>) -> usize {
+    let versions = state.durable.cells.values().flat_map(Cell::versions);
+    versions.filter(|version| version.value.is_none()).count()
 }

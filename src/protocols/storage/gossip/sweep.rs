@@ -7,8 +7,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::store::latest;
-use super::{Gossip, Message, Timer, Volatile};
+use super::{Gossip, Message, Tally, Timer, Volatile};
 use crate::values::clock::Vector;
 use quorate_machine::{Map, NodeId, Outbox, State};
 
@@ -34,6 +33,11 @@ pub struct Sweep {
     pub sides: Map<NodeId, Side>,
     /// Reports that count once this node has seen the writes that their senders had seen.
     pub pending: Map<NodeId, (Side, Vector)>,
+    /// True if a tombstone has waited so long since the stable time last advanced that this node
+    /// polls its peers.
+    pub is_overdue: bool,
+    /// The answers to those polls.
+    pub tally: Tally,
 }
 
 impl Sweep {
@@ -41,17 +45,20 @@ impl Sweep {
     pub fn side(&self, neighbour: NodeId) -> Side {
         self.sides.get(&neighbour).copied().unwrap_or_default()
     }
-
-    /// Sweeps until `time` is stable.
-    pub(super) fn want(&mut self, time: u64, out: &mut Outbox<Gossip>) {
-        if self.wanted <= self.stable && self.stable < time {
-            out.set_timer(Timer::Sweep);
-        }
-        self.wanted = self.wanted.max(time);
-    }
 }
 
 impl Gossip {
+    /// Sweeps until `time` is stable.
+    pub(super) fn want(&self, sweep: &mut Sweep, time: u64, out: &mut Outbox<Self>) {
+        if sweep.wanted <= sweep.stable && sweep.stable < time {
+            out.set_timer(Timer::Sweep);
+            if self.has_polls {
+                out.set_timer(Timer::Overdue);
+            }
+        }
+        sweep.wanted = sweep.wanted.max(time);
+    }
+
     /// The parent and the children of this node in the tree of the first member.
     fn neighbours(&self) -> Vec<NodeId> {
         let root = self.members.ids().first().copied().unwrap_or(self.me);
@@ -63,7 +70,7 @@ impl Gossip {
     /// This node's side of the link to `neighbour`; without one, all members.
     pub fn own_side(&self, state: &State<Self>, neighbour: Option<NodeId>) -> Side {
         let sweep = &state.volatile.sweep;
-        let clock = latest(&state.durable.seen).min(sweep.wanted);
+        let clock = Self::clock(state);
         let (mut closed, mut acknowledged) = (clock, clock);
         for other in self.neighbours() {
             let side = sweep.side(other);
@@ -106,7 +113,7 @@ impl Gossip {
         out: &mut Outbox<Self>,
     ) {
         // This node may have removed the tombstone, and lost its reports in a crash.
-        state.volatile.sweep.want(wanted, out);
+        self.want(&mut state.volatile.sweep, wanted, out);
         let mut side = self.own_side(state, Some(from));
         side.closed = side.closed.max(known.closed);
         side.acknowledged = side.acknowledged.max(known.acknowledged);
@@ -147,13 +154,27 @@ impl Gossip {
             }
         }
         let stable = self.own_side(state, None).acknowledged;
+        self.stabilize(state, stable, out);
+    }
+
+    /// Advances the stable time, and removes the tombstones up to it.
+    pub(super) fn stabilize(&self, state: &mut State<Self>, stable: u64, out: &mut Outbox<Self>) {
         let Volatile { sweep, index, .. } = &mut state.volatile;
-        if sweep.stable < stable {
-            sweep.stable = stable;
-            state.durable.collect(stable, index);
-            if sweep.wanted <= stable {
-                out.cancel_timer(Timer::Sweep);
+        if stable <= sweep.stable {
+            return;
+        }
+        sweep.stable = stable;
+        state.durable.collect(stable, index);
+        // The tree gets another chance, or polls would never end under steady deletes.
+        sweep.is_overdue = false;
+        sweep.tally = Tally::default();
+        if sweep.wanted <= stable {
+            out.cancel_timer(Timer::Sweep);
+            if self.has_polls {
+                out.cancel_timer(Timer::Overdue);
             }
+        } else if self.has_polls {
+            out.set_timer(Timer::Overdue);
         }
     }
 }
