@@ -31,9 +31,8 @@ fn causal_broadcast_has_the_published_counts_of_states() {
 
 fn machine(me: u64) -> Causal {
     Causal {
-        me: NodeId(me),
-        members: NodeSet::first(3),
         held_max: 4,
+        ..Causal::new(NodeId(me), NodeSet::first(3))
     }
 }
 
@@ -373,7 +372,7 @@ fn call() -> impl Strategy<Value = Call> {
 }
 
 fn one_move() -> impl Strategy<Value = Move<Causal>> {
-    let timer = any_of! { Timer::Push, Timer::GiveUp(0..8_u64) };
+    let timer = any_of! { Timer::Push, Timer::Inquire, Timer::GiveUp(0..8_u64) };
     any_move([4, 12, 2], call(), node(), message(), timer)
 }
 
@@ -386,7 +385,7 @@ proptest! {
         moves in vec(one_move(), 0..80),
     ) {
         let members = NodeSet::first(members);
-        let machine = Causal { me: NodeId(me), members, held_max };
+        let machine = Causal { held_max, ..Causal::new(NodeId(me), members) };
         laws::check(&machine, moves);
     }
 

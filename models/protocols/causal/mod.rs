@@ -60,6 +60,10 @@ pub const MONOTONIC_WRITES: &str = "monotonic writes";
 pub const WRITES_FOLLOW_READS: &str = "writes follow reads";
 /// The histories of clients are causally consistent, with one order of concurrent puts.
 pub const CONVERGENT: &str = "causal convergence";
+/// While a cut lasts, the members that a path joins deliver the same updates, and a new one.
+const SERVES: &str = "serves while a cut lasts";
+/// While a cut lasts that leaves a path between any two members, all logs become empty.
+const FREED: &str = "logs are freed";
 
 type Model = World<Member, History>;
 
@@ -133,6 +137,7 @@ fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Causal>)
             me,
             members,
             held_max: cluster.held_max,
+            has_inquiries: false,
         }),
         can_restart: cluster.can_restart,
         sessions: sessions.clone(),

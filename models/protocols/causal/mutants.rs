@@ -40,6 +40,7 @@ pub(super) enum Mutant {
     GetNotInToken,
     PutNotInToken,
     WaitForever,
+    DirectAcknowledgementsOnly,
 }
 
 /// The member that joined later.
@@ -76,7 +77,8 @@ impl Mutation<Causal> for Mutant {
                     Message::Update(update) => {
                         self.mutate_update(correct, state, from, update, out)
                     }
-                    Message::Acknowledge(_) => false,
+                    Message::Inquire { .. } => *self == Self::DirectAcknowledgementsOnly,
+                    _ => false,
                 };
                 (!is_handled).then_some(Input::Message { from, message })
             }

@@ -13,8 +13,8 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Membe
         Message::Store(causal::Message::Update(update)) => {
             knows(from, sent.to, &update.version.stamp)
         }
-        Message::Store(causal::Message::Acknowledge(_)) => true,
-        Message::Token(..) => false,
+        Message::Store(causal::Message::Acknowledge(_) | causal::Message::Relay { .. }) => true,
+        Message::Store(causal::Message::Inquire { .. }) | Message::Token(..) => false,
     }
 }
 
@@ -27,7 +27,10 @@ pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node<Membe
                 && knows(to, sent.from, &version.stamp)
         }
         Message::Store(causal::Message::Acknowledge(clock)) => knows(to, sent.from, clock),
-        Message::Token(..) => false,
+        Message::Store(causal::Message::Relay { member, delivered }) => {
+            knows(to, *member, delivered)
+        }
+        Message::Store(causal::Message::Inquire { .. }) | Message::Token(..) => false,
     }
 }
 

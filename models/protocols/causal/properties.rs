@@ -8,8 +8,8 @@ use super::history::{History, is_get};
 use super::member::Member;
 use super::{
     BOUNDED, CALLS_RETURN, CAUSAL_DELIVERY, CLOCK_ORDER, CONVERGENCE, CONVERGENT, DELIVERY, FIFO,
-    FORGOTTEN, MONOTONIC_READS, MONOTONIC_WRITES, Model, NO_CREATION, NO_DUPLICATION,
-    NO_NEEDLESS_DELAY, READ_YOUR_WRITES, SURVIVORS, WRITES_FOLLOW_READS,
+    FORGOTTEN, FREED, MONOTONIC_READS, MONOTONIC_WRITES, Model, NO_CREATION, NO_DUPLICATION,
+    NO_NEEDLESS_DELAY, READ_YOUR_WRITES, SERVES, SURVIVORS, WRITES_FOLLOW_READS,
 };
 use crate::prelude::*;
 
@@ -103,6 +103,65 @@ pub(super) fn with_survivors(world: Model) -> Model {
                 .despite(all.len().saturating_sub(2), all)
         },
     )
+}
+
+/// The members that have a link to another one which works in both directions. Under a partial
+/// cut, paths of such links join all of them.
+fn joined(cut: &Cut, all: NodeSet) -> NodeSet {
+    let has_link = |node: &NodeId| {
+        all.iter()
+            .any(|other| other != *node && cut.connects(*node, other))
+    };
+    all.iter().filter(has_link).collect()
+}
+
+/// Adds [`SERVES`] and [`FREED`], under every partial cut.
+pub(super) fn under_cuts(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    let cuts = Cut::partial(all);
+    let mut with_paths = cuts.clone();
+    with_paths.retain(|cut| joined(cut, all) == all);
+    let agree = move |snapshot: &Snapshot<'_, Member, History>, cut: &Cut| {
+        let joined = joined(cut, all);
+        let nodes = snapshot.running().filter(|(id, _)| joined.contains(*id));
+        let clocks: Vec<&Vector> = nodes.map(|(_, state)| &state.durable.clock).collect();
+        clocks.windows(2).all(|pair| pair[0] == pair[1])
+    };
+    let is_freed = |snapshot: &Snapshot<'_, Member, History>, _: &Cut| {
+        snapshot.disks().all(|(_, disk)| disk.log.is_empty())
+            && stores(snapshot).all(|store| store.held.is_empty())
+    };
+    let put = causal::Call::Put {
+        call_id: 99,
+        token: Vector::new(),
+        key: "new".to_owned(),
+        value: "N".to_owned(),
+    };
+    world
+        .tolerates_cuts(
+            SERVES,
+            Duration::from_secs(1),
+            cuts,
+            agree,
+            |recovery, cut| {
+                let joined = joined(cut, all);
+                let writer = joined.iter().take(1).collect();
+                recovery
+                    .without_history()
+                    .then_reaches(writer, put.clone(), move |nodes| {
+                        let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
+                        let mut disks = nodes.map(|(_, node)| node.durable());
+                        disks.all(|disk| disk.is_some_and(|disk| disk.store.contains_key("new")))
+                    })
+            },
+        )
+        .tolerates_cuts(
+            FREED,
+            Duration::from_secs(3),
+            with_paths,
+            is_freed,
+            |recovery, _| recovery.without_history(),
+        )
 }
 
 /// Two updates of different nodes are ordered.

@@ -134,12 +134,16 @@ pub(super) fn ignores_invalid_messages(node: &Trial<Causal>) -> bool {
     });
     let stamped = |stamp| update(peer, stamp, "x", "new");
     let with_outsider = || merged(next(), &counting(OUTSIDER, 1));
+    let relay = |member, delivered| Message::Relay { member, delivered };
     let invalid = [
         stamped(Vector::new()),
         stamped(with_outsider()),
         stamped(counting(peer, COUNT_MAX + 1)),
         stamped(merged(next(), &ahead(node, me, 1))),
         Message::Acknowledge(with_outsider()),
+        relay(me, next()),
+        relay(OUTSIDER, next()),
+        relay(peer, with_outsider()),
         Message::Acknowledge(counting(peer, COUNT_MAX + 1)),
     ];
     checks_lengths
@@ -179,7 +183,8 @@ fn survives_forged_stamps(node: &Trial<Causal>, peer: NodeId) -> bool {
 pub(super) fn has_its_timers(node: &Trial<Causal>) -> bool {
     let State { durable, volatile } = &node.state;
     let of_calls = (volatile.waiting.iter()).map(|call| Timer::GiveUp(call.call_id()));
-    let of_log = (!durable.log.is_empty()).then_some(Timer::Push);
+    let of_log = [Timer::Push, Timer::Inquire].into_iter();
+    let of_log = of_log.filter(|_| !durable.log.is_empty());
     let pushed = node.clone().fire(Timer::Push).sent;
     node.timers == of_calls.chain(of_log).collect()
         && others(node).iter().all(|member| {

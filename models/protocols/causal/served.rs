@@ -1,17 +1,19 @@
 //! The causal store as `quorate serve` runs it: [`Causal::new`]. The clients carry their tokens,
 //! and the properties of the broadcast and those of sessions are asked together.
 
-use quorate_protocols::storage::causal::{Causal, HELD_MAX};
+use quorate_protocols::storage::causal::{Causal, HELD_MAX, Timer};
 
 use super::member::Member;
+use super::mutants::Mutant;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
-    everything_is_everywhere, with_broadcast_properties, with_conflicts, with_premise,
+    everything_is_everywhere, under_cuts, with_broadcast_properties, with_conflicts, with_premise,
     with_session_properties,
 };
 use super::rules::{has_its_timers, ignores_invalid_messages, is_busy_when_full, refuses_exactly};
 use super::{
-    CONVERGENCE, Cluster, MONOTONIC_WRITES, Model, READ_YOUR_WRITES, RESENT, TWO_TOKENS, world,
+    CONVERGENCE, Cluster, FREED, MONOTONIC_WRITES, Model, READ_YOUR_WRITES, RESENT, SERVES,
+    TWO_TOKENS, world,
 };
 use crate::prelude::*;
 use crate::trials::{self, BUSY, Bug, INVALID, PROMPT, REFUSALS, TIMERS, Trial};
@@ -36,6 +38,7 @@ fn served(nodes: usize, clients: &[&str], make: Make<'_, Causal>) -> Model {
     let world = with_broadcast_properties(world("", cluster, clients, &as_served), HELD_MAX);
     // Both sets of properties have this one.
     let world = with_session_properties(world.except(CONVERGENCE));
+    let world = world.fires_only_in_recovery(|timer| *timer == Timer::Inquire);
     let world = always(world, REFUSALS, refuses_exactly);
     let world = always(world, INVALID, ignores_invalid_messages);
     always(world, TIMERS, has_its_timers).recovers_with(
@@ -53,8 +56,41 @@ fn correct(nodes: usize, clients: &[&str]) -> Model {
         .crashes(NodeSet::first(nodes), 1)
 }
 
+/// Lets all timers fire before the recovery, and drops the properties that take a second call.
+fn inquiring(world: Model) -> Model {
+    of_one_put(world).fires_only_in_recovery(|_| false)
+}
+
+fn of_one_put(world: Model) -> Model {
+    world
+        .except("an update is held back")
+        .except("a call waits for what its session has seen")
+}
+
 pub(super) fn worlds() -> Vec<Check> {
     vec![
+        Check::holds_by_subsumption(126, 126, || {
+            let world = served(3, &["xA", "yB"], &Variant::correct)
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+                .except("a call waits for what its session has seen")
+                .never("call Put")
+                .begins_after(&[
+                    "client 0 calls n0",
+                    "n1 receives from n0",
+                    "client 1 calls n1",
+                ]);
+            under_cuts(world).named("served-cut").describe(
+                "as served: three nodes; a put and one that depends on it spread, and a cut lasts",
+            )
+        }),
+        Check::holds_by_subsumption(130, 150, || {
+            under_cuts(inquiring(correct(3, &["xA"])).contacts(NodeSet::first(1)))
+                .named("served-inquiries")
+                .describe(
+                    "as served: three nodes, one crash; a client puts, the nodes pass on each \
+                     other's acknowledgements, and a cut lasts",
+                )
+        }),
         Check::holds(9_166, 52_245, || {
             with_premise(correct(3, &["xA yB"]), MONOTONIC_WRITES)
                 .named("served-crash")
@@ -91,5 +127,18 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(INVALID, 0, move || seeded(Bug::OutsiderAdmitted)),
         Check::violates(TIMERS, 3, move || seeded(Bug::TimersNotCancelled)),
         Check::violates(PROMPT, 0, move || seeded(Bug::SentOnlyByTimers)),
+        Check::violates(FREED, 1, || {
+            let bug = Mutant::DirectAcknowledgementsOnly;
+            under_cuts(served(3, &["xA"], &with(bug)))
+                .named(&name_of(bug))
+                .describe(
+                    "no node passes on an acknowledgement, so the logs at a cut link never shrink",
+                )
+        }),
+        Check::violates(SERVES, 0, || {
+            under_cuts(served(3, &["xA"], &with(Mutant::ResendsOnlyOwnUpdates)))
+                .named("resends-only-own-updates-under-a-cut")
+                .describe("no node carries the updates of another around a cut link")
+        }),
     ]
 }

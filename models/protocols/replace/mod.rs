@@ -283,6 +283,7 @@ fn causal(plan: Plan) -> Model<Causal> {
         me,
         members,
         held_max: 2,
+        has_inquiries: false,
     })
 }
 

@@ -10,7 +10,10 @@
 //! A delivered update stays in a log until every member is known to have it, and every node resends its log
 //! to the members that may lack it. So neither message loss nor the death of the origin stops an update that
 //! any live node has. An acknowledgement is the vector of all that its sender has delivered; the clock of an
-//! update tells the same of its origin.
+//! update tells the same of its origin. If a log stops shrinking, its node *inquires* of all
+//! members what they know of those that lag, so that acknowledgements also travel around a cut
+//! link. That costs one message to each member twice a second, and an answer for each lagging
+//! member of which the receiver knows more than is stable.
 //!
 //! A client may move between nodes. It carries a *token*, the vector of what it has seen: each answer returns
 //! it, the next call sends it, and a node that has delivered less makes the call wait.
@@ -36,10 +39,13 @@
 //!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: those of
 //!   nodes that are no members, those beyond a limit, and stamps that no member can have made.
 //!   *timers match the pending work*. *a healthy cluster needs no timer* to deliver an update
-//!   everywhere.
+//!   everywhere. The store *serves while a cut lasts*: members that are joined by a path of links
+//!   that work in both directions deliver each other's updates. If such paths join all members,
+//!   *logs are freed*, too.
 //! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not Byzantine;
 //!   clients do not forge tokens. No assumption on the network or on time.
-//! - **Leaves out.** Changing the members: one that never returns keeps every log from shrinking. Keeping
+//! - **Leaves out.** Changing the members: one that never returns, cannot send or cannot receive
+//!   keeps every log from shrinking. Keeping
 //!   both of two concurrent versions, as [`Siblings`](crate::values::clock::Siblings) do; deletes, other than
 //!   by an empty value; exactly-once puts under client retries; transactions.
 //! - **Limits of the check.** No world has more than three nodes or three updates, so none resends
@@ -47,6 +53,18 @@
 //!   full hold-back queue is checked with a limit of one. Limits and invalid messages are tried on
 //!   a copy of each state of a node in the served worlds: the run does not continue after them.
 //!   The largest worlds with three updates, such as `causal/series-and-answers`, are deep.
+//!   Inquiries race with updates and a crash only in `causal/served-inquiries`. Under the lasting
+//!   cuts of the worlds no path needs more than two hops.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | the log, on disk | the acknowledgements of all members, by any path: *logs are freed* |
+//! | held updates | at most [`HELD_MAX`]; their delivery: *everything is delivered everywhere* |
+//! | waiting calls | at most [`WAITING_MAX`]; their answer or a timeout: *calls return* |
+//! | acknowledgements, on disk | one vector for each member |
+//! | keys with an empty value, on disk | nothing: the store has no delete, so each key keeps one version |
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -63,7 +81,6 @@ mod stability;
 mod update;
 
 use durable::dots;
-use stability::update_push_timer;
 
 pub use durable::{Change, Durable};
 pub use update::{COUNT_MAX, KEY_BYTES_MAX, Update, VALUE_BYTES_MAX, Version};
@@ -84,6 +101,9 @@ pub struct Causal {
     pub members: NodeSet,
     /// Limit on the hold-back queue. Updates beyond it are dropped, and resent later.
     pub held_max: usize,
+    /// True if a node inquires when its log stops shrinking. Without inquiries, the logs at both
+    /// ends of a cut link grow until it heals.
+    pub has_inquiries: bool,
 }
 
 /// An operation of the local application. The event that answers repeats its `call_id`. The token is that of
@@ -119,6 +139,20 @@ pub enum Message {
     Update(Update),
     /// Counts the updates of other nodes that the sender has delivered and persisted.
     Acknowledge(Vector),
+    /// Asks what the receiver knows of some members.
+    Inquire {
+        /// The members for whose acknowledgements the sender's log waits.
+        lagging: NodeSet,
+        /// The updates that the sender knows to be stable.
+        stable: Vector,
+    },
+    /// Answers an inquiry about one member.
+    Relay {
+        /// The member.
+        member: NodeId,
+        /// The updates that it is known to have delivered.
+        delivered: Vector,
+    },
 }
 
 /// Timers of a node.
@@ -128,6 +162,8 @@ pub enum Timer {
     Push,
     /// Refuses a call that has waited too long.
     GiveUp(u64),
+    /// Inquires, because the log has updates and none has become stable for a while.
+    Inquire,
 }
 
 /// Replies and deliveries.
@@ -218,9 +254,7 @@ impl Machine for Causal {
     type Volatile = Volatile;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
-        if !durable.log.is_empty() {
-            out.set_timer(Timer::Push);
-        }
+        self.update_timers(None, durable, out);
         Volatile::default()
     }
 
@@ -235,9 +269,9 @@ impl Machine for Causal {
             state.volatile.waiting.push(call);
             return;
         }
-        let was_idle = state.durable.log.is_empty();
+        let before = state.durable.log_start();
         self.answer(state, call, out);
-        update_push_timer(was_idle, &state.durable, out);
+        self.update_timers(before.as_ref(), &state.durable, out);
     }
 
     fn on_message(
@@ -250,12 +284,20 @@ impl Machine for Causal {
         if from == self.me || !self.members.contains(from) {
             return; // Not another member.
         }
-        let was_idle = state.durable.log.is_empty();
+        let before = state.durable.log_start();
         match message {
             Message::Update(update) => self.on_update(state, from, update, out),
             Message::Acknowledge(clock) => self.on_acknowledge(state, from, &clock),
+            Message::Inquire { lagging, stable } => {
+                Self::on_inquire(&state.durable, from, lagging, &stable, out)
+            }
+            Message::Relay { member, delivered } => {
+                if self.others().contains(member) {
+                    self.on_acknowledge(state, member, &delivered);
+                }
+            }
         }
-        update_push_timer(was_idle, &state.durable, out);
+        self.update_timers(before.as_ref(), &state.durable, out);
     }
 
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
@@ -264,6 +306,12 @@ impl Machine for Causal {
                 if !state.durable.log.is_empty() {
                     out.set_timer(Timer::Push);
                     self.push(&state.durable, out);
+                }
+            }
+            Timer::Inquire => {
+                if !state.durable.log.is_empty() {
+                    out.set_timer(Timer::Inquire);
+                    self.inquire(&state.durable, out);
                 }
             }
             Timer::GiveUp(call_id) => {
@@ -280,6 +328,8 @@ impl Machine for Causal {
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         let (from, to) = match timer {
             Timer::Push => (100, 200),
+            // Several pushes fail first, so a healthy cluster does not inquire.
+            Timer::Inquire => (500, 600),
             Timer::GiveUp(_) => (2_000, 2_400),
         };
         Duration::from_millis(from)..Duration::from_millis(to)
@@ -308,6 +358,7 @@ impl Causal {
             me,
             members,
             held_max: HELD_MAX,
+            has_inquiries: true,
         }
     }
 

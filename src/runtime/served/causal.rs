@@ -3,7 +3,7 @@
 //!
 //! The store has no delete: a deleted key has an empty value, and reads as absent.
 
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::causal::{
@@ -14,6 +14,7 @@ use quorate_protocols::values::clock::Vector;
 impl Served for Causal {
     const NAME: &'static str = "causal";
     const VERSION: &'static str = "causal/1";
+    const REVISION: u32 = 1;
     type ClusterParameters = NodeSet;
     type Session = Vector;
 
@@ -106,13 +107,31 @@ impl Served for Causal {
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
-        let (durable, volatile) = (&state.durable, &state.volatile);
+        let durable = &state.durable;
         std::vec![
-            ("keys", durable.store.len().to_string()),
+            (
+                "keys",
+                (durable.store.len() - deleted_keys(state)).to_string()
+            ),
             ("delivered", super::format_vector(&durable.clock)),
-            ("held", volatile.held.len().to_string()),
+            ("held", state.volatile.held.len().to_string()),
             ("log", durable.log.len().to_string()),
-            ("waiting", volatile.waiting.len().to_string()),
+            ("waiting", state.volatile.waiting.len().to_string()),
         ]
     }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        std::vec![
+            Stored::freed("logged_updates", state.durable.log.len()),
+            Stored::freed("held_updates", state.volatile.held.len()),
+            Stored::freed("waiting_calls", state.volatile.waiting.len()),
+            Stored::per_key("tombstones", deleted_keys(state)),
+        ]
+    }
+}
+
+/// The number of keys with an empty value, which read as absent.
+fn deleted_keys(state: &State<Causal>) -> usize {
+    let versions = state.durable.store.values();
+    versions.filter(|version| version.value.is_empty()).count()
 }

@@ -103,6 +103,11 @@ impl Durable {
         self.log.insert(version.dot(), update);
     }
 
+    /// The updates that precede the log, unless the log is empty.
+    pub(super) fn log_start(&self) -> Option<Vector> {
+        (!self.log.is_empty()).then(|| self.stable.clone())
+    }
+
     /// Records what a member has delivered. True if it is new.
     pub(crate) fn learn(&mut self, member: NodeId, clock: &Vector) -> bool {
         let known = self.known.get(&member);

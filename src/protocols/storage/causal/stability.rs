@@ -3,7 +3,7 @@
 use super::update::is_counted;
 use super::{Causal, Durable, Message, PUSHED_MAX, Timer};
 use crate::values::clock::{Dot, Vector};
-use quorate_machine::{NodeId, Outbox, State};
+use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 impl Causal {
     /// Receives the vector of what a member has delivered.
@@ -68,13 +68,61 @@ impl Causal {
         let others = clock.iter().filter(|(node, _)| *node != self.me);
         Message::Acknowledge(others.collect())
     }
-}
 
-/// Keeps the push timer set while the log has updates that some member may lack.
-pub(super) fn update_push_timer(was_idle: bool, durable: &Durable, out: &mut Outbox<Causal>) {
-    match (was_idle, durable.log.is_empty()) {
-        (true, false) => out.set_timer(Timer::Push),
-        (false, true) => out.cancel_timer(Timer::Push),
-        (true, true) | (false, false) => {}
+    /// Asks all members about those that are not known to have the oldest logged update of some
+    /// origin. A member that lacks only later updates is asked about once the log has reached them.
+    pub(super) fn inquire(&self, durable: &Durable, out: &mut Outbox<Self>) {
+        let lags = |member: &NodeId| {
+            let known = durable.known.get(member);
+            durable.clock.iter().any(|(origin, count)| {
+                let stable = durable.stable.get(origin);
+                stable < count && known.is_none_or(|known| known.get(origin) <= stable)
+            })
+        };
+        let lagging = self.others().iter().filter(lags).collect();
+        let stable = durable.stable.clone();
+        out.broadcast(self.others(), &Message::Inquire { lagging, stable });
+    }
+
+    /// Passes on the acknowledgements of lagging members that go beyond the sender's stable
+    /// updates. Each has a message of its own, which fits a datagram.
+    pub(super) fn on_inquire(
+        durable: &Durable,
+        from: NodeId,
+        lagging: NodeSet,
+        stable: &Vector,
+        out: &mut Outbox<Self>,
+    ) {
+        for (&member, known) in &durable.known {
+            if lagging.contains(member) && !stable.dominates(known) {
+                let delivered = known.clone();
+                out.send(from, Message::Relay { member, delivered });
+            }
+        }
+    }
+
+    /// Keeps the timers of the log set while it has updates. `before` is the start of the log
+    /// before the step, unless it was empty.
+    pub(super) fn update_timers(
+        &self,
+        before: Option<&Vector>,
+        durable: &Durable,
+        out: &mut Outbox<Self>,
+    ) {
+        let is_idle = durable.log.is_empty();
+        match (before, is_idle) {
+            (None, false) => out.set_timer(Timer::Push),
+            (Some(_), true) => out.cancel_timer(Timer::Push),
+            (None, true) | (Some(_), false) => {}
+        }
+        if !self.has_inquiries {
+            return;
+        }
+        if is_idle && before.is_some() {
+            out.cancel_timer(Timer::Inquire);
+        } else if !is_idle && before != Some(&durable.stable) {
+            // The delay starts anew whenever the log shrinks.
+            out.set_timer(Timer::Inquire);
+        }
     }
 }
