@@ -46,6 +46,12 @@ pub(super) enum Mutant {
     NeverHits,
     /// A cache does not set its timer again after a tick.
     TicksOnce,
+    /// Each fetch starts the delay of the next tick anew.
+    FetchPostponesTick,
+    /// The store answers a put only when all caches have confirmed the invalidation.
+    WaitsForAllCaches,
+    /// A value that is too old for every fallback stays in the cache.
+    KeepsExpiredValues,
 }
 
 impl Mutation<Cache> for Mutant {
@@ -77,6 +83,10 @@ impl Mutation<Cache> for Mutant {
                 *need = Need::Current;
             }
             Input::Message { from, message } => self.mutate_message(state, *from, message, out),
+            Input::Timer(timer @ Timer::Settle(..)) if *self == Self::WaitsForAllCaches => {
+                out.set_timer(timer.clone());
+                return None;
+            }
             Input::Timer(Timer::Timeout(call_id)) => {
                 if *self == Self::FallbackMarkedCurrent {
                     let mut inner = Outbox::default();
@@ -112,6 +122,17 @@ impl Mutation<Cache> for Mutant {
         match self {
             Self::NoTimeout => {
                 outputs.retain(|output| !matches!(output, Output::SetTimer(Timer::Timeout(_))));
+            }
+            Self::FetchPostponesTick if outputs.iter().any(is_fetch) => {
+                outputs.push(Output::SetTimer(Timer::Tick));
+            }
+            Self::KeepsExpiredValues if outputs.contains(&Output::Event(Event::Ticked)) => {
+                for (key, entry) in &before.entries {
+                    if !state.volatile.entries.contains_key(key) {
+                        state.volatile.entries.insert(key.clone(), entry.clone());
+                        outputs.push(Output::SetTimer(Timer::Tick));
+                    }
+                }
             }
             Self::TicksOnce if outputs.contains(&Output::Event(Event::Ticked)) => {
                 outputs.retain(|output| *output != Output::SetTimer(Timer::Tick));

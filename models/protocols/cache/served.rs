@@ -1,7 +1,7 @@
 //! The worlds of the cache as `quorate serve` runs it: [`Cache::new`], with smaller sizes.
 
 use quorate_protocols::clients::cache::{
-    Cache, Call, Fallback, Message, Need, Reach, RequestId, Timer, Version,
+    Cache, Call, Event, Fallback, Message, Need, Reach, RequestId, Timer, Version,
 };
 
 use super::history::Reached;
@@ -12,6 +12,14 @@ use super::{
     reaches, value_of, world_of,
 };
 use crate::prelude::*;
+use crate::trials::{self, CALL_ID, Trial};
+
+/// While a cut lasts, all calls end, and each cache that reaches the store can put.
+const SERVES: &str = "serves while a cut lasts";
+/// Without further calls, no value, fetch, call or invalidation stays, even while a cut lasts.
+const FREED: &str = "cached values are freed";
+/// A call at a cache that holds a value or a fetch does not start the delay of the tick anew.
+const STEADY_TICKS: &str = "ticks are not postponed";
 
 const KEPT_TICKS: u32 = 2;
 /// Falls back to any value that is kept, as `@STALE` does.
@@ -106,8 +114,85 @@ fn stranger() -> Model {
         .never("forge")
 }
 
+fn keeps_its_tick(node: &Trial<Cache>) -> bool {
+    let volatile = &node.state.volatile;
+    let miss = Call::Get {
+        call_id: CALL_ID,
+        key: "missing".into(),
+        need: Need::Cached,
+        fallback: Fallback::Never,
+    };
+    (volatile.entries.is_empty() && volatile.fetches.is_empty())
+        || !node.clone().call(miss).started.contains(&Timer::Tick)
+}
+
+/// Two caches: a client puts at the first, and another gets at the second. Then any cut lasts.
+fn under_cuts(name: &str, make: Make<'_, Cache>) -> Model {
+    let members = NodeSet::first(3);
+    let caches = members.difference(STORE.into());
+    let machines = members
+        .iter()
+        .map(|me| make(machine(me, members).machine().clone()));
+    let put = |call_id| Call::Put {
+        call_id,
+        key: KEY.into(),
+        value: value_of(call_id),
+    };
+    let get = Call::Get {
+        call_id: 1,
+        key: KEY.into(),
+        need: Need::Cached,
+        fallback: Fallback::Never,
+    };
+    let world = world_of(name, machines.collect(), &[])
+        .client_at(NodeId(1), [put(0)])
+        .client_at(NodeId(2), [get]);
+    let within = Duration::from_secs(2);
+    trials::always(world, STEADY_TICKS, keeps_its_tick)
+        .tolerates_cuts(
+            SERVES,
+            within,
+            Cut::partial(members),
+            |state, _| {
+                state
+                    .running()
+                    .all(|(_, node)| node.volatile.waiting.is_empty())
+            },
+            |recovery, cut| {
+                let connected = caches.iter().filter(|cache| cut.connects(*cache, STORE));
+                let connected: NodeSet = connected.collect();
+                if connected.is_empty() {
+                    return recovery.without_history();
+                }
+                let is_stored = |event: &Event| matches!(event, Event::Put { .. });
+                recovery
+                    .without_history()
+                    .then_serves(connected, put(99), is_stored)
+            },
+        )
+        .tolerates_cuts(
+            FREED,
+            within,
+            Cut::partial(members),
+            |state, _| {
+                state.running().all(|(_, State { volatile, .. })| {
+                    volatile.entries.is_empty()
+                        && volatile.fetches.is_empty()
+                        && volatile.waiting.is_empty()
+                        && volatile.invalidations.is_empty()
+                })
+            },
+            |recovery, _| recovery.without_history(),
+        )
+}
+
 pub(super) fn worlds() -> Vec<Check> {
     vec![
+        Check::holds(3_124, 13_129, || {
+            under_cuts("served-cut", &Variant::correct)
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+                .describe("two caches; a put at one races with a get at the other, and a cut lasts")
+        }),
         Check::holds(70_631, 284_912, || {
             ages().describe("one cache; one client puts; another gets twice, then accepts any age")
         }),
@@ -144,6 +229,19 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(HITS, 4, || {
             mutant(Mutant::NeverHits, PUT_AND_GETS)
                 .describe("a cache asks the store although it has a value within its lifetime")
+        }),
+        Check::violates(STEADY_TICKS, 1, || {
+            under_cuts("fetch-postpones-tick", &with(Mutant::FetchPostponesTick))
+                .describe("each miss puts off the next tick, so under load no value ages")
+        }),
+        Check::violates(SERVES, 0, || {
+            under_cuts("waits-for-all-caches", &with(Mutant::WaitsForAllCaches))
+                .except(super::CALLS_RETURN)
+                .describe("one cache that is cut off makes the puts of all others time out")
+        }),
+        Check::violates(FREED, 3, || {
+            under_cuts("keeps-expired-values", &with(Mutant::KeepsExpiredValues))
+                .describe("a value stays in the cache when it is too old for every fallback")
         }),
         Check::violates(TIMERS, 2, || {
             mutant(Mutant::TicksOnce, PUT_AND_GETS)

@@ -24,7 +24,9 @@
 //!   stored, and a call is refused exactly if its node is no cache or has too many in progress.
 //!   *hits do not wait*: no get waits for the store while a value within its lifetime would serve
 //!   it. *timers match the work*: a cache counts ticks while it holds anything, and no timer or
-//!   fetch outlasts the calls that need it.
+//!   fetch outlasts the calls that need it. *ticks are not postponed* by calls, however many miss.
+//!   A cache that reaches the store *serves while a cut lasts* elsewhere. One that does not still
+//!   ends its calls, and *cached values are freed*.
 //! - **Assumes.** The store's disk keeps what it acknowledged, and a cache's disk its incarnation. Ticks are
 //!   counted on the cache's clock alone, so clocks need not agree.
 //! - **Leaves out.** Eviction: a dropped value is fetched again, which is always correct. Retries of puts and
@@ -33,6 +35,16 @@
 //!   lifetime of one tick, values kept for two, and at most two calls in progress. Only one key is
 //!   ever put, and no call has the id of one in progress. No property counts fetches, so a needless
 //!   one goes unnoticed.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | cached values, also of absent keys | an invalidation, or the age of [`KEPT_TICKS`]: *cached values are freed* |
+//! | calls in progress | at most [`Cache::waiting_max`]; the answer or a timeout: *calls return* |
+//! | fetches | end with the last call that waits for them: *timers match the work* |
+//! | invalidations at the store | all confirmations or a timeout: *timers match the work* |
+//! | the id of the last put, on the store's disk | one for each cache |
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -7,7 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::clients::cache::{
@@ -208,6 +208,18 @@ impl Served for Cache {
             ("cached", volatile.entries.len().to_string()),
             ("asked", volatile.fetches.len().to_string()),
             ("waiting", volatile.waiting.len().to_string()),
+        ]
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let State { durable, volatile } = state;
+        std::vec![
+            // These take `KEPT_TICKS` to expire, which is a minute.
+            Stored::freed("cached_values", volatile.entries.len()),
+            Stored::freed("fetches", volatile.fetches.len()),
+            Stored::freed("waiting_calls", volatile.waiting.len()),
+            Stored::freed("invalidations", volatile.invalidations.len()),
+            Stored::at_most("request_ids", durable.latest.len(), self.caches.len()),
         ]
     }
 }

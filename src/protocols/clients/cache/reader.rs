@@ -136,10 +136,16 @@ impl Cache {
             ticks: 0,
             floor,
         };
-        state.volatile.fetches.insert(key.into(), fetch);
+        let volatile = &mut state.volatile;
+        // Otherwise the timer is set. Setting it again would start its delay anew, so that under
+        // steady misses no value would age or be dropped.
+        let is_idle = volatile.entries.is_empty() && volatile.fetches.is_empty();
+        volatile.fetches.insert(key.into(), fetch);
         let key = key.into();
         out.send(self.store, Message::Fetch { request, key });
-        out.set_timer(Timer::Tick);
+        if is_idle {
+            out.set_timer(Timer::Tick);
+        }
         number
     }
 
