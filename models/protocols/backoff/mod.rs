@@ -20,6 +20,8 @@ const SERVED: &str = "everyone is served";
 const SERVED_IF_FAIR: &str = "everyone is served on every fair run";
 /// In a recovery clients whose requests overlapped are served.
 const OVERLAPS_END: &str = "overlaps end";
+/// While a cut lasts, the clients that reach the server are served, and so is a new call.
+const SERVES: &str = "serves while a cut lasts";
 
 const SERVER: NodeId = NodeId(0);
 const DOUBLINGS_MAX: u32 = 3;
@@ -129,6 +131,37 @@ fn correct(name: &str, clients: usize) -> Model {
         })
 }
 
+/// Adds [`SERVES`] to a world of two clients, under every partial cut that leaves one connected.
+fn under_cuts(world: Model) -> Model {
+    let nodes = NodeSet::first(3);
+    let connected = move |cut: &Cut| -> NodeSet {
+        let clients = nodes.difference(SERVER.into()).iter();
+        clients
+            .filter(|client| cut.connects(*client, SERVER))
+            .collect()
+    };
+    let mut cuts = Cut::partial(nodes);
+    cuts.retain(|cut| !connected(cut).is_empty());
+    world.tolerates_cuts(
+        SERVES,
+        Duration::from_secs(1),
+        cuts,
+        move |state, cut| {
+            let mut clients = state
+                .running()
+                .filter(|(id, _)| connected(cut).contains(*id));
+            clients.all(|(_, node)| node.volatile.call.is_none())
+        },
+        |recovery, cut| {
+            recovery
+                .without_history()
+                .then_serves(connected(cut), Call { call_id: 99 }, |event| {
+                    matches!(event, Event::Returned { call_id: 99 })
+                })
+        },
+    )
+}
+
 fn mutant(mutant: Mutant, clients: usize) -> Model {
     world(&name_of(mutant), clients, &with(mutant))
 }
@@ -153,7 +186,7 @@ fn worlds() -> Vec<Check> {
                 .sometimes_observed("everything is done", |seen| seen.ghost.done.len() == 1)
         }),
         Check::holds(2_799, 11_325, || {
-            correct("two-clients", 2).describe("a server and two clients")
+            under_cuts(correct("two-clients", 2)).describe("a server and two clients")
         })
         .cross_checked(),
         Check::holds(220_633, 1_047_394, || {
@@ -186,6 +219,15 @@ fn mutants() -> Vec<Check> {
         }),
         Check::violates(SERVED, 1, || {
             mutant(Mutant::NoTimeout, 2).describe("a client waits for an answer without a time-out")
+        }),
+        Check::violates(SERVES, 1, || {
+            under_cuts(
+                mutant(Mutant::NoTimeout, 2)
+                    .except(SERVED)
+                    .except(OVERLAPS_END),
+            )
+            .named("no-timeout-under-a-cut")
+            .describe("a client that still reaches the server does not repeat a lost request")
         }),
         Check::violates(BOUNDED, 10, || {
             mutant(Mutant::UnboundedDelay, 2).describe("delays double without a bound")

@@ -1,7 +1,7 @@
 //! The worlds of the log as `quorate serve` runs it: [`Batch::new`], with smaller sizes.
 
 use quorate_checker::world::Byzantine;
-use quorate_protocols::clients::batch::{Batch, Call, Message, Outcome, Refusal};
+use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Outcome, Refusal};
 
 use super::history::Reached;
 use super::mutants::Mutant;
@@ -10,6 +10,9 @@ use super::{
     reaches, with_reads, world_of,
 };
 use crate::prelude::*;
+
+/// While a cut lasts, each batcher that reaches the server empties its queue, and can append.
+const SERVES: &str = "serves while a cut lasts";
 
 fn machine(me: NodeId, members: NodeSet, room: u32) -> Variant<Batch> {
     Variant::correct(Batch {
@@ -147,8 +150,47 @@ fn misfits() -> Model {
     )
 }
 
+/// Adds [`SERVES`] to a world of two batchers, under every partial cut that leaves one connected.
+fn under_cuts(world: Model) -> Model {
+    let members = NodeSet::first(3);
+    let connected = move |cut: &Cut| -> NodeSet {
+        let batchers = members.difference(SERVER.into()).iter();
+        batchers
+            .filter(|batcher| cut.connects(*batcher, SERVER))
+            .collect()
+    };
+    let mut cuts = Cut::partial(members);
+    cuts.retain(|cut| !connected(cut).is_empty());
+    world.tolerates_cuts(
+        SERVES,
+        Duration::from_secs(1),
+        cuts,
+        move |state, cut| {
+            let mut batchers = state
+                .running()
+                .filter(|(id, _)| connected(cut).contains(*id));
+            batchers.all(|(_, node)| node.volatile.queue.is_empty())
+        },
+        |recovery, cut| {
+            let append = Call::Append {
+                call_id: 99,
+                value: "z".into(),
+            };
+            recovery
+                .without_history()
+                .then_serves(connected(cut), append, |event| {
+                    matches!(event, Event::Returned { call_id: 99, .. })
+                })
+        },
+    )
+}
+
 pub(super) fn worlds() -> Vec<Check> {
     vec![
+        Check::holds(369, 881, || {
+            under_cuts(served("served-cut", 2, 1, TWO))
+                .describe("two batchers compete for a capacity of one item, and a cut lasts")
+        }),
         Check::holds(4_670, 13_011, || {
             bytes().describe(
                 "one batcher with a queue of three; four clients append items of one to five bytes",
@@ -193,6 +235,11 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(PROMPT, 2, || {
             mutant(Mutant::FullBatchLingers, 9, TWO)
                 .describe("a full batch waits for the timer, as any other")
+        }),
+        Check::violates(SERVES, 2, || {
+            let world = super::world("no-retry-under-a-cut", 2, 9, ONE, &with(Mutant::NoRetry));
+            under_cuts(world.except(TIDY).except(super::CALLS_RETURN))
+                .describe("a batcher that still reaches the server does not repeat a lost batch")
         }),
         Check::violates(TIDY, 4, || {
             mutant(Mutant::RetryNeverCancelled, 9, ONE)

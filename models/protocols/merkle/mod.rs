@@ -35,6 +35,8 @@ pub const FORK_FOUND: &str = "a fork is found";
 pub const NEVER_ACCUSED: &str = "an honest log is never accused";
 /// Every client reaches the last head of the log.
 pub const CATCHES_UP: &str = "clients catch up";
+/// While a cut lasts, every client that hears the log reaches its last head.
+const UNDER_CUTS: &str = "clients catch up while a cut lasts";
 /// No two lists share a root.
 pub const ONE_LIST: &str = "a root has one list of entries";
 /// An entry that a client reads at an index is there in the list under the head.
@@ -97,6 +99,20 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
             let mut disks = snapshot.disks();
             disks.any(|(_, disk)| matches!(disk.trust, Trust::Unproven(_)))
         })
+}
+
+/// A log that appends two entries, and two clients. Then any cut lasts.
+fn under_cuts(name: &str, rules: FollowerRules) -> Followers {
+    honest(name, 2, &["a", "b"], rules).tolerates_cuts(
+        UNDER_CUTS,
+        20,
+        Cut::partial(NodeSet::first(3)),
+        |snapshot, cut| {
+            let mut hearing = snapshot.running().filter(|(id, _)| !cut.blocks(LOG, *id));
+            hearing.all(|(_, state)| state.durable.head.size == 2)
+        },
+        |recovery, _| recovery.without_history(),
+    )
 }
 
 /// A log that shows each client any list of at most `size_max` entries.
@@ -194,6 +210,10 @@ fn worlds() -> Vec<Check> {
             honest("follow", 2, &["a", "b", "c", "d"], CORRECT)
                 .describe("a log that appends four entries, and two clients that compare its heads")
         }),
+        Check::holds(196, 591, || {
+            under_cuts("follow-cut", CORRECT)
+                .describe("a log that appends two entries, two clients, and a cut that lasts")
+        }),
         Check::holds(84_879, 599_412, || {
             honest("follow-three", 3, &["a", "b", "c"], CORRECT)
                 .describe("a log that appends three entries, and three clients")
@@ -285,6 +305,14 @@ fn follower_mutants() -> Vec<Check> {
         Check::violates(FORK_FOUND, 2, move || {
             forked("no-gossip", FollowerRules::NoGossip)
                 .describe("clients do not compare their heads")
+        }),
+        Check::violates(UNDER_CUTS, 5, || {
+            under_cuts(
+                "equal-needs-a-proof-under-a-cut",
+                FollowerRules::EqualNeedsAProof,
+            )
+            .except(CATCHES_UP)
+            .describe("a client that hears the log waits for a proof that two equal heads agree")
         }),
         Check::violates(CATCHES_UP, 3, move || {
             honest("equal-needs-a-proof", FollowerRules::EqualNeedsAProof)

@@ -39,6 +39,8 @@ const FILLS: &str = "the budget fills";
 const CALLS_RETURN: &str = "calls return";
 /// In a recovery no call stays in progress, the bulkhead empties, and the breaker admits an attempt.
 const NOTHING_LEFT: &str = "no permit leaks";
+/// While a cut lasts, all calls end, and a caller that reaches the server gets a result.
+const SERVES: &str = "serves while a cut lasts";
 
 const SERVER: NodeId = NodeId(0);
 
@@ -252,6 +254,39 @@ fn nothing_is_left(snapshot: &Snapshot<'_, Variant<Service>, History>) -> bool {
     })
 }
 
+/// Adds [`SERVES`] to a world of two callers, under every partial cut.
+fn under_cuts(world: Model) -> Model {
+    let nodes = NodeSet::first(3);
+    world.tolerates_cuts(
+        SERVES,
+        Duration::from_secs(3),
+        Cut::partial(nodes),
+        |snapshot, _| nothing_is_left(snapshot),
+        |recovery, cut| {
+            let callers = nodes.difference(SERVER.into()).iter();
+            let connected: NodeSet = callers.filter(|it| cut.connects(*it, SERVER)).collect();
+            if connected.is_empty() {
+                return recovery.without_history();
+            }
+            let new = Call {
+                call_id: 99,
+                ..call(9, 1, 0)
+            };
+            recovery
+                .without_history()
+                .then_serves(connected, new, |event| {
+                    matches!(
+                        event,
+                        Event::Returned {
+                            outcome: Outcome::Done(_),
+                            ..
+                        }
+                    )
+                })
+        },
+    )
+}
+
 /// Adds the property that the budget fills, whoever calls.
 fn fills(world: Model) -> Model {
     world.recovers(FILLS, ROUNDS, |snapshot| {
@@ -387,6 +422,10 @@ fn worlds() -> Vec<Check> {
             let unpaid = "a call is not tried again, for nothing could pay for it";
             reaches(world, unpaid, Reached::Unpaid)
         }),
+        Check::holds(727, 2_133, || {
+            under_cuts(correct("lasting-cut", COMPOSED, TWO))
+                .describe("two callers with all limits; two clients call, and a cut lasts")
+        }),
         Check::holds(70_904, 298_261, || {
             let world = correct("composed", COMPOSED, THREE)
                 .describe("two callers with all limits; three clients, one crash of any node")
@@ -479,6 +518,11 @@ fn caller_mutants() -> Vec<Check> {
         Check::violates(PAID, 5, || {
             mutant(Mutant::RepeatedCallIsFree, GRANTED, CALLED_AGAIN)
                 .describe("a repeated call costs no retry")
+        }),
+        Check::violates(SERVES, 1, || {
+            under_cuts(mutant(Mutant::PermitLeaks, COMPOSED, TWO).except(NOTHING_LEFT))
+                .named("permit-leaks-under-a-cut")
+                .describe("the calls of a caller that is cut off stay in its bulkhead")
         }),
         Check::violates(CALLS_RETURN, 1, || {
             mutant(Mutant::NoTimeout, PLAIN, TWO).describe("an attempt has no time-out")

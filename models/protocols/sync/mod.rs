@@ -27,6 +27,8 @@ pub const STAYS: &str = "acknowledged writes stay";
 pub const ONE_MAP: &str = "one digest, one map";
 /// The tree is the one that the entries make.
 pub const TREE: &str = "the tree is that of the map";
+/// While a cut lasts, the replicas that a path joins become equal.
+const UNDER_CUTS: &str = "converges while a cut lasts";
 
 type Replica = Variant<Sync<SymbolicHash>>;
 type Model = World<Replica, History>;
@@ -38,12 +40,15 @@ struct Line {
     /// Keys that a place holds before it branches.
     bucket_max: u32,
     encoding: Encoding,
+    /// True if the last replica begins comparisons with the first.
+    is_ring: bool,
 }
 
 const TWO: Line = Line {
     count: 2,
     bucket_max: 1,
     encoding: Encoding::Fields,
+    is_ring: false,
 };
 const THREE: Line = Line { count: 3, ..TWO };
 
@@ -51,9 +56,11 @@ impl Line {
     fn machine(self, me: NodeId) -> Sync<SymbolicHash> {
         let (fan_bits, bucket_max) = (1, self.bucket_max);
         let members = NodeSet::first(self.count).iter();
+        let is_wrapped = self.is_ring && me.0 + 1 == self.count as u64;
+        let next = if is_wrapped { 0 } else { me.0 + 1 };
         Sync {
             me,
-            peers: members.filter(|peer| peer.0 == me.0 + 1).collect(),
+            peers: members.filter(|peer| peer.0 == next).collect(),
             shape: Shape {
                 fan_bits,
                 bucket_max,
@@ -148,6 +155,31 @@ fn correct(name: &str, line: Line, clients: &[&str]) -> Model {
     world(name, line, clients, &Variant::correct)
 }
 
+/// Three replicas in a ring, and a client that writes and deletes at the first. Then any cut lasts.
+fn under_cuts(name: &str, make: Make<'_, Sync<SymbolicHash>>) -> Model {
+    let all = NodeSet::first(3);
+    let ring = Line {
+        is_ring: true,
+        ..THREE
+    };
+    let agree = move |snapshot: &Snapshot<'_, Replica, History>, cut: &Cut| {
+        // Among three nodes, those with a working link are those with a majority.
+        let joined = cut.with_majority(all);
+        let nodes = snapshot.running().filter(|(id, _)| joined.contains(*id));
+        let entries: Vec<_> = nodes.map(|(_, state)| &state.durable.entries).collect();
+        entries.windows(2).all(|pair| pair[0] == pair[1])
+    };
+    world(name, ring, &["a=x a-"], make)
+        .contacts(NodeSet::first(1))
+        .tolerates_cuts(
+            UNDER_CUTS,
+            Duration::from_secs(1),
+            Cut::partial(all),
+            agree,
+            |recovery, _| recovery.without_history(),
+        )
+}
+
 /// A world of two replicas with a seeded bug.
 fn mutant(mutant: Mutant, clients: &[&str]) -> Model {
     world(&name_of(mutant), TWO, clients, &with(mutant))
@@ -223,6 +255,10 @@ fn worlds() -> Vec<Check> {
                 .describe("three replicas in a line, one crash of any; two clients write one key")
                 .crashes(NodeSet::first(3), 1)
         }),
+        Check::holds_by_subsumption(14, 19, || {
+            under_cuts("ring", &Variant::correct)
+                .describe("three replicas in a ring; a client writes and deletes, and a cut lasts")
+        }),
         Check::holds_by_subsumption(145, 216, || {
             correct("three-keys", THREE, &["a=x b=y"])
                 .describe("three replicas in a line; one client writes two keys")
@@ -235,6 +271,13 @@ fn mutants() -> Vec<Check> {
         world(name, Line { encoding, ..TWO }, clients, &Variant::correct)
     };
     vec![
+        Check::violates(UNDER_CUTS, 1, || {
+            under_cuts(
+                "pushes-own-entries-only",
+                &with(Mutant::PushesOwnEntriesOnly),
+            )
+            .describe("an entry is taken only from its writer, so none gets around a cut link")
+        }),
         Check::violates(CONVERGED, 1, || {
             mutant(Mutant::SkipOtherShapes, &["a=x", "b=y"])
                 .named("skips-other-shapes")

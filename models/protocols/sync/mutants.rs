@@ -26,6 +26,7 @@ pub(super) enum Mutant {
     NoTombstones,
     ClockNotPersisted,
     StaleTree,
+    PushesOwnEntriesOnly,
 }
 
 impl Mutation<Replica> for Mutant {
@@ -113,6 +114,9 @@ impl Mutant {
                     out.send(from, Message::Compare { place, digest });
                 }
                 None
+            }
+            (Self::PushesOwnEntriesOnly, Message::Push { entry, .. }) => {
+                (entry.version.node == from).then_some(message)
             }
             (Self::NoTieBreak, Message::Push { key, entry }) => {
                 let known = state.durable.entries.get(key);

@@ -18,11 +18,20 @@
 //!   back-off. *everyone is served*: once faults end, every client is. *overlaps end*: so are clients whose
 //!   requests overlapped. *everyone is served on every fair run*: on every fair run; true of a single client,
 //!   and false of two, because a fair schedule may fire their timers together for ever
-//!   (`backoff/fair-but-not-random`).
+//!   (`backoff/fair-but-not-random`). A client that reaches the server *serves while a cut lasts*
+//!   elsewhere, although clients that hear no answer repeat their requests for ever.
 //! - **Assumes.** Random waits differ by more than a slot before long: in the checker's recovery phase each
 //!   node draws from another part of its range. The server's disk keeps what it acknowledged.
 //! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::clients::service`] has; more than one
 //!   server.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | the requests of a slot | the end of the slot |
+//! | the call in progress | one for each client; its answer: *everyone is served* |
+//! | ids of executed requests, on the server's disk | nothing: they stand for the effects. [`crate::clients::service`] shows how to drop such records |
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

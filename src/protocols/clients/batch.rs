@@ -23,7 +23,8 @@
 //!   *pages are full*: a page has as many items as the log, the call and the limits allow.
 //!   *refusals have their reason*: a call is refused exactly as [`Refusal`] says. *full batches do
 //!   not linger* while the server has capacity. *nothing is left over*: a node has only the timers
-//!   that its work needs, and the server keeps the outcomes of one batch for each batcher.
+//!   that its work needs, and the server keeps the outcomes of one batch for each batcher. A
+//!   batcher that reaches the server *serves while a cut lasts* elsewhere.
 //! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its incarnation. A
 //!   batcher that crashes forgets its calls, whose outcome is then unknown. An application that repeats such
 //!   a call needs request ids ([`crate::clients::service::Sessions`]).
@@ -33,6 +34,16 @@
 //! - **Limits of the check.** The `served-*` worlds have the settings of [`Batch::new`], with
 //!   batches, queues and pages of two or three items of a few bytes. No world has more than five
 //!   items.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | queued items at a batcher | at most [`Batch::queue_max`]; the server's answer: *calls return* |
+//! | outcomes, on the server's disk | those of one batch for each batcher: *nothing is left over* |
+//! | records of batchers, on the server's disk | one for each batcher |
+//!
+//! The log itself is live data, and is never truncated.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -22,7 +22,8 @@
 //!   probe of the present generation closes the breaker. *shares are kept*, and *tenants are isolated*: a
 //!   tenant is refused only when its own share is used up. *retries are paid for*, including those made by
 //!   calling again, and once faults end *the budget fills*. *calls return*, *no permit leaks*: once faults
-//!   end every call ends, the bulkhead is empty and the breaker closes.
+//!   end every call ends, the bulkhead is empty and the breaker closes. A caller that reaches the
+//!   server *serves while a cut lasts* elsewhere, and the calls of all others end.
 //! - **Assumes.** The server's disk keeps what it acknowledged. A caller that crashes forgets its calls; its
 //!   application then tries again with the same request id, through any caller.
 //! - **Leaves out.** Several servers: a cluster counts as one server here, and the runtime chooses the member
@@ -30,6 +31,14 @@
 //!   [`crate::values::kv::Records`], used by Raft, PBFT, and each key of the strong store, the consistent CAP
 //!   store and the database. Randomness: the runtime draws delays from [`Machine::delay`], and the checker
 //!   tries every order of timers ([`crate::clients::backoff`] shows why delays must be random).
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | calls in progress, with their permits | the share of each tenant; an answer or the last timeout: *no permit leaks* |
+//! | results, on the server's disk | at most [`RECORDS_MAX`] for each client; its next request drops those that it acknowledges |
+//! | sessions, on the server's disk | nothing: one for each client that ever called, because there are no leases of clients |
 //!
 //! # Compared with other implementations
 //!

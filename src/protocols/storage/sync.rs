@@ -13,11 +13,21 @@
 //!   resurrection*: a key that a replica knows to be deleted does not return, unless it is written again.
 //!   *acknowledged writes stay*: the replica that acknowledged a write has it, or one that supersedes it.
 //!   *one digest, one map*: replicas whose roots have one digest are equal. *the tree is that of the map*,
-//!   whatever its history.
+//!   whatever its history. *converges while a cut lasts*: replicas become equal if a path of peers
+//!   joins them whose links work in both directions.
 //! - **Assumes.** Disks keep what they acknowledged. The hash function is collision-resistant and spreads
 //!   keys evenly: more than [`BUCKET_MAX`] keys at one of 2^64 positions are not reconciled.
 //! - **Leaves out.** Collecting tombstones, which takes proof that all replicas have them: see
 //!   [`crate::storage::gossip`]. Membership changes: peers are fixed.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | tombstones, on disk | nothing: at most one for each key. A replica knows only its peers, so it cannot tell when all have one |
+//! | the tree | one leaf for each entry: *the tree is that of the map* |
+//!
+//! A comparison keeps no state.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -19,13 +19,20 @@
 //!   with a proof if the sizes differ, have seen prefixes of one list. *a fork is found*: two clients that
 //!   have not, and compare, hold two heads of one size and different roots, which is evidence against the
 //!   log; or wait for a proof that does not exist. *an honest log is never accused*. *clients catch up* with
-//!   an honest log that is reachable.
+//!   an honest log that is reachable; such *clients catch up while a cut lasts* elsewhere.
 //! - **Assumes.** The hash function is collision-resistant. A head is signed, or comes over an authenticated
 //!   channel, and clients forward only what the log signed: a client that can invent heads can make others
 //!   accuse an honest log. Different entries are encoded as different bytes. Nothing of the log.
 //! - **Leaves out.** The clients, which exist only as a machine in the checker. Signatures, times and the
 //!   maximum merge delay of Certificate Transparency. Proofs for several entries at once. Proofs of absence,
 //!   which need a tree sorted by key.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | the hashes of a [`Log`] | nothing: a log only grows, and has O(1) hashes for each entry |
+//! | the heads of a client | its own, and at most one of another client that waits for a proof |
 
 mod hasher;
 pub mod keyed;

@@ -4,7 +4,7 @@
 //! `RPUSH log item`, at any member but the first, appends an item and returns the new length. `LRANGE log 0
 //! 99`, at the first member, returns the first hundred items.
 
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::clients::batch::{
@@ -110,6 +110,17 @@ impl Served for Batch {
             ("items", durable.log.len().to_string()),
             ("batchers", durable.batchers.len().to_string()),
             ("waiting", volatile.queue.len().to_string()),
+        ]
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let records = &state.durable.batchers;
+        let outcomes = records.values().map(|record| record.outcomes.len()).sum();
+        let batchers = self.batchers.len();
+        std::vec![
+            Stored::freed("queued_items", state.volatile.queue.len()),
+            Stored::at_most("outcomes", outcomes, batchers * self.items_max as usize),
+            Stored::at_most("batchers", records.len(), batchers),
         ]
     }
 }
