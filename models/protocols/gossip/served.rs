@@ -599,6 +599,7 @@ fn mutant(name: &str, mutant: Mutant, scenario: Scenario, scripts: &'static [&st
     world(name, scenario, &with(mutant))
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn mutants() -> Vec<Check> {
     vec![
         Check::violates(TRUTHFUL, 0, || {

@@ -289,7 +289,7 @@ impl Machine for Causal {
             Message::Update(update) => self.on_update(state, from, update, out),
             Message::Acknowledge(clock) => self.on_acknowledge(state, from, &clock),
             Message::Inquire { lagging, stable } => {
-                Self::on_inquire(&state.durable, from, lagging, &stable, out)
+                Self::on_inquire(&state.durable, from, lagging, &stable, out);
             }
             Message::Relay { member, delivered } => {
                 if self.others().contains(member) {
