@@ -13,8 +13,9 @@ use crate::workload::has_deletes;
 
 /// The time for which the leader must stay the same while a cut lasts.
 const STEADY: Duration = Duration::from_secs(3);
-/// The time after the last delete by which the members must have cleaned up.
-const CLEANUP_MAX: Duration = Duration::from_secs(60);
+/// The time after the last delete by which the members must have cleaned up. It is this long
+/// because a cache keeps a value for a minute.
+const CLEANUP_MAX: Duration = Duration::from_secs(90);
 /// The time between two looks at what the members store.
 const CLEANUP_POLL: Duration = Duration::from_millis(500);
 
