@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use quorate_machine::{Input, NodeId, NodeSet, Output, State};
 use quorate_protocols::storage::database::{
-    Cell, Conflicts, Database, Durable, Hints, Limits, Message, Placement, QuorumMode, ReadRepair,
-    Stamp, Table, Timer, Tombstones, Version,
+    Cell, Conflicts, Database, Durable, Hints, Limits, Message, Placement, Promises, QuorumMode,
+    ReadRepair, Stamp, Table, Timer, Tombstones, Version,
 };
 use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::merkle::keyed::Shape;
@@ -122,6 +122,7 @@ fn database(me: NodeId) -> Database {
         }),
         tombstones: Tombstones::Kept,
         retries_max: None,
+        promises: Promises::Kept,
         clients_max: 0,
         limits: Limits::default(),
     }

@@ -2,7 +2,8 @@
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
-    Conflicts, Database, Hints, Level, Limits, Placement, QuorumMode, ReadRepair, Tombstones,
+    Conflicts, Database, Hints, Level, Limits, Placement, Promises, QuorumMode, ReadRepair,
+    Tombstones,
 };
 use quorate_protocols::values::merkle::keyed::Shape;
 
@@ -77,6 +78,7 @@ proptest! {
             quorum_mode,
             anti_entropy: Some(Shape { fan_bits: 1, bucket_max: 1 }),
             tombstones: Tombstones::Collected,
+            promises: Promises::Freed,
             retries_max,
             clients_max,
             limits: Limits::default(),

@@ -5,7 +5,7 @@ use quorate_machine::{Durable as _, Input, NodeId, NodeSet, Output, boot, step};
 use quorate_models::rebalance::ablation::{Ablation, Effect, Rule, effect, effects};
 use quorate_protocols::storage::database::{
     self, Accepted, Cell, Cleanup, Conflicts, Database, Hints, Level, OperationId, Placement,
-    Promise, QuorumMode, ReadRepair, Stamp, Tombstones, Version,
+    Promise, Promises, QuorumMode, ReadRepair, Stamp, Tombstones, Version,
 };
 use quorate_protocols::storage::rebalance::{
     CHUNK_BYTES_MAX, Call, Change, Durable, Event, Item, Log, Message, Proposal, Rebalance,
@@ -66,6 +66,7 @@ fn node(me: u64) -> Rebalance {
         log: Log::Node(LOG),
         nodes: NodeSet::first(6),
         write_quorum: WriteQuorum::BothRings,
+        missed_polls_max: None,
         database: Database {
             me: NodeId(me),
             placement: Placement::from(first.clone()),
@@ -79,6 +80,7 @@ fn node(me: u64) -> Rebalance {
                 bucket_max: 1,
             }),
             tombstones: Tombstones::Kept,
+            promises: Promises::Freed,
             retries_max: Some(2),
             clients_max: 2,
             limits: database::Limits::default(),

@@ -76,9 +76,9 @@ fn the_database_reads_from_one_replica_only_on_request() {
 #[test]
 fn the_ring_changes_without_the_first_member_and_the_exit_status_is_true() {
     let mut members = Members::start("database", 4, "--spare=3");
-    members.kill(0);
     members.kill(3);
     assert_eq!(members.ask(1, "MEMBERS ADD 3"), "OK");
+    members.kill(0);
     eventually("the announcement", || {
         members.ask(2, "INFO").contains("ring:e1 announced")
     });

@@ -4,8 +4,8 @@
 //! `sessions` have those of their subjects.
 
 use quorate_protocols::storage::database::{
-    Call, Conflicts, Database, Event, Hints, Level, Limits, Placement, QuorumMode, ReadRepair,
-    Token, Tombstones, Volatile,
+    Call, Conflicts, Database, Event, Hints, Level, Limits, Placement, Promises, QuorumMode,
+    ReadRepair, Token, Tombstones, Volatile,
 };
 use quorate_protocols::values::kv;
 use quorate_protocols::values::merkle::keyed::Shape;
@@ -24,7 +24,8 @@ use mutants::{CoordinatorNotRepaired, Mutant};
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
     CALLS_RETURN, MONOTONIC, NEWER_WINS, ONE_VERSION, PLACEMENT, REGULAR, RETURN_ON_FAIR_RUNS,
-    RETURN_ONCE, SERVED, VISIBLE, is_visible, only_replicas_have_it, stamps_kept, stamps_sent,
+    RETURN_ONCE, SERVED, SERVES_UNDER_CUTS, VISIBLE, is_visible, only_replicas_have_it,
+    stamps_kept, stamps_sent,
 };
 
 use crate::prelude::*;
@@ -143,6 +144,7 @@ impl Cluster {
                 quorum_mode: self.quorum_mode,
                 anti_entropy: self.anti_entropy.then_some(TREE),
                 tombstones: self.tombstones,
+                promises: Promises::Kept,
                 retries_max: self.retries_max,
                 clients_max: self.clients_max,
                 limits: Limits::default(),
@@ -334,6 +336,43 @@ fn correct(name: &str, cluster: Cluster, letters: &[&str]) -> Model {
     }
 }
 
+/// The time in which a cluster must serve again after a cut has begun.
+pub(crate) const UNDER_A_CUT: Duration = Duration::from_secs(5);
+
+/// One node that reaches a majority despite the cut: an end of the broken link, if there is one.
+pub(crate) fn worst_placed(cut: &Cut, nodes: NodeSet) -> NodeSet {
+    let able = cut.with_majority(nodes);
+    let affected = able.difference(cut.well_connected(nodes));
+    affected.iter().chain(able).take(1).collect()
+}
+
+/// Three replicas, two of which take a write and a read. A transaction follows the cut.
+fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
+    let cluster = Cluster {
+        coordinators: 0,
+        ..QUORUM
+    };
+    let replicas = cluster.replicas();
+    world(name, cluster, &["A", "r"], make)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        .contacts(NodeSet::first(2))
+        .tolerates_cuts(
+            SERVES_UNDER_CUTS,
+            UNDER_A_CUT,
+            Cut::partial(replicas),
+            move |snapshot, cut| {
+                let able = cut.with_majority(replicas);
+                let mut running = snapshot.running().filter(|(node, _)| able.contains(*node));
+                running.all(|(_, state)| state.volatile.pending.is_empty())
+            },
+            move |recovery, cut| {
+                let call = transactions::new_transaction();
+                let contact = worst_placed(cut, replicas);
+                (recovery.without_history()).then_serves(contact, call, is_served)
+            },
+        )
+}
+
 /// A world of a mutant. It keeps obsolete messages, since they may matter to the mutant.
 fn mutant(cluster: Cluster, letters: &[&str], bug: Mutant) -> Model {
     world(&name_of(bug), cluster, letters, &with(bug))
@@ -394,6 +433,11 @@ fn worlds() -> Vec<Check> {
                 .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
         })
         .cross_checked(),
+        Check::holds(811, 2_803, || {
+            under_cuts("lasting-cuts", &Variant::correct)
+                .never("fire Retry")
+                .describe("a cut begins during a write and a read, and a transaction follows")
+        }),
         Check::holds_by_subsumption(19_086, 20_328, || {
             correct("crash", QUORUM, &["A", "rr"])
                 .describe("one client writes, another reads twice; any one node crashes")
@@ -470,6 +514,7 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(ONE_VERSION, 2, || {
@@ -535,6 +580,11 @@ fn mutants() -> Vec<Check> {
                 "an answer without a value does not count, so a fair run ends with a read waiting",
             )
             .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
+        }),
+        Check::violates(SERVES_UNDER_CUTS, 1, || {
+            under_cuts("writes-wait-for-all", &with(Mutant::WritesWaitForAll))
+                .only(&[SERVES_UNDER_CUTS])
+                .describe("a write at QUORUM waits for all replicas")
         }),
         Check::violates(CALLS_RETURN, 1, || {
             mutant(ONE_COORDINATOR, &["A"], Mutant::NoRetries)

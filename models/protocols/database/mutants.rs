@@ -6,8 +6,8 @@
 )]
 
 use quorate_protocols::storage::database::{
-    Cell, Database, Decision, Durable, Event, Fence, Hint, Message, OperationId, Outcome, Pending,
-    Phase, Placement, Request, Stamp, Table, Task, Timer, Token, Volatile,
+    Call, Cell, Database, Decision, Durable, Event, Fence, Hint, Level, Message, OperationId,
+    Outcome, Pending, Phase, Placement, Request, Stamp, Table, Task, Timer, Token, Volatile,
 };
 
 use super::KEY;
@@ -32,6 +32,8 @@ pub(super) enum Mutant {
     StoreUnconditionally,
     /// Lost messages are not sent again.
     NoRetries,
+    /// A write at QUORUM waits for all replicas.
+    WritesWaitForAll,
     /// After a restart, operation numbers begin anew.
     IncarnationForgotten,
     /// Of two writes with equal times, the one that arrived first stays.
@@ -100,6 +102,12 @@ impl Mutation<Database> for Mutant {
                 None
             }
             (Self::NoRetries, Input::Timer(Timer::Retry(_))) => None,
+            (Self::WritesWaitForAll, Input::Call(mut call)) => {
+                if let Call::Write { level, .. } = &mut call {
+                    *level = Level::All;
+                }
+                Some(Input::Call(call))
+            }
             (Self::CollectedByTime, Input::Timer(Timer::Collect)) => {
                 let cells = &mut state.durable.table.cells;
                 cells.retain(|_, cell| !cell.is_tombstone());

@@ -22,6 +22,8 @@ pub(super) const CALLS_RETURN: &str = "calls return";
 pub(super) const RETURN_ON_FAIR_RUNS: &str = "calls return on every fair run";
 /// Once faults end a new call succeeds, even if a minority of the replicas fails for good.
 pub(crate) const SERVED: &str = "new calls are served";
+/// While a cut lasts, calls end at every node that reaches a majority, and a new one succeeds.
+pub(crate) const SERVES_UNDER_CUTS: &str = "serves while a cut lasts";
 /// Once faults end, all replicas become equal.
 pub(crate) const CONVERGE: &str = "replicas converge";
 /// Once faults end, every write that began reaches all replicas.

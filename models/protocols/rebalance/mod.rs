@@ -7,7 +7,8 @@
 //! Those of `served` have all settings of a deployment, and several keys.
 
 use quorate_protocols::storage::database::{
-    self, Conflicts, Database, Hints, Level, Limits, Placement, QuorumMode, ReadRepair, Tombstones,
+    self, Conflicts, Database, Hints, Level, Limits, Placement, Promises, QuorumMode, ReadRepair,
+    Tombstones,
 };
 use quorate_protocols::storage::rebalance::{
     Call, Durable, Event, Log, Proposal, Rebalance, Stage, Step, Timer, View, WriteQuorum,
@@ -228,6 +229,7 @@ impl Scenario {
                 bucket_max: 1,
             }),
             tombstones: Tombstones::Kept,
+            promises: Promises::Kept,
             retries_max: self.retries_max,
             clients_max: 0,
             limits: Limits::default(),
@@ -241,6 +243,7 @@ impl Scenario {
                 nodes: self.nodes(),
                 first: self.first(),
                 write_quorum: self.write_quorum,
+                missed_polls_max: None,
                 database: self.database(me),
             })
         };

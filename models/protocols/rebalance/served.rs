@@ -22,14 +22,18 @@ use super::history::History;
 use super::log::{AGREE, TRUE, agree};
 use super::{IN_ORDER, Model, State, is_quiet, stage_on};
 use crate::database::properties::{
-    CONVERGE, LINEARIZABLE, MONOTONIC, REGULAR, RETURN_ONCE, SERVED, SETTLED, VISIBLE,
+    CONVERGE, LINEARIZABLE, MONOTONIC, REGULAR, RETURN_ONCE, SERVED, SERVES_UNDER_CUTS, SETTLED,
+    VISIBLE,
 };
 use crate::database::{is_served, new_write, transactions};
 use crate::prelude::*;
 
 mod calls;
+mod cleanup;
+mod cuts;
 mod deployment;
 mod ledger;
+mod members_down;
 mod mutants;
 mod placement;
 mod probes;
@@ -51,6 +55,7 @@ use properties::{AS_ONE_MAP, KEPT, PROMPT, RESTS, TIMED};
 const RECOVERY: Duration = Duration::from_secs(20);
 
 const COLLECT: Timer = Timer::Database(database::Timer::Collect);
+const FINISH: Timer = Timer::Database(database::Timer::Finish);
 const EXPIRE: Timer = Timer::Database(database::Timer::Expire);
 
 /// A tree that branches as soon as it has two keys.
@@ -200,11 +205,13 @@ fn of_each_node<T: Hash>(
     let known = Mutex::new(BTreeMap::new());
     world.always_of_nodes(name, move |nodes| {
         let running = machines.iter().zip(nodes);
-        let mut running = running.filter_map(|(machine, node)| {
-            let state = node.up()?;
-            Some(Probed { machine, state })
-        });
-        running.all(|node| {
+        let mut running = running.filter_map(|(machine, node)| Some((machine, node.up()?)));
+        running.all(|(machine, state)| {
+            // The probes are of a node that hears all others: `members_down` has the silent ones.
+            let mut state = state.clone();
+            state.volatile.missed_polls = Map::new();
+            let state = &state;
+            let node = Probed { machine, state };
             let mut hasher = DefaultHasher::new();
             relevant(node).hash(&mut hasher);
             let mut known = known
@@ -520,7 +527,7 @@ fn repaired_meanwhile() -> Model<Ledger> {
 
 fn groups() -> Model<Ledger> {
     let deployment = Deployment {
-        // A proposal stays open in a group without tombstones, while the other groups collect.
+        // A proposal is open in a group without tombstones, while the other groups collect.
         stored: vec![Stored {
             lagging: nodes(&[1]),
             ..stored("f", 1, &[])
@@ -637,7 +644,9 @@ fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions
                 pending.any(|it| matches!(&it.task, Task::Transact(it) if it.is_preempted));
             let knows_of_delete = disk.table.cell("x").is_tombstone() || !disk.fences.is_empty();
             if *timer == COLLECT {
-                me == 1 && state.volatile.database.pending.is_empty()
+                me == 1
+                    && state.volatile.database.pending.is_empty()
+                    && disk.table.cell("x").is_tombstone()
             } else {
                 me == 0 && is_preempted && knows_of_delete
             }
@@ -866,6 +875,7 @@ fn upgraded() -> Model<Ledger> {
         },
         stored: keys.map(|key| stored(key, 1, &[1])).into(),
         upgraded: nodes(&[0, 2, 3]),
+        missed_polls_max: Some(2),
         arrives: |route| route.involves(0),
         fires: |timer| *timer == Timer::Poll,
         fires_at: |me, _, _| me == 1,
@@ -923,7 +933,7 @@ fn calls_during_join() -> Model<Ledger> {
 }
 
 pub(super) fn worlds() -> Vec<Check> {
-    vec![
+    let mut worlds = vec![
         Check::holds_by_subsumption(25, 25, || {
             commands("served-commands", &Variant::correct)
                 .never("call Database Command")
@@ -950,8 +960,8 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(155, 399, slow_clock),
         Check::holds(99, 143, fast_clock),
-        Check::holds(1_552, 4_305, undecided),
-        Check::holds_by_subsumption(294, 294, || {
+        Check::holds(9_547, 33_138, undecided),
+        Check::holds_by_subsumption(889, 889, || {
             collected_change("served-collected-change", &Variant::correct)
                 .never("call Database Transact")
         }),
@@ -974,12 +984,16 @@ pub(super) fn worlds() -> Vec<Check> {
                 .never("call Database Write")
         }),
         Check::holds(2_459, 7_589, || redirected().never("deliver Prepare")),
-        Check::holds(98, 223, || upgraded().never("deliver Prepare")),
+        Check::holds(187, 503, || upgraded().never("deliver Prepare")),
         Check::holds(361, 525, || {
             one_member("served-one-member", &Variant::correct)
         }),
         Check::holds_by_subsumption(1_022, 1_475, calls_during_join).deep(),
-    ]
+    ];
+    worlds.extend(cleanup::worlds());
+    worlds.extend(cuts::worlds());
+    worlds.extend(members_down::worlds());
+    worlds
 }
 
 /// The check that a bug violates a property in so many steps. The world asks no other property,
@@ -1016,5 +1030,48 @@ pub(super) fn mutants() -> Vec<Check> {
         seeded(Mutant::HintsAllAtOnce, LIMITED, 2, hints),
         seeded(Mutant::StrangerBelieved, IGNORED, 0, hints),
         seeded(Mutant::OneToken, PLACED, 1, one_member),
+        seeded(
+            Mutant::OrphanLeft,
+            cleanup::TOMBSTONES_FREED,
+            5,
+            cleanup::orphan,
+        ),
+        seeded(
+            Mutant::OnlyOwnOrphans,
+            cleanup::FINISHED,
+            6,
+            cleanup::orphan_of_outsider,
+        ),
+        seeded(
+            Mutant::PromisesKept,
+            cleanup::PROMISES_FREED,
+            3,
+            cleanup::superseded,
+        ),
+        seeded(
+            Mutant::LateAnswerIgnored,
+            members_down::HINTS_FREED,
+            1,
+            members_down::leave,
+        ),
+        seeded(
+            Mutant::SilenceIgnored,
+            members_down::LACKING,
+            0,
+            members_down::join,
+        ),
+        seeded(Mutant::WritesWaitForAll, SERVES_UNDER_CUTS, 0, cuts::writes),
+        seeded(
+            Mutant::FirstReplicaCollects,
+            cuts::CLEANS_UP,
+            1,
+            cuts::transactions,
+        ),
+        seeded(
+            Mutant::FirstMemberAnswersPolls,
+            cuts::CHANGE_ENDS,
+            1,
+            cuts::join,
+        ),
     ]
 }

@@ -298,6 +298,7 @@ fn replica(me: NodeId, members: NodeSet) -> Database {
         quorum_mode: database::QuorumMode::Strict,
         anti_entropy: None,
         tombstones: database::Tombstones::Kept,
+        promises: database::Promises::Kept,
         retries_max: None,
         clients_max: 0,
         limits: database::Limits::default(),
@@ -344,6 +345,7 @@ fn on_ring(me: NodeId, members: u64, anti_entropy: Option<Shape>) -> Rebalance {
             .find(fits)
             .expect("one in four fits"),
         write_quorum: rebalance::WriteQuorum::BothRings,
+        missed_polls_max: None,
         database: Database {
             hints: database::Hints::Kept { max: 2 },
             anti_entropy,

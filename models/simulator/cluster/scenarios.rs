@@ -236,7 +236,10 @@ fn first_member_gone(run: &mut Simulation<Rebalance>) -> Verdict {
     run.reaches(3, "keys", "100")?;
     run.fail(1);
     run.serves()?;
-    // Without a majority nothing is decided, and the answer says so.
+    // Without a majority nothing is decided, and the answer says so. The change is not refused,
+    // because n0 runs again and n2 has only just failed.
+    run.restart(0);
+    run.wait(SECOND)?;
     run.fail(2);
     run.expect(3, Command::Members(AddLearner(id(0))), Answer::Unknown)
 }

@@ -39,6 +39,9 @@
 //!   a collected tombstone superseded. With request ids, whatever else is written: *a command has one
 //!   result*; *a command takes effect at one moment*, or is reported as forgotten; *fresh request ids do not
 //!   expire*, if its request id is fresh.
+//! - **While a cut lasts.** With one link or one direction down, or one node deaf, mute or cut off,
+//!   the database *serves while a cut lasts*: reads, writes and transactions at QUORUM succeed at
+//!   every node that exchanges messages with a majority of the replicas. Coordinators do not relay.
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not Byzantine. Nothing
 //!   of the network or the failure detector: a wrong suspicion only refuses calls. Nothing of clocks, except
 //!   that a write by a slow clock may get an older stamp than a write that returned before it.
@@ -52,6 +55,29 @@
 //!   cluster takes no batches. A retry that competes with another client at two coordinators is
 //!   only in the deep world `database/retry-two-coordinators`, which `cargo test` runs only with
 //!   `DEEP=1`.
+//!
+//! # What is stored, and what frees it
+//!
+//! The properties in this table are asked of the deployed settings, in `rebalance/served-*`.
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | tombstones | A collection: *tombstones are freed*. Without collection, one for each key. |
+//! | open proposals | Their coordinator, or else a replica: *orphaned proposals are finished*. |
+//! | promises of keys without a value | A collection, which they cause: *promises are freed*. |
+//! | promises of keys with a value | One for each key, until a collection passes its ballot. |
+//! | completion records | At most `clients_max` in a version. They go with the version. |
+//! | hints | Acknowledgements, or the replica's removal: *hints are freed*. See also [`Hints`]. |
+//! | operations under way | Their answer or their last retry. At most [`Limits::pending_max`]. |
+//! | fences, collections under way | One of each for a replica set. |
+//! | Merkle trees | One leaf for each cell and other replica. |
+//!
+//! A collection needs one replica that exchanges messages with all other replicas of the key. It
+//! therefore goes on while one link among three replicas is down, and waits while a replica is
+//! down, deaf or mute, because that replica may have a value that only the tombstone deletes.
+//! A hint travels only on the direct link. While that link is down the hint stays, although
+//! anti-entropy carries its write around the cut. Hints of single writes expire three hours after
+//! their coordinator kept its latest one.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -72,6 +98,7 @@ mod coordinator;
 mod hints;
 mod level;
 mod message;
+mod orphans;
 mod repair;
 mod replica;
 mod session;
@@ -126,6 +153,8 @@ pub struct Database {
     pub anti_entropy: Option<Shape>,
     /// Collection of tombstones.
     pub tombstones: Tombstones,
+    /// Cleaning up of the Paxos state that transactions leave at replicas.
+    pub promises: Promises,
     /// Retries before a call fails. `None` retries for ever.
     pub retries_max: Option<u32>,
     /// Clients whose last command each key remembers. With 0, calls with a request id are refused.
@@ -294,6 +323,17 @@ pub enum Tombstones {
     Collected,
 }
 
+/// Cleaning up of the Paxos state that transactions leave at replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Promises {
+    /// Promises stay for ever. Only a client's next transaction on a key finishes a proposal whose
+    /// coordinator has died, and until then no later tombstone of its replicas is collected.
+    Kept,
+    /// Replicas finish such proposals themselves. A promise goes when a collection of tombstones
+    /// has passed its ballot, or when a ring change takes its key away.
+    Freed,
+}
+
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
@@ -326,6 +366,8 @@ pub enum DiskChange {
     Promise(Key, Promise),
     /// New fence of a replica set.
     Fence(NodeSet, Fence),
+    /// Removal of the acceptor state of a key.
+    PromiseFreed(Key),
 }
 
 impl quorate_machine::Durable for Durable {
@@ -355,6 +397,9 @@ impl quorate_machine::Durable for Durable {
         for (key, promise) in self.promises.changed_since(&older.promises) {
             changes.push(DiskChange::Promise(key.clone(), promise.clone()));
         }
+        for key in self.promises.removed_since(&older.promises) {
+            changes.push(DiskChange::PromiseFreed(key.clone()));
+        }
         for (group, fence) in self.fences.changed_since(&older.fences) {
             changes.push(DiskChange::Fence(*group, *fence));
         }
@@ -383,6 +428,9 @@ impl quorate_machine::Durable for Durable {
             DiskChange::Fence(group, fence) => {
                 self.fences.insert(group, fence);
             }
+            DiskChange::PromiseFreed(key) => {
+                self.promises.remove(&key);
+            }
         }
     }
 }
@@ -401,9 +449,12 @@ pub struct Volatile {
     pub suspects: NodeSet,
     /// Collections of tombstones that this node has begun, by replica set.
     pub sweeps: Map<NodeSet, Sweep>,
-    /// Newest tombstone of each replica set when [`Timer::Collect`] last fired. Collection waits for the next
-    /// firing, so that the fence does not reject the delete itself while it is under way.
+    /// Newest stamp to collect in each replica set when [`Timer::Collect`] last fired. Collection
+    /// waits for the next firing, so that the fence does not reject a delete that is under way.
     pub aged: Map<NodeSet, Stamp>,
+    /// Ballots of some proposals that were open when [`Timer::Finish`] last fired, by key. A
+    /// proposal that is still open at the next firing counts as orphaned.
+    pub undecided: Map<Key, Stamp>,
     /// Merkle trees of the cells shared with each other replica, if replicas compare.
     pub trees: Map<NodeId, KeyedTree<u64>>,
 }
@@ -426,7 +477,7 @@ impl Volatile {
 /// One operation under way at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Pending {
-    /// Call that this operation answers.
+    /// Call that this operation answers. Unused by [`Request::Finish`], which answers none.
     pub call_id: CallId,
     /// Consistency level.
     pub level: Level,
@@ -434,6 +485,14 @@ pub struct Pending {
     pub retries: u32,
     /// Progress of the operation.
     pub task: Task,
+}
+
+impl Pending {
+    /// The call that waits for this operation, unless the node began the operation itself.
+    fn caller(&self) -> Option<CallId> {
+        let is_own = matches!(&self.task, Task::Transact(it) if it.request == Request::Finish);
+        (!is_own).then_some(self.call_id)
+    }
 }
 
 /// Progress of an operation.
@@ -484,6 +543,8 @@ impl Machine for Database {
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         durable.incarnation = durable.incarnation.saturating_add(1);
+        // The journal may be from a version that kept promises after a ring change.
+        self.free_foreign_promises(durable);
         self.set_timers(durable, out);
         Volatile {
             trees: self.trees(&durable.table.cells),
@@ -659,6 +720,7 @@ impl Machine for Database {
             Timer::Expire => Self::expire_hints(state, out),
             Timer::Compare(peer) => self.compare(state, peer, out),
             Timer::Collect => self.collect(state, out),
+            Timer::Finish => self.finish_orphans(state, out),
         }
         self.begin_queued(state, out);
         self.update_trees(before, state);
@@ -672,6 +734,8 @@ impl Machine for Database {
             Timer::Expire => Duration::from_secs(10_800)..Duration::from_secs(10_860),
             Timer::Compare(_) => Duration::from_secs(1)..Duration::from_secs(2),
             Timer::Collect => Duration::from_secs(10)..Duration::from_secs(20),
+            // Longer than a deployed coordinator retries, so that a live one is not preempted.
+            Timer::Finish => Duration::from_secs(5)..Duration::from_secs(10),
         }
     }
 
@@ -694,6 +758,7 @@ impl Database {
         out: &mut Outbox<Self>,
     ) {
         self.redirect_hints(before, state, out);
+        self.free_foreign_promises(&mut state.durable);
         self.restart_operations(state, out);
         self.begin_queued(state, out);
         self.set_replica_timers(out);

@@ -58,7 +58,15 @@
 //!   ignored*: those of strangers, of earlier boots and stages, and of nodes with other settings.
 //!   *hints keep their limits*. *timers match the state*. *a healthy cluster waits for no timer*.
 //!   Once faults end *the cluster comes to rest*: each cell is at exactly its replicas, no call or
-//!   hint is left, and without spares no tombstone, unless a transaction was left undecided.
+//!   hint or open proposal is left, no node has a promise for a key that it does not replicate, and
+//!   without spares no tombstone is left. In particular *tombstones are freed*,
+//!   *promises are freed* and *hints are freed*, and *orphaned proposals are finished* although
+//!   their coordinator stays down. *changes that lack members are refused*, and no others.
+//! - **While a cut lasts.** With one link or one direction down, or one node deaf, mute or cut off,
+//!   the cluster *serves while a cut lasts*, at QUORUM. It *cleans up while a cut lasts*: connected
+//!   replicas converge and finish orphaned proposals, and they collect tombstones unless a replica
+//!   is deaf, mute or cut off. And *a change ends while a cut lasts*, unless a node that gains keys
+//!   is deaf, mute or cut off. The change then stays announced until an operator aborts it.
 //! - **Assumes.** Nodes crash and restart with their disks, and are not Byzantine. While the log has no
 //!   majority the ring stays in its stage. Nothing of the network or of clocks.
 //! - **Leaves out.** Aborting a change by a timeout: an operator decides that a pending replica is lost.
@@ -71,6 +79,35 @@
 //!   exhausted with every message and timer: each leaves the adversary those of one subject, and
 //!   the others run only in the one fair schedule that follows each state. Most begin with cells
 //!   on their disks, and none has more than five nodes.
+//!
+//! # What is stored, and what frees it
+//!
+//! The [`database`] lists its own items. A ring adds these:
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | cells of keys that moved away | They become hints: *a change ends*. |
+//! | hints for a node that left | The step that settles the ring: *hints are freed*. |
+//! | promises of keys that moved away | The same step: *the cluster comes to rest*. |
+//! | tombstones and other promises, with spares | Nothing. One of each stays for a key. |
+//! | the stream, the vote, reports of ready nodes | One of each, until the next step. |
+//! | an operator's call | One, until the next step. |
+//! | the log of changes | Nothing. A change adds one entry of a few bytes, and its abort another. |
+//!
+//! A cell that is handed over waits for all of its new replicas, and a node with many hints hands
+//! over no more cells. So a node may keep cells that moved away for as long as a member is down.
+//!
+//! # Changes while nodes are down
+//!
+//! Every node polls all others, so a node knows which nodes have been silent for some seconds. It
+//! refuses a change as [`Refusal::Unreachable`] unless the other nodes are a majority of the
+//! members, are a majority of the old and of the new replicas of every key that moves, and include
+//! every member that gains keys. A dead member can thus be removed, but no other member while one
+//! is dead. An abort needs only the majority of the members.
+//!
+//! The refusal is advice, on which no guarantee depends. It misses a node that has just failed, and
+//! one that sends but does not receive. The way out is then the abort. After the switch there is no
+//! abort, and the change waits only for a majority of the old replicas of each key that moves.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -80,7 +117,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::storage::database::{
     self, Cell, Cleanup, Conflicts, Database, DiskChange, Hints, Key, Limits, Placement, Promise,
-    QuorumMode, ReadRepair, Tombstones,
+    Promises, QuorumMode, ReadRepair, Tombstones,
 };
 use crate::values::merkle::keyed::Shape;
 use crate::values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token};
@@ -112,6 +149,10 @@ pub struct Rebalance {
     pub first: Ring,
     /// Rule by which writes are acknowledged during a change.
     pub write_quorum: WriteQuorum,
+    /// Most polls of this node in a row during which another node may stay silent. After more, the
+    /// other node counts as unreachable, and changes that need it are refused. Too small a number
+    /// refuses changes in a healthy cluster. `None` refuses none, as a [`Log::Node`] requires.
+    pub missed_polls_max: Option<u32>,
     /// Configuration of the database. The ring replaces its placement.
     pub database: Database,
 }
@@ -277,6 +318,9 @@ pub enum Refusal {
     Busy,
     /// The change does not lead to a valid ring.
     NoSuchRing,
+    /// Without these silent nodes the change could not be chosen or could not end, or would leave
+    /// some keys without a quorum.
+    Unreachable(NodeSet),
 }
 
 /// State that survives a crash.
@@ -352,6 +396,8 @@ pub struct Volatile {
     pub round: Option<Round>,
     /// Progress of handing over the cells that this node no longer replicates.
     pub cleanup: Cleanup,
+    /// Number of this node's polls since the last poll of each other node, if there were any.
+    pub missed_polls: Map<NodeId, u32>,
     /// State of the database. All its operations belong to the node's stage.
     pub database: database::Volatile,
 }
@@ -383,6 +429,7 @@ impl Machine for Rebalance {
             call: None,
             round: None,
             cleanup: cleanup(&view),
+            missed_polls: Map::new(),
             database,
         }
     }
@@ -438,7 +485,10 @@ impl Machine for Rebalance {
                     self.take_step(state, Some(proposal), out);
                 }
             }
-            Message::Poll { stage } => self.on_poll(state, from, stage, out),
+            Message::Poll { stage } => {
+                state.volatile.missed_polls.remove(&from);
+                self.on_poll(state, from, stage, out);
+            }
             Message::View(view) => self.on_view(state, view, out),
             Message::Ready { .. } => self.on_ready(state, from, out),
             Message::Prepare { ballot, .. } => self.on_prepare(state, from, ballot, out),
@@ -507,6 +557,7 @@ impl Rebalance {
             } else {
                 Tombstones::Collected
             },
+            promises: Promises::Freed,
             // A call fails after two to four seconds.
             retries_max: Some(20),
             // Each client takes about 60 bytes of every message that carries the key.
@@ -518,6 +569,8 @@ impl Rebalance {
             nodes: if may_change { all } else { NodeSet::EMPTY },
             first,
             write_quorum: WriteQuorum::BothRings,
+            // A node counts as unreachable after one and a half to three seconds.
+            missed_polls_max: Some(4),
             database,
         })
     }

@@ -11,13 +11,13 @@
 use serde::{Deserialize, Serialize};
 
 use super::request_ids::KeyedSession;
-use super::{Answer, Command, Served, unsupported};
+use super::{Answer, Command, Served, Stored, unsupported};
 use crate::clock::now;
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::storage::database::{
-    self, Attempt, CompareAndSet, Failure, KEY_BYTES_MAX, Level, Outcome, Stamp, Token,
+    self, Attempt, CompareAndSet, Failure, KEY_BYTES_MAX, Level, Outcome, Stamp, Token, Tombstones,
     VALUE_BYTES_MAX, moment, physical,
 };
 use quorate_protocols::storage::rebalance::{
@@ -273,18 +273,18 @@ impl Served for Rebalance {
         match event {
             Event::Database(event) => answer(event, client),
             // The change is announced or aborted. `INFO` shows when an announced one has ended.
-Event::Decided { is_chosen: true, .. } => Answer::Done, Event::Decided { is_chosen: false, .. } => Answer::Busy,
-            Event::Refused { refusal, .. } => match refusal {
-                Refusal::Busy => Answer::Busy,
-                Refusal::NoSuchRing => Answer::Refused(
-                    "that change does not fit the current ring: INFO shows its members, and at least as many \
-                     must stay as a key has replicas; without `spares` in the settings the ring never \
-                     changes"
-                        .into(),
-                ),
-            },
+            Event::Decided { is_chosen, .. } => {
+                if is_chosen {
+                    Answer::Done
+                } else {
+                    Answer::Busy
+                }
+            }
+            Event::Refused { refusal, .. } => refused_change(refusal),
             // These answer no call.
-            Event::Proposed { .. } | Event::Learned { .. } | Event::Streamed { .. } => Answer::Unknown,
+            Event::Proposed { .. } | Event::Learned { .. } | Event::Streamed { .. } => {
+                Answer::Unknown
+            }
         }
     }
 
@@ -312,15 +312,11 @@ Event::Decided { is_chosen: true, .. } => Answer::Done, Event::Decided { is_chos
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
         let durable = &state.durable;
-        let database = &durable.database;
+        let cells = durable.database.table.cells.values();
+        let keys = cells.filter(|cell| !cell.is_tombstone()).count();
         let mut status = std::vec![
-            ("keys", database.table.cells.len().to_string()),
-            ("hints", database.hints.len().to_string()),
+            ("keys", keys.to_string()),
             ("changes", durable.changes.len().to_string()),
-            (
-                "under-way",
-                state.volatile.database.pending.len().to_string()
-            ),
             ("streams", streams(&state.volatile.stream).into()),
         ];
         if let Some(view) = &durable.view {
@@ -328,6 +324,54 @@ Event::Decided { is_chosen: true, .. } => Answer::Done, Event::Decided { is_chos
             status.push(("members", view.members().to_string()));
         }
         status
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let disk = &state.durable.database;
+        let memory = &state.volatile.database;
+        let cells = || disk.table.cells.values();
+        let tombstones = cells().filter(|cell| cell.is_tombstone()).count();
+        let records = cells().filter_map(|cell| cell.version()?.completions.as_deref());
+        let open = disk
+            .promises
+            .values()
+            .filter_map(database::Promise::open_version);
+        let with_value = disk.promises.keys().filter(|key| disk.table.has_value(key));
+        let with_value = with_value.count();
+        let collected = match self.database.tombstones {
+            Tombstones::Collected => Stored::freed,
+            Tombstones::Kept => Stored::per_key,
+        };
+        // Only a ring that never changes has fences, and each token begins one replica set.
+        let replica_sets = self.first.tokens().count();
+        std::vec![
+            collected("tombstones", tombstones),
+            collected("promises_without_value", disk.promises.len() - with_value),
+            Stored::per_key("promises_with_value", with_value),
+            Stored::freed("open_proposals", open.count()),
+            Stored::per_key("completions", records.map(kv::Records::len).sum()),
+            Stored::freed("hints", disk.hints.len()),
+            Stored::freed("operations", memory.pending.len()),
+            Stored::freed("collections", memory.sweeps.len()),
+            Stored::at_most("fences", disk.fences.len(), replica_sets),
+        ]
+    }
+}
+
+/// Tells the operator why a change of the ring was not proposed.
+fn refused_change(refusal: Refusal) -> Answer {
+    match refusal {
+        Refusal::Busy => Answer::Busy,
+        Refusal::NoSuchRing => Answer::Refused(
+            "that change does not fit the current ring: INFO shows its members, and at least as \
+             many must stay as a key has replicas; without `spares` in the settings the ring never \
+             changes"
+                .into(),
+        ),
+        Refusal::Unreachable(nodes) => Answer::Refused(std::format!(
+            "this member does not hear from {nodes}, so that change could not end or would leave \
+             keys without a quorum: start those nodes, or first remove or replace a dead member"
+        )),
     }
 }
 

@@ -144,5 +144,6 @@ pub(crate) fn timer() -> impl Strategy<Value = Timer> {
         1 => Timer::Expire,
         1 => Timer::Compare(node()),
         1 => Timer::Collect,
+        1 => Timer::Finish,
     }
 }

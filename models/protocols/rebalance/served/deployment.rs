@@ -120,6 +120,8 @@ pub(super) struct Deployment {
     pub(super) spares: usize,
     /// Scales down sizes, and changes nothing else.
     pub(super) sizes: fn(Database) -> Database,
+    /// Scales down the number of polls after which a silent node counts as unreachable.
+    pub(super) missed_polls_max: Option<u32>,
     /// The interval at which replicas compare their trees.
     pub(super) comparisons: Range<Duration>,
     pub(super) stored: Vec<Stored>,
@@ -144,6 +146,7 @@ impl Deployment {
             members,
             spares,
             sizes: |database| database,
+            missed_polls_max: None,
             comparisons: Duration::from_secs(1)..Duration::from_secs(2),
             stored: Vec::new(),
             collected: None,
@@ -165,6 +168,7 @@ impl Deployment {
             let served = Rebalance::new(me, members, spares).expect("there is a member");
             let scaled = Rebalance {
                 database: (self.sizes)(served.database),
+                missed_polls_max: self.missed_polls_max.or(served.missed_polls_max),
                 ..served
             };
             let host = Host {
@@ -249,7 +253,7 @@ impl Mutation<Rebalance> for Host {
     fn delay(&self, correct: &Rebalance, timer: &Timer) -> Range<Duration> {
         if matches!(timer, Timer::Database(database::Timer::Compare(_))) {
             self.deployment.comparisons.clone()
-        } else if *timer == Timer::Database(database::Timer::Collect) {
+        } else if let Timer::Database(database::Timer::Collect | database::Timer::Finish) = timer {
             // A fifth of the deployed interval, so that fewer polls pass until a cluster rests.
             let deployed = correct.delay(timer);
             deployed.start / 5..deployed.end / 5

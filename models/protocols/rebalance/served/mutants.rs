@@ -1,6 +1,6 @@
 //! Seeded bugs of a deployed cluster.
 
-use quorate_protocols::storage::database::{self, Limits, Task};
+use quorate_protocols::storage::database::{self, Level, Limits, Promises, Task};
 use quorate_protocols::storage::rebalance::{Call, Message, Proposal, Rebalance, Timer};
 
 use crate::prelude::*;
@@ -20,6 +20,14 @@ pub(super) enum Mutant {
     HintsAllAtOnce,
     StrangerBelieved,
     OneToken,
+    OrphanLeft,
+    OnlyOwnOrphans,
+    PromisesKept,
+    LateAnswerIgnored,
+    SilenceIgnored,
+    WritesWaitForAll,
+    FirstReplicaCollects,
+    FirstMemberAnswersPolls,
 }
 
 impl Mutant {
@@ -41,6 +49,41 @@ impl Mutant {
             Self::HintsAllAtOnce => "a replica that was away gets all its hints at once",
             Self::StrangerBelieved => "any node may tell a replica to drop its tombstones",
             Self::OneToken => "a node joins with one token",
+            Self::OrphanLeft => "no replica finishes a proposal whose coordinator has died",
+            Self::OnlyOwnOrphans => "a replica finishes only the proposals that it made itself",
+            Self::PromisesKept => "a collection leaves the promises that its fence has passed",
+            Self::LateAnswerIgnored => "an acknowledgement after the call's end frees no hint",
+            Self::SilenceIgnored => "a change is proposed whichever nodes are unreachable",
+            Self::WritesWaitForAll => "a write at QUORUM waits for all replicas",
+            Self::FirstReplicaCollects => "only the first node begins collections",
+            Self::FirstMemberAnswersPolls => "only the first member tells others of missed steps",
+        }
+    }
+
+    /// True if a node with this bug does nothing with the input.
+    fn ignores(self, me: NodeId, state: &State<Rebalance>, input: &Input<Rebalance>) -> bool {
+        let is_first = me == NodeId(0);
+        match input {
+            Input::Timer(Timer::Database(database::Timer::Finish)) => self == Self::OrphanLeft,
+            Input::Timer(Timer::Database(database::Timer::Collect)) => {
+                self == Self::FirstReplicaCollects && !is_first
+            }
+            Input::Message {
+                message: Message::Poll { .. },
+                ..
+            } => self == Self::FirstMemberAnswersPolls && !is_first,
+            Input::Message {
+                message:
+                    Message::Database {
+                        message: database::Message::Written { operation },
+                        ..
+                    },
+                ..
+            } => {
+                let pending = &state.volatile.database.pending;
+                self == Self::LateAnswerIgnored && !pending.contains_key(&operation.number)
+            }
+            Input::Call(_) | Input::Message { .. } | Input::Timer(_) => false,
         }
     }
 
@@ -97,8 +140,28 @@ impl Mutation<Rebalance> for Mutant {
         mut input: Input<Rebalance>,
         out: &mut Outbox<Rebalance>,
     ) -> Option<Input<Rebalance>> {
+        let me = correct.database.me;
+        if self.ignores(me, state, &input) {
+            return None;
+        }
         let table = &mut state.durable.database.table;
         match (self, &mut input) {
+            (Self::PromisesKept, _) => {
+                let mut machine = correct.clone();
+                machine.database.promises = Promises::Kept;
+                quorate_machine::handle(&machine, state, input, out);
+                return None;
+            }
+            (Self::OnlyOwnOrphans, _) => {
+                let undecided = &mut state.volatile.database.undecided;
+                undecided.retain(|_, ballot| ballot.writer == me);
+            }
+            (Self::SilenceIgnored, _) => state.volatile.missed_polls = Map::new(),
+            (Self::WritesWaitForAll, Input::Call(Call::Database(call))) => {
+                if let database::Call::Write { level, .. } = call {
+                    *level = Level::All;
+                }
+            }
             (Self::NoBackpressure | Self::HintsAllAtOnce, _) => {
                 let mut limits = correct.database.limits;
                 if *self == Self::NoBackpressure {

@@ -1,7 +1,9 @@
 //! Properties of a deployed cluster as a whole.
 
-use quorate_protocols::storage::database::{self, Cell, Cleanup, Key, Promise, Tombstones, Value};
-use quorate_protocols::storage::rebalance::{Rebalance, Step, Stream, Timer, View, Vote};
+use quorate_protocols::storage::database::{
+    self, Cell, Cleanup, Key, Promise, Promises, Tombstones, Value,
+};
+use quorate_protocols::storage::rebalance::{Durable, Rebalance, Step, Stream, Timer, View, Vote};
 use quorate_protocols::values::ring::Token;
 
 use super::deployment::{EARLIER, Stored};
@@ -14,8 +16,8 @@ pub(super) const AS_ONE_MAP: &str = "answers are those of one map";
 pub(super) const KEPT: &str = "nothing is lost or comes back";
 /// Each call, hint and ballot has its timer, and no retry or hint timer outlives its purpose.
 pub(super) const TIMED: &str = "timers match the state";
-/// Once faults end, each cell is at exactly its replicas, and no call, hint, ballot or collectable
-/// tombstone is left.
+/// Once faults end, each cell is at exactly its replicas, and no call, hint, ballot, open proposal,
+/// or collectable tombstone or promise is left.
 pub(super) const RESTS: &str = "the cluster comes to rest";
 /// In a quiet cluster that loses no message, calls and changes succeed before any timer fires.
 pub(super) const PROMPT: &str = "a healthy cluster waits for no timer";
@@ -113,10 +115,12 @@ pub(super) fn are_timed(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
         let mut peers = members.iter().filter(|peer| *peer != me);
         let has_ballot = volatile.round.is_some() || durable.vote.accepted.is_some();
         let collects = machine.database.tombstones == Tombstones::Collected;
+        let finishes = machine.database.promises == Promises::Freed && members.contains(me);
         retries.eq(volatile.database.pending.keys())
             && has(database::Timer::Deliver) != hints.is_empty()
             && has(database::Timer::Expire) == hints.values().any(|hint| !hint.lasts)
             && has(database::Timer::Collect) == collects
+            && (!finishes || has(database::Timer::Finish))
             && (!members.contains(me) || peers.all(|peer| has(database::Timer::Compare(peer))))
             && timers.contains(&Timer::Poll)
             && if timers.contains(&Timer::Ballot) {
@@ -162,18 +166,43 @@ pub(super) fn have_converged(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     })
 }
 
+/// True if the disk has a version that it has accepted, and whose fate it does not know.
+pub(super) fn has_open_proposal(disk: &Durable) -> bool {
+    let mut promises = disk.database.promises.values();
+    promises.any(|promise| promise.open_version().is_some())
+}
+
+pub(super) fn has_tombstone(disk: &Durable) -> bool {
+    disk.database.table.cells.values().any(Cell::is_tombstone)
+}
+
+/// True if each promise is at a replica of its key. Where tombstones are collected, the key must
+/// also have a value.
+pub(super) fn are_promises_freed(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
+    let collects = machine.database.tombstones == Tombstones::Collected;
+    (0..).map(NodeId).zip(nodes).all(|(me, node)| {
+        node.durable().is_none_or(|disk| {
+            disk.database.promises.keys().all(|key| {
+                machine.view(disk).readers(key).contains(me)
+                    && (!collects || disk.database.table.has_value(key))
+            })
+        })
+    })
+}
+
 /// True if nothing is left to do.
 pub(super) fn is_at_rest(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     let collects = machine.database.tombstones == Tombstones::Collected;
     let is_done = |State { durable, volatile }: &State<Variant<Rebalance>>| {
-        let mut cells = durable.database.table.cells.values();
         durable.database.hints.is_empty()
             && volatile.database.sweeps.is_empty()
             && volatile.cleanup == Cleanup::Done
-            && !(collects && cells.any(Cell::is_tombstone))
+            && !has_open_proposal(durable)
+            && !(collects && has_tombstone(durable))
     };
     nodes.iter().all(|node| node.up().is_some_and(is_done))
         && is_idle(nodes)
         && have_converged(machine, nodes)
+        && are_promises_freed(machine, nodes)
         && are_timed(machine, nodes)
 }

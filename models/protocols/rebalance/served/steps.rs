@@ -27,11 +27,11 @@ pub(super) fn watch(
         return;
     }
     let (old, new) = (&before.durable.database, &after.durable.database);
+    let database = machine.database_for(&machine.view(&after.durable));
     assert!(
-        only_advances(old, new),
+        only_advances(&database, old, new),
         "a clock, a fence or a promise goes back"
     );
-    let database = machine.database_for(&machine.view(&after.durable));
     assert!(is_tidy(&database, new), "the disk is not tidy");
     assert!(
         keeps_proposals(&database, old, new),
@@ -186,7 +186,12 @@ fn is_backed(disk: &database::Durable, message: &Message) -> bool {
     }
 }
 
-fn only_advances(before: &database::Durable, after: &database::Durable) -> bool {
+/// True if nothing goes back. A promise may go if a collection has passed it, or its key has moved.
+fn only_advances(
+    database: &Database,
+    before: &database::Durable,
+    after: &database::Durable,
+) -> bool {
     let mut fences = before.fences.iter();
     let mut promises = before.promises.iter();
     let ballot = |promise: &Promise| promise.accepted.as_ref().map(|it| it.ballot);
@@ -196,8 +201,12 @@ fn only_advances(before: &database::Durable, after: &database::Durable) -> bool 
             new.is_some_and(|new| old.upto <= new.upto && old.swept <= new.swept)
         })
         && promises.all(|(key, old)| {
-            let new = after.promises.get(key);
-            new.is_some_and(|new| old.promised <= new.promised && ballot(old) <= ballot(new))
+            if let Some(new) = after.promises.get(key) {
+                return old.promised <= new.promised && ballot(old) <= ballot(new);
+            }
+            let replicas = database.placement.replicas(key);
+            let swept = after.fences.get(&replicas).and_then(|fence| fence.swept);
+            Some(old.promised) <= swept || !replicas.contains(database.me)
         })
 }
 
@@ -275,7 +284,7 @@ fn leaves_nothing_out(
 }
 
 /// True if each accepted version is still there, unless a later ballot, a cell or a collection of
-/// its own group supersedes it.
+/// its own group supersedes it, or its key has moved.
 fn keeps_proposals(
     database: &Database,
     before: &database::Durable,
@@ -294,5 +303,6 @@ fn keeps_proposals(
         let swept = fence.and_then(|fence| fence.swept);
         new.is_some_and(|new| *ballot < new.ballot || new.version.is_some())
             || Some(version.stamp) <= after.table.cell(key).stamp().max(swept)
+            || !database.placement.replicas(key).contains(database.me)
     })
 }

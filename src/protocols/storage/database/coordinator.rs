@@ -427,9 +427,11 @@ impl Database {
                 failure
             }
         };
-        let call_id = pending.call_id;
+        let caller = pending.caller();
         Self::end(state, number, out);
-        out.emit(Event::Failed { call_id, failure });
+        if let Some(call_id) = caller {
+            out.emit(Event::Failed { call_id, failure });
+        }
     }
 
     /// Retries an operation: its requests or the answers may be lost.

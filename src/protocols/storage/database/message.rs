@@ -264,6 +264,8 @@ pub enum Timer {
     Compare(NodeId),
     /// Collects tombstones.
     Collect,
+    /// Finishes the proposals that have been open since this timer last fired.
+    Finish,
 }
 
 /// Answers to calls.

@@ -85,7 +85,7 @@ pub(super) fn digest_of<'a>(cells: impl Iterator<Item = (&'a Key, &'a Cell)>) ->
 }
 
 impl Database {
-    /// Sets the timers of a replica: one for each other replica, and one to collect tombstones.
+    /// Sets the timers of a replica: one for each other replica, and those that clean up.
     pub(super) fn set_replica_timers(&self, out: &mut Outbox<Self>) {
         let members = self.placement.members();
         if !members.contains(self.me) {
@@ -99,6 +99,10 @@ impl Database {
         match self.tombstones {
             super::Tombstones::Kept => {}
             super::Tombstones::Collected => out.set_timer(Timer::Collect),
+        }
+        match self.promises {
+            super::Promises::Kept => {}
+            super::Promises::Freed => out.set_timer(Timer::Finish),
         }
     }
 

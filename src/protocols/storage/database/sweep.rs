@@ -17,19 +17,21 @@
 //! Two details matter. A replica refuses to raise its fence past a version that it accepted in a
 //! transaction and has not seen chosen, since a later ballot may still choose it. And a group is
 //! fenced only up to the tombstones that were there when the timer last fired, so that the fence
-//! does not reject the deletes themselves. The first detail has a cost: if the coordinator of a
-//! transaction dies between its phases, the sweep does not finish the proposal, and no later
-//! tombstone of the group is collected while the proposal stays open.
+//! does not reject the deletes themselves. An open proposal would thus stop all collection in its
+//! group if its coordinator died, so the replica [finishes it](super::orphans).
+//!
+//! A collection also frees the promises that its fence has passed. A transaction that finds no
+//! value leaves a promise and no tombstone, so such a promise causes a collection too.
 //!
 //! Fences order writes by stamp. Messages from an old epoch of the ring are kept out by the *stage* that they
-//! carry: see [`crate::storage::rebalance`], where tombstones are not collected.
+//! carry: see [`crate::storage::rebalance`], which collects no tombstones if it has spares.
 
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
 use super::repair::digest_of;
-use super::{Cell, Database, Key, Message, Stamp, Timer};
+use super::{Cell, Database, Key, Message, Promise, Promises, Stamp, Timer};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
 /// Fence of one replica, for the keys of one group.
@@ -54,22 +56,42 @@ pub struct Sweep {
 }
 
 impl Database {
-    /// Begins a collection for each group, up to its newest tombstone when the timer last fired.
+    /// Begins a collection for each group, up to its newest garbage when the timer last fired.
     pub(super) fn collect(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         out.set_timer(Timer::Collect);
-        let mut newest: Map<NodeSet, Stamp> = Map::new();
-        for (key, cell) in &state.durable.table.cells {
-            if let Some(stamp) = cell.stamp().filter(|_| cell.is_tombstone()) {
-                let upto = newest.entry_or_insert_with(self.placement.replicas(key), || stamp);
-                *upto = stamp.max(*upto);
-            }
-        }
+        let newest = self.newest_garbage(state);
+        // A later write may have replaced the tombstone for which a collection began.
+        (state.volatile.sweeps).retain(|group, _| newest.contains_key(group));
         let aged = core::mem::replace(&mut state.volatile.aged, newest);
         for (group, upto) in &aged {
             if state.volatile.aged.contains_key(group) {
                 self.sweep(state, *group, *upto, out);
             }
         }
+    }
+
+    /// Newest stamp in each group of a tombstone, or of a promise for a key without a value.
+    fn newest_garbage(&self, state: &State<Self>) -> Map<NodeSet, Stamp> {
+        let mut newest: Map<NodeSet, Stamp> = Map::new();
+        let mut note = |key: &Key, stamp: Stamp| {
+            let upto = newest.entry_or_insert_with(self.placement.replicas(key), || stamp);
+            *upto = stamp.max(*upto);
+        };
+        let table = &state.durable.table;
+        for (key, cell) in &table.cells {
+            if let Some(stamp) = cell.stamp().filter(|_| cell.is_tombstone()) {
+                note(key, stamp);
+            }
+        }
+        if self.promises == Promises::Freed {
+            // The live data bounds the promises of keys with a value, so they cause no fence.
+            for (key, promise) in &state.durable.promises {
+                if !table.has_value(key) {
+                    note(key, promise.promised);
+                }
+            }
+        }
+        newest
     }
 
     /// Raises the fence of this replica and asks the rest of the group to do so.
@@ -96,13 +118,11 @@ impl Database {
     /// Raises the fence. Returns false if this replica accepted an older version in a transaction that may
     /// still be chosen.
     fn raise_fence(&self, state: &mut State<Self>, group: NodeSet, upto: Stamp) -> bool {
-        let is_undecided = state.durable.promises.iter().any(|(key, promise)| {
-            self.placement.replicas(key) == group
-                && (promise.accepted.iter())
-                    .filter_map(|accepted| accepted.version.as_ref())
-                    .any(|version| version.stamp <= upto)
-        });
-        if is_undecided {
+        let is_undecided = |(key, promise): (&Key, &Promise)| {
+            promise.open_version().is_some_and(|it| it.stamp <= upto)
+                && self.placement.replicas(key) == group
+        };
+        if state.durable.promises.iter().any(is_undecided) {
             return false;
         }
         let fence = Fence { upto, swept: None };
@@ -231,6 +251,7 @@ impl Database {
             .collect();
         for key in keys {
             Self::settle(state, &key, upto);
+            self.free_promise(state, &key, upto);
         }
     }
 

@@ -228,6 +228,11 @@ impl Table {
         self.cells.get(key).cloned().unwrap_or_default()
     }
 
+    /// True if `key` has a cell that is no tombstone.
+    pub fn has_value(&self, key: &str) -> bool {
+        self.cells.get(key).is_some_and(|cell| !cell.is_tombstone())
+    }
+
     /// Merges `cell` into the cell of `key`. Returns true if that changed it.
     pub fn merge(&mut self, key: &str, cell: &Cell) -> bool {
         let mut merged = self.cell(key);

@@ -61,6 +61,13 @@ pub struct Promise {
     pub accepted: Option<Accepted>,
 }
 
+impl Promise {
+    /// The version that the replica has accepted, and has not seen chosen or superseded.
+    pub fn open_version(&self) -> Option<&Version> {
+        self.accepted.as_ref()?.version.as_ref()
+    }
+}
+
 /// Last proposal that a replica accepted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Accepted {
@@ -107,6 +114,8 @@ pub enum Request {
         /// Operation.
         operation: kv::Operation,
     },
+    /// A replica's own read, which finishes an orphaned proposal. No client waits for it.
+    Finish,
 }
 
 /// Phase of a ballot.
@@ -182,14 +191,16 @@ impl Database {
             }
             (
                 Conflicts::LastWriterWins,
-                Request::Read | Request::CompareAndSet(_) | Request::Command { .. },
+                Request::Read
+                | Request::CompareAndSet(_)
+                | Request::Command { .. }
+                | Request::Finish,
             ) => {}
         }
         self.admit(&state.volatile, [&key].into_iter(), Level::Quorum)?;
         let ballot = self.next_stamp(state, now, HybridTime::default())?;
         let number = state.volatile.next;
-        let is_first =
-            !(state.volatile.pending.values()).any(|pending| is_transaction_on(pending, &key));
+        let is_first = !Self::has_transaction_on(state, &key);
         let transaction = Transaction {
             key,
             request,
@@ -204,6 +215,12 @@ impl Database {
             self.begin_phase(state, number, out);
         }
         Ok(())
+    }
+
+    /// True if this node coordinates a transaction on the key.
+    pub(super) fn has_transaction_on(state: &State<Self>, key: &str) -> bool {
+        let mut pending = state.volatile.pending.values();
+        pending.any(|pending| is_transaction_on(pending, key))
     }
 
     /// Begins the next queued transaction of each key whose transaction ended.
@@ -583,7 +600,7 @@ impl Database {
         }
         if let Some(settled) = settled
             && transaction.ballot < settled
-            && transaction.request != Request::Read
+            && !matches!(transaction.request, Request::Read | Request::Finish)
         {
             // A plain write of a fast clock has a later stamp than this ballot, and would win over the
             // proposal.
@@ -722,8 +739,11 @@ impl Database {
         let Some(pending) = state.volatile.pending.get(&number) else {
             return;
         };
-        let call_id = pending.call_id;
+        let caller = pending.caller();
         Self::end(state, number, out);
+        let Some(call_id) = caller else {
+            return;
+        };
         out.emit(match decision {
             Decision::Outcome(outcome) => Event::Transacted { call_id, outcome },
             Decision::Reply(reply) => Event::Replied { call_id, reply },
@@ -749,7 +769,7 @@ impl Transaction {
         let value = || version.and_then(|it| it.value.clone());
         let leave = |outcome| Next::Keep(Decision::Outcome(outcome));
         match &self.request {
-            Request::Read => leave(Outcome::Found(value())),
+            Request::Read | Request::Finish => leave(Outcome::Found(value())),
             // Another coordinator finished this transaction's proposal.
             Request::CompareAndSet(_) if self.proposed.is_some() && self.proposed == newest => {
                 leave(Outcome::Applied)
@@ -851,7 +871,7 @@ impl Request {
                 | kv::Operation::Increment { .. }
                 | kv::Operation::Batch(_) => None,
             },
-            Self::Read => None,
+            Self::Read | Self::Finish => None,
         }
     }
 }

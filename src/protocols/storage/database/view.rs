@@ -246,6 +246,19 @@ impl View {
         self.moves().into_iter().flat_map(Move::gains).collect()
     }
 
+    /// True if this change may be announced while these nodes are unreachable.
+    ///
+    /// The stream of a moving range needs a majority of its old replicas, and its writes need a
+    /// majority of the new ones too. A member that gains keys must answer, or the change would only
+    /// block the removal of that member. A joining node may be started later.
+    pub(crate) fn tolerates(&self, unreachable: NodeSet) -> bool {
+        let has_majority =
+            |replicas: NodeSet| replicas.difference(unreachable).len() >= replicas.majority();
+        let gaining_members = self.pending().intersection(self.old().members());
+        gaining_members.is_disjoint(unreachable)
+            && (self.moves().iter()).all(|one| has_majority(one.old) && has_majority(one.new))
+    }
+
     /// True if the change may go on, now that these nodes have done their part of the stage.
     pub(crate) fn may_advance(&self, ready: NodeSet) -> bool {
         match self {

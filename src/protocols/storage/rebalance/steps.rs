@@ -17,13 +17,21 @@ impl Rebalance {
     ) -> Result<(), Refusal> {
         let view = self.view(&state.durable);
         let Stage { epoch: at, step } = view.stage();
-        let is_valid =
-            self.nodes.contains(proposal.node()) && view.advanced(Some(proposal)).is_some();
-        if state.volatile.call.is_some() || (!is_valid && step != Step::Settled) {
+        let is_known = self.nodes.contains(proposal.node());
+        let next = view.advanced(Some(proposal)).filter(|_| is_known);
+        if state.volatile.call.is_some() || (next.is_none() && step != Step::Settled) {
             return Err(Refusal::Busy);
         }
-        if !is_valid {
+        let Some(next) = next else {
             return Err(Refusal::NoSuchRing);
+        };
+        let unreachable = self.unreachable(state);
+        let acceptors = view.old().members();
+        let can_be_chosen = acceptors.difference(unreachable).len() >= acceptors.majority();
+        // After an abort the ring is settled and no key moves, so an abort is always tolerated.
+        if !can_be_chosen || !next.tolerates(unreachable) {
+            let involved = acceptors.union(next.next().members());
+            return Err(Refusal::Unreachable(unreachable.intersection(involved)));
         }
         out.emit(Event::Proposed { call_id });
         match self.log {
@@ -38,6 +46,26 @@ impl Rebalance {
             }
         }
         Ok(())
+    }
+
+    /// Nodes whose polls have stayed away for too long.
+    fn unreachable(&self, state: &State<Self>) -> NodeSet {
+        let is_too_many = |missed: u32| self.missed_polls_max.is_some_and(|max| max < missed);
+        (state.volatile.missed_polls.iter())
+            .filter(|(_, missed)| is_too_many(**missed))
+            .map(|(node, _)| *node)
+            .collect()
+    }
+
+    /// Counts one more poll against every other node. A poll of that node resets its count.
+    fn count_missed_polls(&self, state: &mut State<Self>) {
+        let Some(max) = self.missed_polls_max else {
+            return;
+        };
+        for node in self.nodes.iter().filter(|node| *node != self.database.me) {
+            let missed = state.volatile.missed_polls.entry_or_insert_with(node, || 0);
+            *missed = (*missed).min(max).saturating_add(1);
+        }
     }
 
     /// Records that a node has done its part of the stage. Goes on once enough nodes have.
@@ -174,6 +202,7 @@ impl Rebalance {
 
     /// Asks the log for the next step, repeats all requests of the stage, and hands over some cells.
     pub(super) fn poll(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        self.count_missed_polls(state);
         self.report_ready(state, out);
         let view = self.view(&state.durable);
         let stage = view.stage();

@@ -1,0 +1,184 @@
+//! Worlds in which a transaction leaves Paxos state behind, and no later call touches its key.
+
+use quorate_protocols::storage::database::{self, Database, Level};
+use quorate_protocols::storage::rebalance::{Rebalance, Timer};
+use quorate_protocols::values::kv::Operation;
+
+use super::calls::{command, compare_and_set, delete, serial_read};
+use super::deployment::{Deployment, nodes, stamp};
+use super::ledger::Ledger;
+use super::properties::{are_promises_freed, has_open_proposal, has_tombstone};
+use super::{
+    COLLECT, Client, FINISH, Model, RECOVERY, State, client, ledgered, settings, some_disk, world,
+};
+use crate::database::properties::{LINEARIZABLE, SETTLED};
+use crate::database::transactions;
+use crate::prelude::*;
+
+/// Once faults end no tombstone is left, even if a coordinator that is no replica stays down.
+pub(super) const TOMBSTONES_FREED: &str = "tombstones are freed";
+/// Once faults end no running node has an open proposal, even if any one node stays down.
+pub(super) const FINISHED: &str = "orphaned proposals are finished";
+/// Once faults end no promise is left for a key without a value.
+pub(super) const PROMISES_FREED: &str = "promises are freed";
+
+/// Node 0 increments one key, and node 1 deletes another key of the same replicas with a later
+/// stamp. Among four members, those replicas are the nodes 1 to 3.
+pub(super) fn increment_and_delete() -> Vec<Client> {
+    let key = "a".into();
+    vec![
+        client(&[0], [command(Operation::Increment { key, by: 1 })]),
+        client(&[1], [delete("b", Level::One)]),
+    ]
+}
+
+/// True of the messages of a plain write.
+pub(super) fn is_of_write(message: Option<&database::Message>) -> bool {
+    matches!(message, Some(database::Message::Write { .. }))
+}
+
+/// A world of [`increment_and_delete`], in which the `outsiders` may stay down without keeping a
+/// tombstone from being collected.
+fn orphaned(
+    name: &str,
+    deployment: &Deployment,
+    outsiders: NodeSet,
+    make: Make<'_, Rebalance>,
+) -> Model<Ledger> {
+    let all = deployment.nodes();
+    let has_no_tombstone = |snapshot: &State<'_, Ledger>| {
+        let mut running = snapshot.running();
+        running.all(|(_, state)| !has_tombstone(&state.durable))
+    };
+    let has_no_proposal = |snapshot: &State<'_, Ledger>| {
+        let mut running = snapshot.running();
+        running.all(|(_, state)| !has_open_proposal(&state.durable))
+    };
+    ledgered(name, deployment, increment_and_delete(), make)
+        .recovers_with(TOMBSTONES_FREED, RECOVERY, has_no_tombstone, |recovery| {
+            let recovery = recovery.without_history().without_calls();
+            recovery.without_messages().despite(1, outsiders)
+        })
+        .recovers_with(FINISHED, RECOVERY, has_no_proposal, |recovery| {
+            let recovery = recovery.without_history().without_calls();
+            recovery.without_messages().despite(1, all)
+        })
+}
+
+pub(super) fn orphan(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        // Node 2 hears of the increment only from its proposal on.
+        arrives: |route| match route.of_database() {
+            Some(database::Message::Prepare { .. }) => route.to == 1,
+            message => !is_of_write(message) && route.from != 2,
+        },
+        ..Deployment::new(3, 0)
+    };
+    orphaned(name, &deployment, NodeSet::EMPTY, make)
+        .crashes(nodes(&[0]), 1)
+        .sometimes_without_messages("a proposal has lost its coordinator", |state| {
+            state.running().all(|(node, _)| node != NodeId(0))
+                && state.disks().all(|(_, disk)| has_open_proposal(disk))
+        })
+        .describe("three members; one crashes at any point of an increment, and another deletes")
+}
+
+pub(super) fn orphan_of_outsider(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |route| !is_of_write(route.of_database()) && !route.involves(3),
+        ..Deployment::new(4, 0)
+    };
+    let world = orphaned(name, &deployment, nodes(&[0]), make);
+    some_disk(world, "a proposal is older than a tombstone", |disk| {
+        has_open_proposal(disk) && has_tombstone(disk)
+    })
+    .describe("four members; one that is no replica dies for good at any point of an increment")
+}
+
+/// Node 0 alone has accepted its change, and has told its client that the call timed out.
+const GIVEN_UP: &[&str] = &[
+    "client 0 calls n0",
+    "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
+    "n0 receives from n1: Database { stage: e1 settled, message: Promised",
+    "n0's timer fires: Database(Retry(0))",
+    "n0's timer fires: Database(Retry(0))",
+];
+
+/// The ballot that finishes an orphan competes with a read that supersedes the orphan, and with the
+/// collection that frees the promises of that read. A second read must agree with the first.
+pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
+    use database::Message::{Commit, Fence, Fenced, Prepare, Propose};
+    let deployment = Deployment {
+        sizes: |database| Database {
+            retries_max: Some(1),
+            ..database
+        },
+        // The first read reaches node 2, the ballot of node 0 reaches node 1, and the second read
+        // is left to the recovery.
+        arrives: |route| match (route.from, route.to, route.of_database()) {
+            (0, 1, Some(Propose { ballot, .. })) => *ballot != stamp(10),
+            (1, 2, Some(Prepare { operation, .. })) => operation.number == 0,
+            (_, _, Some(Fence { .. } | Fenced { .. })) => true,
+            (0, 2, _) | (1, 0, Some(Prepare { .. } | Propose { .. } | Commit { .. })) => false,
+            _ => true,
+        },
+        fires: |timer| {
+            matches!(timer, Timer::Database(database::Timer::Retry(_)))
+                || [COLLECT, FINISH].contains(timer)
+        },
+        fires_at: |me, state, timer| {
+            if *timer == COLLECT {
+                let mut promises = state.durable.database.promises.values();
+                me == 2 && promises.any(|promise| promise.accepted.is_some())
+            } else {
+                // Node 0 tries once to finish its orphan, in up to two ballots.
+                me == 0 && (*timer != FINISH || state.volatile.database.next == 1)
+            }
+        },
+        ..Deployment::new(3, 0)
+    };
+    let clients = vec![
+        client(&[0], [compare_and_set("x", None, Some("A"))]),
+        client(&[1], [serial_read("x"), serial_read("x")]),
+    ];
+    let is_right = |_: &Rebalance, _: &super::properties::Nodes<'_>, it: &transactions::History| {
+        it.is_linearizable && it.is_settled
+    };
+    let ghost = transactions::History::default();
+    let world = world(name, &deployment, clients, ghost, is_right, make);
+    let machine = settings(&world);
+    let world = some_disk(world, "a promise is freed", |disk| {
+        let mut fences = disk.database.fences.values();
+        fences.any(|it| it.swept.is_some()) && disk.database.promises.is_empty()
+    });
+    some_disk(world, "the orphan is committed", |disk| {
+        disk.database.table.has_value("x")
+    })
+    .begins_after(GIVEN_UP)
+    .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
+    .always_observed(SETTLED, |seen| seen.ghost.calls.is_settled)
+    .recovers_with(
+        PROMISES_FREED,
+        RECOVERY,
+        move |snapshot| are_promises_freed(&machine, &snapshot.nodes().collect::<Vec<_>>()),
+        |recovery| {
+            recovery
+                .without_history()
+                .without_calls()
+                .without_messages()
+        },
+    )
+    .describe("three members; an orphan is finished while another reads and a third collects")
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(390, 1_088, || orphan("served-orphan", &Variant::correct)),
+        Check::holds(260, 689, || {
+            orphan_of_outsider("served-orphan-of-outsider", &Variant::correct)
+        }),
+        Check::holds_by_subsumption(1_765, 1_879, || {
+            superseded("served-superseded", &Variant::correct)
+        }),
+    ]
+}

@@ -1,0 +1,180 @@
+//! Worlds that ask for progress while one link or one direction is down, or one node is deaf, mute
+//! or cut off.
+
+use quorate_protocols::storage::database::{self, Level};
+use quorate_protocols::storage::rebalance::{Call, Event, Message, Proposal, Rebalance, Step};
+
+use super::calls::{change, compare_and_set, numbered, read, write};
+use super::cleanup::{increment_and_delete, is_of_write};
+use super::deployment::{self, Deployment, nodes, stored};
+use super::ledger::Ledger;
+use super::properties::{has_open_proposal, has_tombstone};
+use super::{Model, RECOVERY, client, ledgered, logged, settings};
+use crate::database::properties::SERVES_UNDER_CUTS;
+use crate::database::{UNDER_A_CUT, worst_placed};
+use crate::prelude::*;
+
+/// The replicas that reach a majority converge and have no open proposal. If all replicas reach a
+/// majority, no tombstone is left either.
+pub(super) const CLEANS_UP: &str = "cleans up while a cut lasts";
+/// The nodes that reach a majority agree on the stage, and serve writes in it. The ring is settled
+/// unless a node that gains keys is not among them.
+pub(super) const CHANGE_ENDS: &str = "a change ends while a cut lasts";
+
+const MEMBERS: NodeSet = NodeSet::first(3);
+
+/// The id of the call that is made while the cut lasts.
+const NEW_CALL: CallId = 900;
+
+fn is_success(event: &Event) -> bool {
+    use database::Event::{Read, Transacted, Wrote};
+    matches!(
+        event,
+        Event::Database(Wrote { call_id, .. } | Read { call_id, .. } | Transacted { call_id, .. })
+            if *call_id == NEW_CALL
+    )
+}
+
+/// Adds that the calls under way end at each member with a majority, and that `call` then succeeds.
+fn serving(world: Model<Ledger>, call: Call) -> Model<Ledger> {
+    let call = numbered(NEW_CALL, call);
+    world.tolerates_cuts(
+        SERVES_UNDER_CUTS,
+        UNDER_A_CUT,
+        Cut::partial(MEMBERS),
+        |snapshot, cut| {
+            let able = cut.with_majority(MEMBERS);
+            let mut running = snapshot.running().filter(|(node, _)| able.contains(*node));
+            running.all(|(_, state)| state.volatile.database.pending.is_empty())
+        },
+        move |recovery, cut| {
+            let contact = worst_placed(cut, MEMBERS);
+            (recovery.without_history()).then_serves(contact, call.clone(), is_success)
+        },
+    )
+}
+
+/// A write and a read are under way, and node 2 has heard of neither.
+fn plain(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |route| !route.involves(2),
+        ..Deployment::new(3, 0)
+    };
+    let clients = vec![
+        client(&[0], [write("x", "A", Level::Quorum)]),
+        client(&[1], [read("x")]),
+    ];
+    ledgered(name, &deployment, clients, make)
+}
+
+pub(super) fn writes(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    serving(plain(name, make), write("x", "B", Level::Quorum))
+        .describe("three members; a cut begins during a write and a read, and a write follows")
+}
+
+fn reads(name: &str) -> Model<Ledger> {
+    serving(plain(name, &Variant::correct), read("x"))
+        .describe("three members; a cut begins during a write and a read, and a read follows")
+}
+
+pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |route| !is_of_write(route.of_database()) && !route.involves(2),
+        ..Deployment::new(3, 0)
+    };
+    let world = ledgered(name, &deployment, increment_and_delete(), make);
+    serving(world, compare_and_set("a", Some("1"), Some("B")))
+        .crashes(nodes(&[0]), 1)
+        .tolerates_cuts(
+            CLEANS_UP,
+            RECOVERY,
+            Cut::partial(MEMBERS),
+            |snapshot, cut| {
+                let able = cut.with_majority(MEMBERS);
+                let disks = || snapshot.disks().filter(|(node, _)| able.contains(*node));
+                disks().all(|(_, disk)| {
+                    disks().all(|(_, other)| other.database.table == disk.database.table)
+                        && !has_open_proposal(disk)
+                        && (able != MEMBERS || !has_tombstone(disk))
+                })
+            },
+            |recovery, _| recovery.without_history(),
+        )
+        .describe("three members; a cut begins during an increment, whose coordinator may crash")
+}
+
+/// A world in which node 1 proposes a change.
+fn changing(
+    name: &str,
+    deployment: &Deployment,
+    proposal: Proposal,
+    make: Make<'_, Rebalance>,
+) -> Model<Ledger> {
+    let all = deployment.nodes();
+    let clients = vec![client(&[1], [change(proposal)])];
+    let world = logged(ledgered(name, deployment, clients, make));
+    let machine = settings(&world);
+    let call = numbered(NEW_CALL, write("x", "B", Level::Quorum));
+    world.tolerates_cuts(
+        CHANGE_ENDS,
+        UNDER_A_CUT,
+        Cut::partial(all),
+        move |snapshot, cut| {
+            let able = cut.with_majority(all);
+            let running = || snapshot.running().filter(|(node, _)| able.contains(*node));
+            let stages = running().map(|(_, state)| super::stage_on(&state.durable));
+            let stages: BTreeSet<_> = stages.collect();
+            stages.len() == 1
+                && running().all(|(_, state)| {
+                    let view = machine.view(&state.durable);
+                    let has_to_wait = || view.moves().iter().any(|it| !it.gains().is_subset(able));
+                    state.volatile.call.is_none()
+                        && state.durable.vote.accepted.is_none()
+                        && match view.stage().step {
+                            Step::Settled => true,
+                            Step::Announced => has_to_wait(),
+                            Step::Switched => false,
+                        }
+                })
+        },
+        move |recovery, cut| {
+            let contact = worst_placed(cut, all);
+            (recovery.without_history()).then_serves(contact, call.clone(), is_success)
+        },
+    )
+}
+
+pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        stored: vec![stored("x", 1, &[0, 1, 2])],
+        // The step that settles the ring is left to the recovery.
+        arrives: |route| !route.involves(2) && !matches!(route.message, Message::Ready { .. }),
+        ..Deployment::new(3, 1)
+    };
+    changing(name, &deployment, deployment::join(NodeId(3)), make)
+        .describe("a cut begins while a spare joins three members, before or after the switch")
+}
+
+fn leave(name: &str) -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |_| false,
+        ..Deployment::new(4, 1)
+    };
+    let proposal = Proposal::Leave { node: NodeId(0) };
+    changing(name, &deployment, proposal, &Variant::correct)
+        .describe("one of four members leaves while a cut lasts; there is a spare")
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(41, 67, || writes("served-cut-writes", &Variant::correct)),
+        Check::holds(41, 67, || reads("served-cut-reads")),
+        Check::holds(126, 240, || {
+            transactions("served-cut-transactions", &Variant::correct)
+        }),
+        Check::holds(38, 54, || {
+            join("served-cut-join", &Variant::correct).never("deliver Ready")
+        }),
+        Check::holds(2, 2, || leave("served-cut-leave").never("deliver Prepare")),
+    ]
+}
