@@ -17,18 +17,19 @@ use quorate_machine::NodeId;
 use quorate_protocols::clients::service::Tenant;
 use quorate_runtime::caller::{CallError, Caller, Client, Policy};
 use quorate_runtime::cli::{
-    self, ClusterArguments, FAILURE, INVALID, UNAVAILABLE, fail, fail_with, print, print_error,
-    report, seconds,
+    self, ClusterArguments, FAILURE, INVALID, MemberArguments, UNAVAILABLE, fail, fail_with, print,
+    print_error, report, seconds,
 };
 use quorate_runtime::configuration::{Cluster, ConfigurationError, Protocol};
 use quorate_runtime::demo::{Demonstration, demo};
-use quorate_runtime::export::{export, import};
+use quorate_runtime::export::{Needed, export, import};
 use quorate_runtime::init;
 use quorate_runtime::maelstrom::{self, MaelstromError};
 use quorate_runtime::operator::{Operator, OperatorError};
 use quorate_runtime::remote::display;
 use quorate_runtime::replace::replace;
 use quorate_runtime::resp::Value;
+use quorate_runtime::salvage::salvage;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -100,13 +101,26 @@ enum Commands {
     Export {
         /// A new file
         file: PathBuf,
+        /// Export from the members that answer, however few; for cap-ap, gossip and causal
+        #[arg(long)]
+        minority: bool,
         #[command(flatten)]
         operator: OperatorArguments,
+    },
+    /// Export the disk of a stopped member whose cluster has lost its majority
+    ///
+    /// For raft and pbft. The disk is only read. Import the file into a new cluster.
+    #[command(after_help = "Example:\n  quorate salvage rescued.jsonl --config n0.toml")]
+    Salvage {
+        /// A new file
+        file: PathBuf,
+        #[command(flatten)]
+        member: MemberArguments,
     },
     /// Write an export to a new cluster, of any size and protocol
     #[command(after_help = "Example:\n  quorate import monday.jsonl --config n0.toml")]
     Import {
-        /// A file made by `export`
+        /// A file made by `export` or `salvage`
         file: PathBuf,
         #[command(flatten)]
         operator: OperatorArguments,
@@ -279,7 +293,22 @@ fn main() -> ExitCode {
                 .run(|it| replace(it, NodeId(id), &own, gone.into_iter().map(NodeId).collect())),
             Err(error) => fail_with(INVALID, &error),
         },
-        Commands::Export { file, operator } => operator.run(|it| export(it, &file)),
+        Commands::Export {
+            file,
+            minority,
+            operator,
+        } => {
+            let needed = if minority {
+                Needed::AnyMember
+            } else {
+                Needed::Quorum
+            };
+            operator.run(|it| export(it, &file, needed))
+        }
+        Commands::Salvage { file, member } => match member.settings() {
+            Ok(settings) => report(salvage(&settings, &file)),
+            Err(error) => fail_with(INVALID, &error),
+        },
         Commands::Import { file, operator } => operator.run(|it| import(it, &file)),
         Commands::Completions { shell } => print_completions(shell),
         Commands::Demo { show } => match env::current_exe() {

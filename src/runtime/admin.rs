@@ -6,8 +6,8 @@
 //! | `/healthz` | 200 if the event loop runs a batch within a second, else 503 |
 //! | `/readyz` | 200 if this member expects to serve a command, or names a leader; else 503 and why |
 //!
-//! Readiness is judged by what a member receives, so a follower that hears its leader but cannot
-//! send reports that it is ready. The interface is read-only and has no authentication: let it
+//! Readiness counts only links that work in both directions: see [`super::roster`].
+//! The interface is read-only and has no authentication: let it
 //! listen where only operators can reach it. A connection has one request, whose head is bounded in
 //! length and time. No body is read.
 

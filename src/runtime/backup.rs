@@ -7,6 +7,7 @@
 
 use super::configuration::{Cluster, ConfigurationError, Settings};
 use super::journal::{Journal, JournalError, Problem, Recovered};
+use super::operator::survey;
 use super::roster::Roster;
 use super::served::{Served, ServedVisitor, functions};
 use quorate_machine::NodeId;
@@ -27,6 +28,18 @@ pub enum BackupError {
         path = .0.display()
     )]
     Exists(PathBuf),
+    /// A member that runs would reject the restored journal. Nothing was restored.
+    #[error(
+        "{other} runs and has met another journal of {node}, so it would reject this one, and \
+         nothing was restored: use `quorate replace {id}`, or stop all members and restore all",
+        id = .node.0
+    )]
+    Alone {
+        /// The member to restore.
+        node: NodeId,
+        /// The member that runs.
+        other: NodeId,
+    },
 }
 
 /// The direction of the copy.
@@ -42,12 +55,21 @@ pub enum Direction<'a> {
 ///
 /// # Errors
 ///
-/// If the journal is damaged, in use or another member's, or if the copy cannot be written.
+/// If the journal is damaged, in use or another member's, if the copy cannot be written, or if a
+/// member that runs would reject the restored journal.
 pub fn copy(settings: &Settings, direction: Direction<'_>) -> Result<String, BackupError> {
     let cluster = settings.cluster().map_err(BackupError::Configuration)?;
     let place = settings
         .local_member(&cluster)
         .map_err(BackupError::Configuration)?;
+    if let Direction::Restore(_) = direction {
+        let node = place.node;
+        // Members that were restored before this one have new rosters, and have not met it.
+        let mut running = survey(&cluster, node).into_iter();
+        if let Some((other, _)) = running.find(|(_, info)| info.nodes("known").contains(node)) {
+            return Err(BackupError::Alone { node, other });
+        }
+    }
     let (from, to) = match direction {
         Direction::Backup(to) => (place.data.as_path(), to),
         Direction::Restore(from) => (from, place.data.as_path()),

@@ -266,7 +266,11 @@ pub struct MemberArguments {
 
 impl MemberArguments {
     /// The settings of the file, overridden by flags.
-    fn settings(self) -> Result<Settings, ConfigurationError> {
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read.
+    pub fn settings(self) -> Result<Settings, ConfigurationError> {
         let of_flags = Settings {
             id: self.id,
             data: self.data,

@@ -30,15 +30,15 @@ use quorate_protocols::values::group::Group;
 use serde_json::json;
 
 use super::configuration::Protocol;
-use super::operator::Operator;
 use super::operator::OperatorError::{self, Invalid, Unavailable};
+use super::operator::{NO_QUORUM, Operator};
 use super::registry::answers_alone;
 use super::resp::Value;
 use super::served::Requests;
 use super::{files, imported, locked};
 
 /// A value, and its deadline.
-type Stored = (Bytes, Option<i64>);
+pub(crate) type Stored = (Bytes, Option<i64>);
 
 /// A line of the file.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -54,24 +54,63 @@ const WORKERS: usize = 6;
 /// The number of keys on one connection, whose session may grow with each.
 const CHUNK_KEYS: usize = 256;
 
+/// The members that have to answer an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Needed {
+    /// A quorum of the protocol.
+    Quorum,
+    /// One is enough, where members answer alone.
+    AnyMember,
+}
+
 /// Writes the keys and values of a cluster to a new file. Returns a summary.
 ///
 /// # Errors
 ///
 /// If the file exists or cannot be written, too few members answer, or they disagree. No file is then created.
-pub fn export(operator: &mut Operator<'_>, path: &Path) -> Result<String, OperatorError> {
-    let file = path.display();
-    if path.exists() {
-        return Err(Invalid(format!(
-            "{file} exists and was not changed: name a new file"
-        )));
+pub fn export(
+    operator: &mut Operator<'_>,
+    path: &Path,
+    needed: Needed,
+) -> Result<String, OperatorError> {
+    check_is_new(path)?;
+    if needed == Needed::AnyMember && !answers_alone(operator.cluster.protocol) {
+        return Err(Invalid(
+            "only cap-ap, gossip and causal answer without a quorum: leave out --minority, and \
+             see \"A lost majority\" in OPERATIONS.md"
+                .into(),
+        ));
     }
-    let (mut entries, sources) = read(operator)?;
+    let (mut entries, sources) = read(operator, needed)?;
     entries.extend(
         requests(operator, &sources)?
             .iter()
             .map(|(key, value)| (key.into(), (value.into(), None))),
     );
+    write(path, &entries)?;
+    let file = path.display();
+    let mut summary = format!("{} of {sources} exported to {file}", count(&entries));
+    let absent = operator.cluster.group().without(&sources);
+    if answers_alone(operator.cluster.protocol) && !absent.ids().is_empty() {
+        summary += &format!(
+            "\nWARNING: the export lacks any acknowledged write that is only at {absent}: unless those disks are lost, export again when all members answer"
+        );
+    }
+    Ok(summary)
+}
+
+pub(crate) fn check_is_new(path: &Path) -> Result<(), OperatorError> {
+    if path.exists() {
+        return Err(Invalid(format!(
+            "{} exists and was not changed: name a new file",
+            path.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Writes the file of an export.
+pub(crate) fn write(path: &Path, entries: &BTreeMap<Bytes, Stored>) -> Result<(), OperatorError> {
     let mut text = String::from(HEADER);
     for (key, (value, deadline)) in entries.clone() {
         text += &format!("{}\n", json!(Line(key, value, deadline)));
@@ -82,15 +121,7 @@ pub fn export(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
     files::write_atomically(path, temporary.as_ref(), |file| {
         file.write_all(text.as_bytes())
     })
-    .map_err(|error| Invalid(format!("cannot write {file}: {error}")))?;
-    let mut summary = format!("{} of {sources} exported to {file}", count(&entries));
-    let absent = operator.cluster.group().without(&sources);
-    if answers_alone(operator.cluster.protocol) && !absent.ids().is_empty() {
-        summary += &format!(
-            "\nWARNING: the export lacks any acknowledged write that is only at {absent}: unless those disks are lost, export again when all members answer"
-        );
-    }
-    Ok(summary)
+    .map_err(|error| Invalid(format!("cannot write {}: {error}", path.display())))
 }
 
 /// Writes the keys and values of an export to a cluster that no client uses yet. Returns a summary.
@@ -114,7 +145,7 @@ pub fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
             "{key:?} has a deadline or is no text, and nothing was written: import into raft or pbft"
         )));
     }
-    for (key, present) in read(operator)?.0 {
+    for (key, present) in read(operator, Needed::Quorum)?.0 {
         if entries.remove(&key).is_some_and(|value| value != present) {
             return Err(Invalid(format!(
                 "the cluster has another value for {key:?}, and nothing was written: import into a new cluster"
@@ -137,7 +168,7 @@ pub fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
     Ok(format!("{count} imported"))
 }
 
-fn count(entries: &BTreeMap<Bytes, Stored>) -> String {
+pub(crate) fn count(entries: &BTreeMap<Bytes, Stored>) -> String {
     let ids = entries
         .keys()
         .filter(|key| key.starts_with(imported::PREFIX.as_bytes()))
@@ -206,7 +237,10 @@ fn escaped(operator: &Operator<'_>, key: &[u8]) -> Bytes {
 }
 
 /// All keys and values, and the members that listed them.
-fn read(operator: &mut Operator<'_>) -> Result<(BTreeMap<Bytes, Stored>, Group), OperatorError> {
+fn read(
+    operator: &mut Operator<'_>,
+    needed: Needed,
+) -> Result<(BTreeMap<Bytes, Stored>, Group), OperatorError> {
     let protocol = operator.cluster.protocol;
     if protocol == Protocol::Raft {
         return operator.retry("reading the leader's state", |it| {
@@ -216,7 +250,7 @@ fn read(operator: &mut Operator<'_>) -> Result<(BTreeMap<Bytes, Stored>, Group),
             Ok((values.collect(), Group::from_iter([it.preferred])))
         });
     }
-    let (keys, sources) = operator.retry("listing the keys", list_all)?;
+    let (keys, sources) = operator.retry("listing the keys", |it| list_all(it, needed))?;
     let values = Mutex::new(BTreeMap::new());
     in_parallel(operator, &Vec::from_iter(keys), |operator, key| {
         let get = ["GET".into(), escaped(operator, key)];
@@ -288,11 +322,14 @@ fn agreed(
     })
 }
 
-/// The keys of all members that answer, and those members, if they are a quorum.
-fn list_all(operator: &mut Operator<'_>) -> Result<(BTreeSet<Bytes>, Group), OperatorError> {
+/// The keys of all members that answer, and those members, if they are enough.
+fn list_all(
+    operator: &mut Operator<'_>,
+    needed: Needed,
+) -> Result<(BTreeSet<Bytes>, Group), OperatorError> {
     let cluster = operator.cluster;
     let (mut keys, mut sources, mut ring) = (BTreeSet::new(), Vec::new(), NodeSet::EMPTY);
-    let mut reasons = vec!["too few members answer".to_owned()];
+    let mut reasons = vec![format!("too few members answer ({NO_QUORUM})")];
     for node in cluster.clients.keys().copied() {
         match list(operator, node) {
             Ok(entries) => {
@@ -314,7 +351,9 @@ fn list_all(operator: &mut Operator<'_>) -> Result<(BTreeSet<Bytes>, Group), Ope
     };
     let sources = Group::from_iter(sources);
     let (missing, members) = (members.without(&sources).ids().len(), members.ids());
-    let are_enough = if cluster.protocol == Protocol::Database {
+    let are_enough = if needed == Needed::AnyMember {
+        !sources.ids().is_empty()
+    } else if cluster.protocol == Protocol::Database {
         missing < members.len().min(2) // A quorum write is at two replicas.
     } else if cluster.protocol == Protocol::Pbft {
         3 * missing < members.len() // f + 1 replicas have executed a write.

@@ -47,6 +47,8 @@ pub enum InitError {
     Key(KeyError),
     /// The plan is not a valid cluster.
     Configuration(ConfigurationError),
+    /// This member would have a loopback address, though others are on other machines.
+    Unreachable(NodeId),
 }
 
 impl fmt::Display for InitError {
@@ -63,6 +65,11 @@ impl fmt::Display for InitError {
             Self::File(path, error) => write!(f, "cannot write {}: {error}", path.display()),
             Self::Key(error) => error.fmt(f),
             Self::Configuration(error) => error.fmt(f),
+            Self::Unreachable(node) => write!(
+                f,
+                "{node} would have a loopback address, which members on other hosts cannot reach, \
+                 and nothing was changed: give each member a --host that all others can reach"
+            ),
         }
     }
 }
@@ -91,6 +98,21 @@ impl Plan {
 
 fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Checks that either all members or none have a loopback address.
+fn check_hosts(settings: &Settings) -> Result<(), InitError> {
+    let is_local = |member: &&Member| {
+        let host = member.address.rsplit_once(':').unwrap_or_default().0;
+        is_loopback(host.trim_matches(['[', ']']))
+    };
+    let members = || settings.members.iter().flatten();
+    match members().find(is_local) {
+        Some(local) if !members().all(|it| is_local(&it)) => {
+            Err(InitError::Unreachable(NodeId(local.id)))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// A member on a host of its own, or with ports of its own on this machine.
@@ -122,6 +144,7 @@ pub fn init(directory: &Path, plan: &Plan) -> Result<Vec<PathBuf>, InitError> {
         password: plan.is_exposed().then(|| CLIENTS_PASSWORD.into()),
         ..Settings::default()
     };
+    check_hosts(&settings)?;
     write(directory, settings)
 }
 
@@ -236,6 +259,7 @@ pub fn extend(directory: &Path, host: Option<&str>) -> Result<String, InitError>
             .push(PublicKeyOf { id, key });
         settings.added.get_or_insert_default().push(id);
         settings.cluster().map_err(InitError::Configuration)?;
+        check_hosts(settings)?;
     }
     let new = write_member(directory, NodeId(id), &secret, &all[0].1)?;
     all.iter()
@@ -268,6 +292,9 @@ pub fn rekey(directory: &Path, id: u64, host: Option<&str>) -> Result<String, In
             if moved.id == id && host.is_some() {
                 *moved = member(id, host);
             }
+        }
+        if host.is_some() {
+            check_hosts(settings)?;
         }
         if settings.id == Some(id) {
             settings.key = Some(file.as_str().into());

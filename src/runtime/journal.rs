@@ -67,7 +67,7 @@ mod format;
 mod storage;
 
 pub use directory::Directory;
-use directory::make_directory;
+use directory::{Untouched, make_directory};
 use format::{
     VERSION, WORD_BYTES, check_header, encode_header, encode_record, replay, restore, written,
 };
@@ -356,6 +356,17 @@ impl Journal {
         let taken = recovered.journal.storage.take_over();
         taken.map_err(|error| fails(directory)(Problem::Unwritable(error)))?;
         Ok(recovered)
+    }
+
+    /// Reads the state of a node that does not run, and changes nothing in its directory, which may
+    /// be read-only.
+    ///
+    /// # Errors
+    ///
+    /// If there is no journal, or if it is in use, damaged or another node's.
+    pub fn read<D: Durable>(directory: &Path, identity: &Identity) -> Result<D, JournalError> {
+        let storage = Untouched::lock(directory).map_err(fails(directory))?;
+        Ok(Journal::open_on(storage, directory.into(), identity)?.durable)
     }
 
     /// Writes `durable`, the state of this journal, as a new journal in another directory.

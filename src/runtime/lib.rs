@@ -53,6 +53,8 @@ pub mod replace;
 pub mod requests;
 pub mod resp;
 pub mod roster;
+#[cfg(feature = "built-in")]
+pub mod salvage;
 pub mod serve;
 pub mod served;
 pub mod transport;

@@ -14,9 +14,10 @@ use super::projection;
 use super::requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use super::resp::Value;
 use super::roster::Roster;
-use super::served::{Command, Served, Stored};
+use super::served::{Answer, Command, Served, Stored};
 use super::transport::{Chaos, MEMBERS_MAX, Socket};
 use quorate_machine::{NodeId, NodeSet, State};
+use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::values::{bytes::Bytes, keyspace::Keyspace, kv};
 use std::sync::mpsc::SyncSender;
 
@@ -247,9 +248,49 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     fn unreadiness(&self) -> Option<String> {
         let all = || (0..MEMBERS_MAX).map(NodeId).collect::<NodeSet>();
         let reachable = self.roster().map_or_else(all, Roster::reachable);
-        let is_ready = self.event_loop.machine().is_ready(self.state(), reachable);
+        let (machine, state) = (self.event_loop.machine(), self.state());
+        let is_ready = machine.is_ready(state, reachable)
+            || (self.roster())
+                .is_some_and(|it| machine.is_ready_through(state, &it.reachable_from_others()));
         let excluded = self.exclusion().map(|exclusion| exclusion.to_string());
         excluded.or_else(|| (!is_ready).then(|| "too few members answer or none leads".into()))
+    }
+
+    /// True if the reachable members are a quorum without `absent`. A member of a large cluster
+    /// does not know who is reachable, and takes that for granted.
+    fn has_quorum_without(&self, absent: NodeSet) -> bool {
+        let is_on_demand = self.event_loop.io().transport.is_on_demand();
+        self.roster()
+            .filter(|_| !is_on_demand)
+            .is_none_or(|roster| {
+                let left = roster.reachable().difference(absent);
+                self.event_loop.machine().is_quorum(self.state(), left)
+            })
+    }
+
+    /// True if this member reaches a quorum, but none without these nodes.
+    pub(crate) fn depends_on(&self, nodes: NodeSet) -> bool {
+        self.has_quorum_without(NodeSet::EMPTY) && !self.has_quorum_without(nodes)
+    }
+
+    /// The refusal to add a node that rejects the present journal of a member, which its rejection
+    /// would silence. Only a protocol with a [membership](super::served::Operated::membership)
+    /// keeps such a node running outside.
+    fn refusal_to_add(&self, command: &Command) -> Option<Answer> {
+        let Command::Members(MemberChange::AddLearner(node)) = command else {
+            return None;
+        };
+        let (roster, members) = (self.roster()?, M::membership(self.state())?.nodes);
+        let rejected = roster.rejected_by(*node).intersection(members);
+        let silenced: NodeSet = rejected.iter().filter(|it| !roster.rejects(*it)).collect();
+        (!silenced.is_empty()).then(|| {
+            Answer::Refused(format!(
+                "{node} knew earlier journals of {silenced}, and would silence them: stop it, \
+                 delete its data directory, start it with --bootstrap, and run \
+                 `quorate replace {}`",
+                node.0
+            ))
+        })
     }
 
     /// The client's session. Older members take only its first part: as a simple string, it gets no origin.
@@ -285,6 +326,13 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             return Ok(done(Err(format!(
                 "{node} cannot be fenced here: use `quorate replace`"
             ))));
+        }
+        // A member that has just stopped is reachable for a few more seconds, so this may pass.
+        if self.depends_on([node].into_iter().collect()) {
+            return Ok(Value::Error(format!(
+                "BUSY {node} still answers, and there is no quorum without it: start the members \
+                 that are down, and stop {node}"
+            )));
         }
         let saved = self
             .event_loop
@@ -365,6 +413,14 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         if let Some(roster) = self.roster() {
             if !self.event_loop.io().transport.is_on_demand() {
                 states.push(("reachable", roster.reachable().to_string()));
+                states.push(("known", roster.known().to_string()));
+                let me = [self.event_loop.node_id()].into_iter().collect();
+                let may_stop = if self.has_quorum_without(me) {
+                    "yes"
+                } else {
+                    "no"
+                };
+                states.push(("may_stop", may_stop.into()));
             }
             states.push(("rejected", roster.rejected().to_string()));
         }
@@ -435,6 +491,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             && let Some(referral) = M::referral(self.state())
         {
             let _ = reply_to.try_send(Reply::Answer(referral));
+            return Ok(None);
+        }
+        if let Some(refusal) = self.refusal_to_add(&command) {
+            let _ = reply_to.try_send(Reply::Answer(refusal));
             return Ok(None);
         }
         let recorded = self.event_loop.io().recorder.is_some();

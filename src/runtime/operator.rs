@@ -19,6 +19,12 @@ use super::resp::Value;
 /// The pause between the attempts of a step.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// The time that a [`survey`] waits for a member.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The advice for a procedure that finds no quorum.
+pub(crate) const NO_QUORUM: &str =
+    "start the members that are down, or see \"A lost majority\" in OPERATIONS.md";
+
 /// The reason why a procedure did not finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OperatorError {
@@ -82,6 +88,23 @@ impl Info {
     fn members(&self) -> NodeSet {
         self.nodes("voters").union(self.nodes("learners"))
     }
+}
+
+/// The status of the members that answer at once, except `absent`. Of a large cluster, only the
+/// first 64 are asked.
+pub(crate) fn survey(cluster: &Cluster, absent: NodeId) -> Vec<(NodeId, Info)> {
+    let ask = |node| {
+        let mut remote = Remote::operator(cluster, node, SURVEY_TIMEOUT).ok()?;
+        Some((node, Info(display(&remote.ask(&["INFO"]).ok()?))))
+    };
+    let others = cluster.clients.keys().filter(|it| **it != absent).take(64);
+    thread::scope(|scope| {
+        let asking: Vec<_> = others.map(|node| scope.spawn(move || ask(*node))).collect();
+        let answers = asking.into_iter();
+        answers
+            .filter_map(|it| it.join().expect("asking does not panic"))
+            .collect()
+    })
 }
 
 /// Connections to the members of a cluster, with the operators' password.
@@ -156,7 +179,12 @@ impl<'a> Operator<'a> {
             .ids()
             .iter()
             .try_for_each(|other| self.await_running(*other))?;
+        if self.cluster.protocol == Protocol::Pbft {
+            self.check_lost_disks(node, &others)?;
+        }
         if is_raft {
+            let step = format!("nothing was changed: preparing the removal of {node}");
+            self.retry(&step, |it| it.check_removal(node))?;
             self.change(node, |info| {
                 info.members().contains(node).then_some("REMOVE")
             })?;
@@ -178,6 +206,50 @@ impl<'a> Operator<'a> {
             it.info(node)?.reaches(&others, it.cluster)
         })?;
         Ok(format!("{node} takes part again"))
+    }
+
+    /// Checks that the leader reaches a majority of the voters without `node`. A voter may answer
+    /// the operator, and still be cut off from the leader or rejected by it.
+    fn check_removal(&mut self, node: NodeId) -> Result<(), OperatorError> {
+        let leader = self.leader()?;
+        let mut voters = leader.nodes("voters");
+        voters.remove(node);
+        if voters.is_empty() {
+            return Err(Invalid(
+                "it is the only voter, so no other member has its data: restore a backup".into(),
+            ));
+        }
+        let missing = voters.difference(leader.nodes("reachable"));
+        if voters.len() - missing.len() < voters.majority() {
+            return Err(Unavailable(format!(
+                "the other voters would have no majority: first bring back or replace {missing}, \
+                 which the leader does not reach"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Checks that at most f replicas of PBFT have lost their disks, `node` included. Each counts
+    /// as faulty once it is admitted, and more than f of them can undo an acknowledged write.
+    fn check_lost_disks(&mut self, node: NodeId, others: &Group) -> Result<(), OperatorError> {
+        let faulty_max = others.ids().len() / 3;
+        let mut rejections = Vec::new();
+        for &other in others.ids() {
+            rejections.push(self.info(other)?.nodes("rejected"));
+        }
+        // Up to f rejections may be lies.
+        let is_lost = |replica: &NodeId| {
+            faulty_max < rejections.iter().filter(|it| it.contains(*replica)).count()
+        };
+        let lost = others.ids().iter().copied().filter(is_lost);
+        let lost: NodeSet = lost.chain([node]).collect();
+        if faulty_max < lost.len() {
+            return Err(Invalid(format!(
+                "{lost} have lost their disks, pbft tolerates {faulty_max}, and nothing was \
+                 changed: see \"A lost majority\" in OPERATIONS.md"
+            )));
+        }
+        Ok(())
     }
 
     /// Checks that `node` admits the members that the leader reaches. Once it is a member, its rejection would
@@ -235,7 +307,7 @@ impl<'a> Operator<'a> {
                 .map(String::from)
         };
         let (clients, first) = (&self.cluster.clients, self.preferred);
-        let mut reasons = vec!["no member leads".to_owned()];
+        let mut reasons = vec![format!("no member leads ({NO_QUORUM})")];
         for (&node, _) in clients.range(first..).chain(clients.range(..first)) {
             match self.info(node).map(|info| term(&info)) {
                 Ok(None) => {}

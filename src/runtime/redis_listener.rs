@@ -27,6 +27,7 @@
 //! | `AUTH password` | required first, if clients have a password. `MEMBERS`, `TRANSFER`, `EXPORT` and `CHAOS` require the operators' password |
 //! | `MULTI` | refused, and so is everything until `EXEC` or `DISCARD` |
 //! | `CHAOS CUT id ...`, `CHAOS LOSE percent`, `CHAOS DELAY ms`, `CHAOS HEAL` | drops all datagrams between this node and those, drops or delays some of those it sends, or ends this; only with `--chaos` |
+//! | `CHAOS DEAF id ...` | drops the datagrams from those nodes, and none to them |
 //! | `CHAOS CLOCK ms` | adds an error to this node's clock |
 //! | `PING ECHO HELLO CLIENT COMMAND CONFIG SELECT QUIT` | as far as libraries need them |
 //!
@@ -61,7 +62,7 @@ use super::transport::Chaos;
 use super::{locked, random};
 use commands::{Cursors, NAMES, NOT_A_NUMBER, Plan, done, error};
 use link::{Link, Readiness};
-use quorate_machine::NodeId;
+use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::values::bytes::Bytes;
 
@@ -714,23 +715,26 @@ impl Connection {
                 Err(_) => error("ERR give milliseconds, such as -5000"),
             },
             [what, names @ ..] if what.eq_ignore_ascii_case("CUT") && !names.is_empty() => {
-                let others: Option<Vec<NodeId>> = names
-                    .iter()
-                    .map(|name| self.member(name).ok().filter(|it| it.0 < 64))
-                    .collect();
-                match others {
-                    Some(others) => {
-                        self.request(RequestKind::Chaos(Chaos::Cut(others.into_iter().collect())))
-                            .await
-                    }
-                    None => {
-                        error("ERR give the numbers of members up to 63, such as CHAOS CUT 1 2")
-                    }
-                }
+                self.cut_links(names, Chaos::Cut).await
+            }
+            [what, names @ ..] if what.eq_ignore_ascii_case("DEAF") && !names.is_empty() => {
+                self.cut_links(names, Chaos::Deaf).await
             }
             _ => error(
-                "ERR use CHAOS CUT with the numbers of members, LOSE, DELAY or CLOCK with a number, or HEAL",
+                "ERR use CHAOS CUT or DEAF with the numbers of members, LOSE, DELAY or CLOCK with \
+                 a number, or HEAL",
             ),
+        }
+    }
+
+    async fn cut_links(&mut self, names: &[&str], fault: fn(NodeSet) -> Chaos) -> Value {
+        let others: Option<NodeSet> = names
+            .iter()
+            .map(|name| self.member(name).ok().filter(|it| it.0 < 64))
+            .collect();
+        match others {
+            Some(others) => self.request(RequestKind::Chaos(fault(others))).await,
+            None => error("ERR give the numbers of members up to 63, such as CHAOS CUT 1 2"),
         }
     }
 

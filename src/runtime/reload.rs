@@ -2,6 +2,9 @@
 //!
 //! SIGHUP reads the settings again, and host names are resolved again every few seconds. Both happen on a
 //! thread of their own, as a name service may be slow.
+//!
+//! A new key or address ends the sessions with a member that still runs with the old one. If that
+//! would leave no quorum, the new settings wait until that member stops or others return.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_machine::NodeId;
+use quorate_machine::{NodeId, NodeSet};
 
 use super::configuration::{Cluster, ConfigurationError, Settings, UNRESOLVED};
 use super::{locked, log};
@@ -31,13 +34,57 @@ pub(crate) struct Reloader {
     pub(crate) identity: fn(&Cluster, NodeId) -> super::Identity,
 }
 
+/// The new settings of a member, on their way to its event loop.
+pub(crate) struct Reloads {
+    me: NodeId,
+    receiver: Receiver<Cluster>,
+    applied: Cluster,
+    deferred: Option<Cluster>,
+}
+
+impl Reloads {
+    /// The settings to apply now, if any. `depends_on` says whether the member would lose its
+    /// quorum with some other members.
+    pub(crate) fn due(&mut self, depends_on: impl Fn(NodeSet) -> bool) -> Option<&Cluster> {
+        let received = self.receiver.try_iter().last();
+        let is_new = received.is_some();
+        let new = received.or(self.deferred.take())?;
+        let old = &self.applied;
+        let is_changed = |node: &NodeId| {
+            old.members.get(node) != new.members.get(node)
+                || old.public_keys.get(node) != new.public_keys.get(node)
+        };
+        let others = old.members.keys().copied().filter(|it| *it != self.me);
+        let changed: NodeSet = others.filter(is_changed).collect();
+        if depends_on(changed) {
+            if is_new {
+                let message = format!(
+                    "the new settings would end the sessions with {changed}, and leave no quorum: \
+                     they take effect when those have restarted, or other members return"
+                );
+                log::line(self.me, "reload_deferred", &message);
+            }
+            self.deferred = Some(new);
+            return None;
+        }
+        self.applied = new;
+        Some(&self.applied)
+    }
+}
+
 impl Reloader {
-    /// Keeps `cluster` current until `stop` is set. The receiver gets each new value.
-    pub(crate) fn start(mut self, stop: Arc<AtomicBool>) -> io::Result<Receiver<Cluster>> {
+    /// Keeps `cluster` current until `stop` is set. The result gets each new value.
+    pub(crate) fn start(mut self, stop: Arc<AtomicBool>) -> io::Result<Reloads> {
         let is_requested = Arc::new(AtomicBool::new(false));
         #[cfg(unix)]
         signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::clone(&is_requested))?;
         let (sender, receiver) = channel();
+        let reloads = Reloads {
+            me: self.me,
+            receiver,
+            applied: locked(&self.cluster).clone(),
+            deferred: None,
+        };
         self.log_unresolved();
         let run = move || {
             let mut resolved_at = Instant::now();
@@ -62,7 +109,7 @@ impl Reloader {
             }
         };
         thread::Builder::new().name("reload".into()).spawn(run)?;
-        Ok(receiver)
+        Ok(reloads)
     }
 
     /// True if an address of a member is a host name.

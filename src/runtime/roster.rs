@@ -10,8 +10,10 @@
 //!   copy. Counts are saved every five seconds, so a copy that lacks only the last seconds may pass.
 //!
 //! It stays rejected until an operator [replaces](super::replace) it, and remembers that.
-//! Reports also say who is reachable, and
-//! tell a removed member of its removal.
+//! Reports also tell a removed member of its removal.
+//!
+//! Each report says when its sender last heard the receiver. A member is *reachable* if its reports
+//! arrive and say that it hears this one, so a link that works in one direction does not count.
 //!
 //! In a large cluster a member knows only the journals of those that it has met, and reports to each of its
 //! present peers twice a minute.
@@ -62,9 +64,29 @@ struct Report {
     membership: Option<Membership>,
 }
 
+/// The sender's view of the network. It follows the [`Report`], except from earlier versions.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Links {
+    /// The time since the last report of the receiver arrived, if one did lately.
+    silence: Option<Duration>,
+    reachable: NodeSet,
+    rejected: NodeSet,
+}
+
+/// The latest report of an admitted member.
+#[derive(Clone, Copy, Debug)]
+struct Contact {
+    received: Duration,
+    /// The time at which this member will have been silent for too long, as the other hears it.
+    heard_until: Duration,
+    links: Option<Links>,
+}
+
 /// The roster's state in one session.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Admission {
+    /// The other side.
+    peer: Option<NodeId>,
     /// The commits reported before the session began. Later reports may overtake each other.
     commits_min: u64,
     /// True if the other side's messages count; unknown before its first report.
@@ -82,6 +104,7 @@ pub struct Roster {
     reported_membership: Option<Membership>,
     /// The time of each admitted member's last verdict on this one, and that verdict.
     heard: BTreeMap<NodeId, (Duration, bool)>,
+    contacts: BTreeMap<NodeId, Contact>,
     rejected: BTreeSet<NodeId>,
     now: Duration,
     report_due: Duration,
@@ -131,6 +154,7 @@ impl Roster {
                 .into_iter()
                 .map(|node| (node, (Duration::ZERO, false)))
                 .collect(),
+            contacts: BTreeMap::new(),
             rejected: BTreeSet::new(),
             now: Duration::ZERO,
             report_due: REPORT_INTERVAL,
@@ -195,11 +219,38 @@ impl Roster {
         self.reported_membership
     }
 
-    /// This member, and those that it has lately exchanged reports with, without a rejection.
-    pub(crate) fn reachable(&self) -> NodeSet {
+    /// The members that have lately reported that they admit this one.
+    fn admitting(&self) -> impl Iterator<Item = NodeId> {
         let heard = self.heard.iter();
         let recent = heard.filter(|(_, (at, admits))| *admits && self.now < *at + SILENCE_MAX);
-        recent.map(|(node, _)| *node).chain([self.me]).collect()
+        recent.map(|(node, _)| *node)
+    }
+
+    /// This member, and those that it has lately exchanged reports with in both directions, without
+    /// a rejection.
+    pub(crate) fn reachable(&self) -> NodeSet {
+        let hears_me = |node: &NodeId| {
+            let contact = self.contacts.get(node);
+            contact.is_some_and(|it| self.now < it.heard_until)
+        };
+        self.admitting().filter(hears_me).chain([self.me]).collect()
+    }
+
+    /// The other reachable members, each with the members that are reachable from there.
+    pub(crate) fn reachable_from_others(&self) -> BTreeMap<NodeId, NodeSet> {
+        let view = |node| Some((node, self.contacts.get(&node)?.links?.reachable));
+        self.reachable().iter().filter_map(view).collect()
+    }
+
+    /// The members that `node` has lately said it rejects.
+    pub(crate) fn rejected_by(&self, node: NodeId) -> NodeSet {
+        let links = self.contacts.get(&node).and_then(|it| it.links);
+        links.map_or(NodeSet::EMPTY, |it| it.rejected)
+    }
+
+    /// The members of which a journal was ever reported.
+    pub(crate) fn known(&self) -> Group {
+        self.marks.keys().copied().collect()
     }
 
     /// True if a journal of `node` was ever reported.
@@ -207,11 +258,9 @@ impl Roster {
         self.marks.contains_key(&node)
     }
 
-    /// True during a rolling upgrade: a reachable member runs a version without a roster.
+    /// True during a rolling upgrade: a member that is heard runs a version without a roster.
     pub(crate) fn is_upgrading(&self) -> bool {
-        self.reachable()
-            .iter()
-            .any(|node| node != self.me && !self.knows(node))
+        self.admitting().any(|node| !self.knows(node))
     }
 
     /// The members that reject this one.
@@ -245,6 +294,8 @@ impl Roster {
             self.report_due = now + REPORT_INTERVAL;
             self.heard
                 .retain(|_, (at, admits)| !*admits || now < *at + SILENCE_MAX);
+            self.contacts
+                .retain(|_, contact| now < contact.received + SILENCE_MAX);
         }
         is_due
     }
@@ -252,6 +303,7 @@ impl Roster {
     /// The state of a session with `node` that begins now.
     pub(crate) fn admission(&self, node: NodeId) -> Admission {
         Admission {
+            peer: Some(node),
             commits_min: self.marks.get(&node).map_or(0, |mark| mark.commits),
             verdict: None,
         }
@@ -266,7 +318,13 @@ impl Roster {
                 .filter(|admits| !admits || self.saved == self.learned),
             membership: self.membership,
         };
-        postcard::to_stdvec(&report).expect("plain data in memory always has an encoding")
+        let contact = admission.peer.and_then(|peer| self.contacts.get(&peer));
+        let links = Links {
+            silence: contact.map(|it| self.now.saturating_sub(it.received)),
+            reachable: self.reachable(),
+            rejected: self.rejected.iter().copied().collect(),
+        };
+        postcard::to_stdvec(&(report, links)).expect("plain data in memory always has an encoding")
     }
 
     /// Takes a report of `from`. The first in a session decides its verdict.
@@ -275,8 +333,9 @@ impl Roster {
             // A version without a roster, during a rolling upgrade.
             admission.verdict = Some(true);
             self.heard.insert(from, (self.now, true));
+            self.note_contact(from, None);
         }
-        let Ok(report) = postcard::from_bytes::<Report>(payload) else {
+        let Ok((report, rest)) = postcard::take_from_bytes::<Report>(payload) else {
             return;
         };
         if admission.verdict.is_none() {
@@ -285,6 +344,7 @@ impl Roster {
         if admission.verdict != Some(true) {
             return;
         }
+        self.note_contact(from, postcard::from_bytes(rest).ok());
         if let Some(mark) = self.marks.get_mut(&from)
             && mark.commits < report.mark.commits
         {
@@ -305,6 +365,17 @@ impl Roster {
             .into_iter()
             .chain(report.membership);
         self.reported_membership = memberships.max_by_key(|membership| membership.index);
+    }
+
+    fn note_contact(&mut self, from: NodeId, links: Option<Links>) {
+        // An earlier version does not say what it hears, and has to be taken to hear this member.
+        let silence = links.map_or(Duration::ZERO, |it| it.silence.unwrap_or(SILENCE_MAX));
+        let contact = Contact {
+            received: self.now,
+            heard_until: self.now + SILENCE_MAX.saturating_sub(silence),
+            links,
+        };
+        self.contacts.insert(from, contact);
     }
 
     fn admits(&mut self, node: NodeId, mark: Mark, commits_min: u64) -> bool {
@@ -342,6 +413,7 @@ impl Roster {
             )
         }));
         self.heard.remove(&node);
+        self.contacts.remove(&node);
         self.rejected.remove(&node);
         self.save()
     }

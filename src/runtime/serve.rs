@@ -18,7 +18,7 @@ use super::log::{self, Events};
 use super::member::{Member, Seeds};
 use super::recording::Recorder;
 use super::redis_listener::{CONNECTIONS_MAX, ConnectionSettings, Listener, Wake};
-use super::reload::{Reloader, Source};
+use super::reload::{Reloader, Reloads, Source};
 use super::replace::Replacer;
 use super::requests::{REQUESTS_MAX, Request};
 use super::roster::Roster;
@@ -251,7 +251,7 @@ impl Serving<'_> {
             .map_err(ServeError::System)?;
         await_sessions(&mut member, started).map_err(stopped)?;
         print_line(&ready_line(cluster, local, &member));
-        let driver = Driver {
+        let mut driver = Driver {
             name,
             started,
             requests: &requests,
@@ -359,7 +359,7 @@ struct Driver<'a> {
     name: NodeId,
     started: Instant,
     requests: &'a Receiver<Request>,
-    reloads: Receiver<Cluster>,
+    reloads: Reloads,
     /// The number of iterations so far, by which the admin page sees that the loop is alive.
     heartbeat: &'a AtomicU64,
     stop: &'a AtomicBool,
@@ -368,7 +368,7 @@ struct Driver<'a> {
 impl Driver<'_> {
     /// Runs batches until the member is asked to stop and everything pending is durable and sent.
     fn run<M: Served>(
-        &self,
+        &mut self,
         member: &mut Deployed<M>,
         listener: &mut Listener,
     ) -> Result<(), Stop> {
@@ -400,10 +400,11 @@ impl Driver<'_> {
                     None => log::line(name, "included", &format!("{name} takes part")),
                 }
             }
+            let reloaded = self.reloads.due(|nodes| member.depends_on(nodes));
             let event_loop = member.event_loop_mut();
             let io = event_loop.io_mut();
-            if let Some(cluster) = self.reloads.try_iter().last() {
-                io.transport.set_members(&cluster);
+            if let Some(cluster) = reloaded {
+                io.transport.set_members(cluster);
             }
             if io.transport.counters.messages_unsendable > 0
                 && !std::mem::replace(&mut has_warned, true)

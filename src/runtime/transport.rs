@@ -226,6 +226,8 @@ impl Socket for Udp {
 pub enum Chaos {
     /// Drops everything between the node and these.
     Cut(NodeSet),
+    /// Drops what the node receives from these, and nothing that it sends.
+    Deaf(NodeSet),
     /// Drops this percentage of what the node sends.
     Lose(u8),
     /// Delays each datagram that the node sends by up to this many milliseconds.
@@ -238,6 +240,7 @@ impl fmt::Display for Chaos {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cut(others) => write!(f, "cut {others}"),
+            Self::Deaf(others) => write!(f, "drop what arrives from {others}"),
             Self::Lose(percent) => write!(f, "lose {percent} % of what is sent"),
             Self::Delay(ms) => write!(f, "hold back what is sent for up to {ms} ms"),
             Self::Heal => f.write_str("heal what was broken"),
@@ -249,6 +252,7 @@ impl fmt::Display for Chaos {
 #[derive(Debug, Default)]
 struct InjectedFaults {
     cut: NodeSet,
+    unheard: NodeSet,
     lost_percent: u8,
     delay_ms: u16,
     /// Delayed datagrams, by the time when they leave and the order in which they were sent.
@@ -257,6 +261,10 @@ struct InjectedFaults {
 }
 
 impl InjectedFaults {
+    fn drops_from(&self, from: NodeId) -> bool {
+        self.cut.contains(from) || self.unheard.contains(from)
+    }
+
     /// True if the datagram is dropped or delayed.
     fn apply(&mut self, now: Duration, datagram: &[u8], to: SocketAddr) -> bool {
         if self.lost_percent == 0 && self.delay_ms == 0 {
@@ -521,10 +529,12 @@ impl<S: Socket> Transport<S> {
         let faults = &mut self.faults;
         match chaos {
             Chaos::Cut(others) => faults.cut = others,
+            Chaos::Deaf(others) => faults.unheard = others,
             Chaos::Lose(percent) => faults.lost_percent = percent,
             Chaos::Delay(ms) => faults.delay_ms = ms,
             Chaos::Heal => {
                 faults.cut = NodeSet::default();
+                faults.unheard = NodeSet::default();
                 (faults.lost_percent, faults.delay_ms) = (0, 0);
             }
         }
@@ -559,7 +569,7 @@ impl<S: Socket> Transport<S> {
         address: Option<SocketAddr>,
     ) -> Received<T> {
         match opened {
-            Ok(Some((from, _))) if self.is_rejected || self.faults.cut.contains(from) => {
+            Ok(Some((from, _))) if self.is_rejected || self.faults.drops_from(from) => {
                 self.counters.messages_cut += 1;
                 Received::Dropped
             }
@@ -592,7 +602,7 @@ impl<S: Socket> Transport<S> {
             // The cheap checks come first, before any cryptography.
             let from = channels.sender(datagram)?;
             self.admit(from, address)?;
-            if self.faults.cut.contains(from) {
+            if self.faults.drops_from(from) {
                 self.counters.messages_cut += 1;
                 return Ok(None);
             }
@@ -801,7 +811,7 @@ impl<S: Socket> Transport<S> {
         if self.channels().is_some_and(|it| !it.is_plain(from)) {
             return Err(Refusal::NoSession);
         }
-        if !self.faults.cut.contains(from)
+        if !self.faults.drops_from(from)
             && let Some(roster) = self.roster_mut()
         {
             roster.on_report(from, &[], &mut Admission::default());

@@ -52,12 +52,12 @@ fn the_commands_of_the_guide_work() {
     assert_eq!(run(&mut shell).0, 0, "{}", fs::read_to_string(log).unwrap());
 }
 
-fn journal(members: &Members, id: usize) -> PathBuf {
+pub(crate) fn journal(members: &Members, id: usize) -> PathBuf {
     members.settings[id].with_extension("")
 }
 
 /// Runs `quorate` in the cluster's directory, with the settings of n1, or of its only member.
-fn operate(members: &Members, arguments: &str) -> (i32, String) {
+pub(crate) fn operate(members: &Members, arguments: &str) -> (i32, String) {
     let mut command = quorate(arguments);
     command
         .arg("--config")
@@ -66,26 +66,26 @@ fn operate(members: &Members, arguments: &str) -> (i32, String) {
     (status, output + &errors)
 }
 
-fn succeeds(members: &Members, arguments: &str) -> String {
+pub(crate) fn succeeds(members: &Members, arguments: &str) -> String {
     let (status, output) = operate(members, arguments);
     assert_eq!(status, 0, "{arguments}: {output}");
     output
 }
 
-fn put(members: &Members, key_and_value: &str) {
+pub(crate) fn put(members: &Members, key_and_value: &str) {
     eventually("a write", || {
         members.client(&format!("put {key_and_value}")).0 == 0
     });
 }
 
-fn get(members: &Members, key: &str) -> String {
+pub(crate) fn get(members: &Members, key: &str) -> String {
     succeeds(members, &format!("client --timeout=60 get {key}"))
         .trim()
         .into()
 }
 
 /// Starts a cluster, and waits until all members have met. Options may follow the protocol.
-fn acquainted(protocol: &str, count: usize) -> Members {
+pub(crate) fn acquainted(protocol: &str, count: usize) -> Members {
     let (protocol, options) = protocol.split_once(' ').unwrap_or((protocol, ""));
     let members = Members::start(protocol, count, options);
     let knows_all = |id| members.info(id, "reachable").matches('n').count() == count;
@@ -93,7 +93,7 @@ fn acquainted(protocol: &str, count: usize) -> Members {
     members
 }
 
-fn await_rejection(members: &Members, id: usize) {
+pub(crate) fn await_rejection(members: &Members, id: usize) {
     eventually("a rejection", || {
         members.info(id, "ready").contains("less on its disk")
     });
@@ -276,6 +276,13 @@ fn a_spare_that_missed_a_replacement_does_not_join() {
     eventually("a verdict", || members.info(4, "rejected") == "{n1}");
     let (status, why) = operate(&members, "join 4");
     assert!(status == 2 && why.contains("quorate replace 4"), "{why}");
+    // Every member has had the next report by then.
+    thread::sleep(Duration::from_secs(2));
+    eventually("a refusal", || {
+        let reply = members.ask(members.leader(), "MEMBERS ADD 4");
+        assert_ne!(reply, "OK");
+        reply.starts_with("REFUSED n4 knew earlier journals of {n1}")
+    });
     replace(&mut members, 4);
 }
 
@@ -294,6 +301,12 @@ fn an_export_waits_for_agreement_and_names_absent_members() {
         assert!(all.contains("blue"), "{protocol}: {all}");
         members.kill(0);
         assert!(succeeds(&members, "export most").contains("only at {n0}"));
+        members.kill(1);
+        let (status, why) = operate(&members, "export few --timeout=0");
+        assert!(status == 3 && why.contains("A lost majority"), "{why}");
+        assert!(succeeds(&members, "export few --minority").contains("only at {n0, n1}"));
+        let few = fs::read_to_string(members.directory.path().join("few")).unwrap();
+        assert!(few.contains("blue"), "{protocol}: {few}");
     }
 }
 

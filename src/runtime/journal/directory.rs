@@ -159,6 +159,65 @@ impl Storage for Directory {
     }
 }
 
+/// A directory that is only read. Opening a journal erases a torn record and removes the files that
+/// a snapshot covers; here those repairs are skipped.
+#[derive(Clone, Debug)]
+pub(super) struct Untouched {
+    root: PathBuf,
+    /// None in a copy without the file, which no member has opened.
+    _lock: Option<Arc<Lock>>,
+}
+
+impl Untouched {
+    pub(super) fn lock(directory: &Path) -> Result<Self, Problem> {
+        checked_names(directory)?;
+        let lock = match File::open(directory.join("lock")) {
+            Ok(file) => Some(Arc::new(Lock::new(file.try_lock_shared(), file)?)),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) => return Err(Problem::Unusable(error)),
+        };
+        Ok(Self {
+            root: directory.into(),
+            _lock: lock,
+        })
+    }
+}
+
+impl Storage for Untouched {
+    fn names(&self) -> io::Result<Vec<FileName>> {
+        names(&self.root)
+    }
+
+    fn read(&self, name: FileName) -> io::Result<Vec<u8>> {
+        fs::read(self.root.join(name.to_string()))
+    }
+
+    fn write(&mut self, _: FileName, _: u64, _: &[u8]) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn sync(&mut self, _: FileName) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn grow(&mut self, _: FileName, _: u64, _: u64) -> io::Result<()> {
+        Err(ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn create(
+        &mut self,
+        _: FileName,
+        _: impl IntoIterator<Item = io::Result<Vec<u8>>>,
+        _: u64,
+    ) -> io::Result<u64> {
+        Err(ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn remove(&mut self, _: FileName) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 fn write_zeros(file: &mut File, mut count: u64) -> io::Result<()> {
     let zeros = [0; 4096];
     while count > 0 {
@@ -172,6 +231,16 @@ fn write_zeros(file: &mut File, mut count: u64) -> io::Result<()> {
 /// A lock held while the journal is open. It has a file of its own, because the journal's files are replaced.
 #[derive(Debug)]
 struct Lock(File);
+
+impl Lock {
+    fn new(attempt: Result<(), TryLockError>, file: File) -> Result<Self, Problem> {
+        match attempt {
+            Ok(()) => Ok(Self(file)),
+            Err(TryLockError::WouldBlock) => Err(Problem::Locked),
+            Err(TryLockError::Error(error)) => Err(Problem::Unusable(error)),
+        }
+    }
+}
 
 impl Drop for Lock {
     fn drop(&mut self) {
@@ -187,11 +256,7 @@ fn lock(directory: &Path) -> Result<Lock, Problem> {
         .truncate(false)
         .open(directory.join("lock"))
         .map_err(Problem::Unusable)?;
-    match file.try_lock() {
-        Ok(()) => Ok(Lock(file)),
-        Err(TryLockError::WouldBlock) => Err(Problem::Locked),
-        Err(TryLockError::Error(error)) => Err(Problem::Unusable(error)),
-    }
+    Lock::new(file.try_lock(), file)
 }
 
 pub(super) fn make_directory(directory: &Path) -> io::Result<()> {

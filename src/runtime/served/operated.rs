@@ -1,5 +1,6 @@
 //! The operators' view of each protocol: readiness, membership and stored keys.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use quorate_machine::{Element, Machine, Map, NodeId, NodeSet, State};
@@ -35,8 +36,20 @@ pub trait Operated: Machine {
     /// The way to rebuild a lost disk, if the protocol has one.
     const REBUILD: Option<Rebuilder<Self>> = None;
 
-    /// True if this member would serve a command, or name the member that does. `reachable` includes itself.
+    /// True if this member would serve a command, or name the member that does. `reachable` are
+    /// the member itself and those to which its links work in both directions.
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool;
+
+    /// True if this member would serve a command through others, though it reaches no quorum.
+    /// `others` are the reachable members, each with the members that are reachable from there.
+    fn is_ready_through(&self, _: &State<Self>, _others: &BTreeMap<NodeId, NodeSet>) -> bool {
+        false
+    }
+
+    /// True if these members could serve commands without all others, perhaps after an election.
+    fn is_quorum(&self, state: &State<Self>, members: NodeSet) -> bool {
+        self.is_ready(state, members)
+    }
 
     /// A page of the stored keys from `start` on, which may include deleted ones. None if the protocol is no
     /// replicated key-value store.
@@ -103,12 +116,18 @@ impl Operated for Server {
         requests(&state.volatile.raft.store.sessions, (0, None))
     }
 
-    /// A leader without a quorum steps down, and its followers then time out.
-    fn is_ready(&self, state: &State<Self>, _: NodeSet) -> bool {
-        matches!(
-            state.volatile.raft.role,
-            raft::Role::Leader(_) | raft::Role::Follower { leader: Some(_) }
-        )
+    /// A leader without a quorum steps down, and its followers then time out. A follower stays one
+    /// for as long as it hears the leader, whether or not its forwarded commands arrive.
+    fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
+        match state.volatile.raft.role {
+            raft::Role::Leader(_) => true,
+            raft::Role::Follower { leader } => leader.is_some_and(|it| reachable.contains(it)),
+            raft::Role::PreCandidate { .. } | raft::Role::Candidate { .. } => false,
+        }
+    }
+
+    fn is_quorum(&self, state: &State<Self>, members: NodeSet) -> bool {
+        has_majority(state.volatile.raft.members.membership.voters, members)
     }
 
     fn keyspace(state: &State<Self>) -> Option<&Keyspace> {
@@ -142,6 +161,14 @@ impl<K: Keys> Operated for Pbft<K> {
         self.sizes.commits <= replicas.len()
     }
 
+    /// A proxy needs f + 1 replies, and backups pass its request on to the primary.
+    fn is_ready_through(&self, _: &State<Self>, others: &BTreeMap<NodeId, NodeSet>) -> bool {
+        let has_quorum = |reachable: &&NodeSet| {
+            self.sizes.commits <= self.sizes.replicas.intersection(**reachable).len()
+        };
+        self.sizes.honest <= others.values().filter(has_quorum).count()
+    }
+
     fn keyspace(state: &State<Self>) -> Option<&Keyspace> {
         Some(&state.durable.service.values)
     }
@@ -156,6 +183,16 @@ impl<K: Keys> Operated for Pbft<K> {
     }
 }
 
+fn store_leader(
+    server: &store::server::Server,
+    state: &State<store::server::Server>,
+) -> Option<NodeId> {
+    if let store::Role::Follower { leader } = state.volatile.role {
+        return leader;
+    }
+    matches!(state.volatile.role, store::Role::Leader(_)).then_some(server.0.me)
+}
+
 impl Operated for store::server::Server {
     const REBUILD: Option<Rebuilder<Self>> = Some(|server, copies| server.0.rebuild(copies));
 
@@ -167,11 +204,18 @@ impl Operated for store::server::Server {
     }
 
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
-        has_majority(self.0.members, reachable)
-            && matches!(
-                state.volatile.role,
-                store::Role::Leader(_) | store::Role::Follower { leader: Some(_) }
-            )
+        let leader = store_leader(self, state);
+        has_majority(self.0.members, reachable) && leader.is_some_and(|it| reachable.contains(it))
+    }
+
+    /// A follower forwards its commands, so it needs no link but that to the leader.
+    fn is_ready_through(&self, state: &State<Self>, others: &BTreeMap<NodeId, NodeSet>) -> bool {
+        let from_leader = store_leader(self, state).and_then(|it| others.get(&it));
+        from_leader.is_some_and(|reachable| has_majority(self.0.members, *reachable))
+    }
+
+    fn is_quorum(&self, _: &State<Self>, members: NodeSet) -> bool {
+        has_majority(self.0.members, members)
     }
 
     fn entries(state: &State<Self>, start: Bound<String>) -> Option<Entries> {
