@@ -69,6 +69,26 @@ fn the_oldest_watch_is_dropped_and_aborts() {
 }
 
 #[test]
+fn a_key_that_is_watched_again_keeps_its_stamp_for_as_long_as_a_new_one() {
+    let keyspace = &mut Keyspace::default();
+    run(keyspace, 0, 0..WATCHES_MAX, Action::Watch);
+    assert_eq!(
+        run(keyspace, 0, [0], Action::Watch),
+        [Ok(vec![Outcome::Number(1)])]
+    );
+    run(keyspace, 0, 1..WATCHES_MAX, Action::Watch);
+    assert_eq!(
+        run(keyspace, 0, [0], Action::Unchanged(1)),
+        [Ok(vec![Outcome::Nil])]
+    );
+    run(keyspace, 0, ["new"], Action::Watch);
+    assert_eq!(
+        run(keyspace, 0, [0], Action::Unchanged(1)),
+        [Err(Abort::Changed)]
+    );
+}
+
+#[test]
 fn a_snapshot_of_strings_is_a_keyspace() {
     let old: KeyValues = ["", "a", "\u{10ffff}"]
         .map(|it| (it.into(), it.into()))

@@ -7,7 +7,10 @@ use quorate_protocols::values::kv::{CLIENTS_MAX, Digest, Operation, Record, Repl
 use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry, Step};
 
 use super::mutants::ReplicaBug;
-use super::replica::{CONTENTS, Command, Model, REPLIES, Replica, SIZES, world};
+use super::replica::{
+    CONTENTS, Command, Model, REPLIES, Replica, SIZES, WATCH_LASTS, WATCHES_BOUNDED, watched_world,
+    world,
+};
 use crate::prelude::*;
 
 /// The time of most commands.
@@ -298,24 +301,37 @@ fn backlog() -> Model {
     )
 }
 
-fn watches() -> Model {
+/// A replica that keeps so many stamps, and takes so many watches and writes.
+fn keeping(watches_max: u64, commands_max: u64) -> Replica {
     let limits = Limits {
-        watches_max: 2,
+        watches_max,
         ..Limits::DEPLOYED
     };
+    Replica {
+        limits,
+        ..replica(commands_max)
+    }
+}
+
+/// A write of `x`, and for each key a watch and a check of every stamp.
+fn watches_and_checks(keys: &[&str]) -> Vec<Command> {
     let mut commands = vec![transaction(NOW, &[on("x", set("1", Expiry::Never))])];
-    for key in ["x", "y", "z"] {
+    for key in keys {
         commands.push(transaction(NOW, &[on(key, Action::Watch)]));
-        let checks = [1, 2, 3, 4].map(|stamp| on(key, Action::Unchanged(stamp)));
+        let checks = [1, 2, 3, 4, 5, 6].map(|stamp| on(key, Action::Unchanged(stamp)));
         commands.push(one_by_one(NOW, &checks));
     }
-    world(
-        Replica {
-            limits,
-            ..replica(5)
-        },
-        commands,
-    )
+    commands
+}
+
+fn watches() -> Model {
+    let mut commands = watches_and_checks(&["x", "y", "z"]);
+    commands.push(transaction(NOW, &[on("x", Action::WatchWithoutRenewal)]));
+    world(keeping(2, 5), commands)
+}
+
+fn renewed_watches() -> Model {
+    watched_world(keeping(2, 6), watches_and_checks(&["x", "y", "z"]))
 }
 
 /// Limits that a value reaches by growing byte by byte.
@@ -464,8 +480,10 @@ pub(super) fn worlds() -> Vec<Check> {
             "sixteen keys; scans with every pattern of up to three bytes, also in brackets")),
         Check::holds(77, 2_131, || backlog().named("replica-backlog").describe(
             "five keys expire, and a batch removes only two; any three batches, at any times")),
-        Check::holds(166, 895, || watches().named("replica-watches").describe(
+        Check::holds(288, 1_550, || watches().named("replica-watches").describe(
             "two stamps are kept; any five watches and writes of three keys")),
+        Check::holds(765, 3_832, || renewed_watches().named("replica-renewed-watches").describe(
+            "a watch lasts until two are newer; any six watches and writes of three keys")),
         Check::holds(71, 427, || costs().named("replica-costs").describe(
             "a value grows byte by byte through the limits of a batch, a transaction and a value")),
         Check::holds(16, 16, || pattern_costs().named("replica-pattern-costs").describe(
@@ -493,5 +511,11 @@ pub(super) fn mutants() -> Vec<Check> {
             .describe("the rows of deleted keys and of old deadlines stay")),
         Check::violates(SIZES, 1, move || seeded(conditions(), ReplicaBug::RepliesCountAsEmpty)
             .describe("the size of a reply leaves out its outcomes")),
+        Check::violates(WATCH_LASTS, 5, move ||
+            seeded(renewed_watches(), ReplicaBug::WatchNotRenewed)
+            .describe("a stamp is as old as the key's first watch, so a later watch ends with it")),
+        Check::violates(WATCHES_BOUNDED, 3, move ||
+            seeded(renewed_watches(), ReplicaBug::StampsNeverDropped)
+            .describe("a key keeps its stamp until it is written, which may be never")),
     ]
 }

@@ -6,6 +6,7 @@
 //! `specification.rs`.
 
 mod commands;
+mod expired;
 mod glob;
 mod history;
 mod mutants;
@@ -298,6 +299,7 @@ fn pbft() -> Model<Pbft<Symbolic>> {
 }
 
 #[rustfmt::skip]
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub fn protocol() -> Protocol {
     const AHEAD: i64 = DRIFT.cast_signed();
     let watching = || raft(2, WATCHING, false);
@@ -323,6 +325,11 @@ pub fn protocol() -> Protocol {
                 .describe("two members; four reads around a deadline, with the follower's clock as far ahead as allowed")),
             Check::holds(3_012, 13_091, || expiry(-AHEAD).named("expiry-clock-behind")
                 .describe("the same with that clock as far behind")),
+            Check::holds(7_900, 40_581, || expired::after_failures().named("expired-keys")
+                .describe("three members; a key with a deadline is written while the leader \
+                           changes or crashes, and another key after that deadline")),
+            Check::holds(7_900, 40_581, || expired::under_cuts().named("expired-keys-under-cuts")
+                .describe("the same, and the second key is written while any partial cut lasts")),
             Check::holds(1_188, 4_235, || scripts::lock().named("lock")
                 .describe("two members; a client takes a lock and releases it, and one with a \
                            later clock takes it")),
@@ -359,6 +366,16 @@ pub fn protocol() -> Protocol {
                 .describe("only writes make keys expire")),
             Check::violates(STAYS_EXPIRED, 13, || expiry(AHEAD).with_bug(Bug::ExpiresWithoutLog).named("expires-without-log")
                 .describe("a read hides a key that has expired by its clock, without a log entry")),
+            Check::violates(expired::FREED, 0, || {
+                in_recoveries(expired::after_failures(), Bug::ExpiresOnlyNamedKeys)
+                    .named("expires-only-named-keys")
+                    .describe("an expired key stays until a command names it")
+            }),
+            Check::violates(expired::FREED_UNDER_CUTS, 1, || {
+                in_recoveries(expired::under_cuts(), Bug::ExpiresOnlyNamedKeys)
+                    .named("expires-only-named-keys-under-cuts")
+                    .describe("the same while a cut lasts")
+            }),
         ],
         obligations: Vec::new(),
     };

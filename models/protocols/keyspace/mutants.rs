@@ -1,13 +1,13 @@
 //! Seeded bugs of transactions, forwarding and expiry.
 
 use quorate_checker::mutant::Mutation;
-use quorate_machine::{Input, Outbox, Output, State};
+use quorate_machine::{Input, Machine as _, Outbox, Output, State};
 use quorate_protocols::consensus::pbft::{self, Pbft};
 use quorate_protocols::consensus::raft::Refusal;
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_protocols::values::keyspace::Keyspace;
 use quorate_protocols::values::kv::{Operation, Records, Reply};
-use quorate_protocols::values::transaction::Outcome;
+use quorate_protocols::values::transaction::{Action, Outcome};
 
 use super::replica;
 use crate::kv::without_expiry;
@@ -25,6 +25,7 @@ pub(super) enum Bug {
     UnknownReportedAsRefused,
     ReadsIgnoreDeadlines,
     ExpiresWithoutLog,
+    ExpiresOnlyNamedKeys,
 }
 
 impl Bug {
@@ -76,6 +77,13 @@ impl Mutation<Server> for Bug {
                     ..
                 }),
             ) => batch.is_logged = true,
+            (
+                Self::ExpiresOnlyNamedKeys,
+                Input::Call(Call::Command {
+                    operation: Operation::Batch(batch),
+                    ..
+                }),
+            ) if batch.transactions[0][0].0 != "x".into() => batch.now = 0,
             _ => {}
         }
         Some(input)
@@ -144,9 +152,43 @@ pub(super) enum ReplicaBug {
     ExpiredSessionAccepted,
     RowsNeverRemoved,
     RepliesCountAsEmpty,
+    WatchNotRenewed,
+    StampsNeverDropped,
+}
+
+/// Replaces one action by another in a command of one step.
+fn exchange(command: &mut replica::Command, old: &Action, new: Action) {
+    if let replica::Command::Transactions { transactions, .. } = command
+        && let (key, action) = &transactions[0][0]
+        && action == old
+    {
+        *transactions = [[(key.clone(), new)].into()].into();
+    }
 }
 
 impl Mutation<replica::Replica> for ReplicaBug {
+    fn mutate_input(
+        &self,
+        correct: &replica::Replica,
+        state: &mut State<replica::Replica>,
+        mut input: Input<replica::Replica>,
+        out: &mut Outbox<replica::Replica>,
+    ) -> Option<Input<replica::Replica>> {
+        match (self, &mut input) {
+            (Self::WatchNotRenewed, Input::Message { message, .. }) => {
+                exchange(message, &Action::Watch, Action::WatchWithoutRenewal);
+            }
+            (Self::StampsNeverDropped, Input::Message { from, message }) => {
+                let mut unlimited = *correct;
+                unlimited.limits.watches_max = u64::MAX;
+                unlimited.on_message(state, *from, message.clone(), out);
+                return None;
+            }
+            _ => {}
+        }
+        Some(input)
+    }
+
     fn mutate_output(
         &self,
         _: &replica::Replica,
@@ -163,7 +205,15 @@ impl Mutation<replica::Replica> for ReplicaBug {
             Self::FailedConditionHolds if executed.reply == flag(false) => {
                 executed.reply = flag(true);
             }
-            Self::FailedConditionHolds => {}
+            Self::FailedConditionHolds | Self::StampsNeverDropped => {}
+            // The ghost has to see the command that the client sent.
+            Self::WatchNotRenewed => {
+                exchange(
+                    &mut executed.command,
+                    &Action::WatchWithoutRenewal,
+                    Action::Watch,
+                );
+            }
             Self::ExpiredSessionAccepted => store.sessions = without_expiry(&store.sessions),
             Self::RowsNeverRemoved => {
                 let old = &before.volatile.store.values;

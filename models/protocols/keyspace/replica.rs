@@ -13,7 +13,7 @@ use quorate_protocols::consensus::raft::{self, Application, Index, KeyValues, St
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::keyspace::{Keyspace, Limits};
 use quorate_protocols::values::kv::{Operation, Record, Reply, RequestId};
-use quorate_protocols::values::transaction::{Batch, Transaction};
+use quorate_protocols::values::transaction::{Action, Batch, Outcome, Transaction};
 
 use super::specification::{Keys, Session, Sessions, is_write};
 use crate::kv::OneStore;
@@ -25,6 +25,11 @@ pub(super) const REPLIES: &str = "replies are as specified";
 pub(super) const CONTENTS: &str = "contents are as specified";
 /// The sizes by which messages are cut are upper bounds of the encodings.
 pub(super) const SIZES: &str = "sizes bound encodings";
+/// A check of a stamp aborts only if the key was written, or `watches_max` watches were made, since
+/// the latest watch that returned the stamp.
+pub(super) const WATCH_LASTS: &str = "no watch ends early";
+/// At most `watches_max` keys have a stamp.
+pub(super) const WATCHES_BOUNDED: &str = "watches are bounded";
 
 /// The bytes of an encoded reply that [`Reply::bytes`] leaves out: variants, and one length.
 const REPLY_HEAD_BYTES: usize = 6;
@@ -72,7 +77,7 @@ pub(super) struct Memory {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Executed {
-    command: Command,
+    pub(super) command: Command,
     moment: u64,
     pub(super) reply: Reply,
     /// The size that the protocols reckon with for the operation.
@@ -204,10 +209,60 @@ pub(super) struct Twin {
     /// The reply of the specification, if the replica gave another.
     missed_reply: Option<Reply>,
     has_exceeded_size: bool,
+    /// The watches that clients rely on, in the worlds that judge them.
+    watchers: Option<Watchers>,
+}
+
+/// The view of the clients that watch. It follows the replica's replies, and not the specification,
+/// which once had the same fault as the replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Watchers {
+    /// The latest watch of each key, for as long as it has to last.
+    watches: BTreeMap<Bytes, Watch>,
+    has_ended_early: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Watch {
+    stamp: i64,
+    newer_watches: u64,
+}
+
+impl Watchers {
+    /// Follows a batch whose transactions have one step each.
+    fn follow(&mut self, operation: &Operation, reply: &Reply, watches_max: u64) {
+        let (Operation::Batch(batch), Reply::Batch(verdicts)) = (operation, reply) else {
+            return;
+        };
+        for (steps, verdict) in batch.transactions.iter().zip(verdicts.iter()) {
+            let (key, action) = &steps[0];
+            if let (Action::Watch, Ok([Outcome::Number(stamp)])) = (action, verdict.as_deref()) {
+                self.watches.retain(|_, watch| {
+                    watch.newer_watches += 1;
+                    watch.newer_watches < watches_max
+                });
+                let watch = Watch {
+                    stamp: *stamp,
+                    newer_watches: 0,
+                };
+                // A second stamp would end the watch that returned the first.
+                let earlier = self.watches.insert(key.clone(), watch);
+                self.has_ended_early |= earlier.is_some_and(|it| it.stamp != *stamp);
+            } else if let Action::Unchanged(stamp) = action {
+                let lasts = self.watches.get(key).is_some_and(|it| it.stamp == *stamp);
+                self.has_ended_early |= lasts && verdict.is_err();
+            } else if is_write(action) {
+                self.watches.remove(key);
+            }
+        }
+    }
 }
 
 impl fmt::Debug for Twin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(watchers) = &self.watchers {
+            return write!(f, "clients rely on {watchers:?}");
+        }
         write!(f, "the specification has {:?}", self.keys)?;
         if let Some(reply) = &self.missed_reply {
             write!(f, ", and replies {reply:?}")?;
@@ -302,6 +357,10 @@ impl Ghost<Variant<Replica>> for Twin {
             Command::Install(client, record) => return self.sessions.install(*client, record),
             Command::Forget(moment) => return self.sessions.forget(*moment),
         };
+        if let Some(watchers) = &mut self.watchers {
+            let watches_max = self.settings.limits.watches_max;
+            return watchers.follow(&operation, &executed.reply, watches_max);
+        }
         let reply = if let Command::Once(request_id, _) = executed.command {
             self.once(request_id, &operation, executed.moment)
         } else if let Command::OnStrings(_) = executed.command {
@@ -326,7 +385,7 @@ fn has_contents(world: &WithoutMessages<'_, Variant<Replica>, Twin>) -> bool {
 
 /// A world in which a client sends any of these commands to the replica, in any order and as often
 /// as it likes. The client is a Byzantine node, because those have exactly this freedom.
-pub(super) fn world(replica: Replica, commands: Vec<Command>) -> Model {
+fn unjudged(replica: Replica, commands: Vec<Command>, watchers: Option<Watchers>) -> Model {
     let twin = Twin {
         settings: replica,
         keys: Keys::default(),
@@ -334,10 +393,33 @@ pub(super) fn world(replica: Replica, commands: Vec<Command>) -> Model {
         strings: BTreeMap::new(),
         missed_reply: None,
         has_exceeded_size: false,
+        watchers,
     };
     World::new("", vec![Variant::correct(replica); 2], twin)
         .byzantine_any_of(NodeId(1), commands)
         .contacts(NodeSet::first(1))
+}
+
+/// A world of any of these commands, which is judged by what watching clients were promised.
+pub(super) fn watched_world(replica: Replica, commands: Vec<Command>) -> Model {
+    let watches_max = replica.limits.watches_max;
+    let has_ended_early = |twin: &Twin| twin.watchers.iter().any(|it| it.has_ended_early);
+    let watches = |world: &WithoutMessages<'_, Variant<Replica>, Twin>| {
+        let replicas = world.running();
+        let counts = replicas.map(|(_, state)| state.volatile.store.values.watches() as u64);
+        counts.max().unwrap_or(0)
+    };
+    unjudged(replica, commands, Some(Watchers::default()))
+        .always_observed(WATCH_LASTS, move |it| !has_ended_early(it.ghost))
+        .always_without_messages(WATCHES_BOUNDED, move |it| watches(it) <= watches_max)
+        .sometimes_without_messages("the limit of watches is reached", move |it| {
+            watches(it) == watches_max
+        })
+}
+
+/// A world of any of these commands, which is judged by the specification.
+pub(super) fn world(replica: Replica, commands: Vec<Command>) -> Model {
+    unjudged(replica, commands, None)
         .always_observed(REPLIES, |it| it.ghost.missed_reply.is_none())
         .always_without_messages(CONTENTS, has_contents)
         .always_observed(SIZES, |it| !it.ghost.has_exceeded_size)

@@ -22,7 +22,9 @@ pub(super) struct Keys {
     pub(super) deadlines: BTreeMap<Bytes, u64>,
     /// The stamps of the watched keys that were not written since. An absent key may have one.
     pub(super) stamps: BTreeMap<Bytes, u64>,
-    last_stamp: u64,
+    /// The number of the latest watch of each key that has a stamp.
+    latest_watches: BTreeMap<Bytes, u64>,
+    last_watch: u64,
 }
 
 /// True if the action may change a key, its deadline or its stamp.
@@ -33,7 +35,8 @@ pub(super) fn is_write(action: &Action) -> bool {
         | Action::Expire(..)
         | Action::Increment(_)
         | Action::Append(_)
-        | Action::Watch => true,
+        | Action::Watch
+        | Action::WatchWithoutRenewal => true,
         Action::Get
         | Action::Length
         | Action::TimeToLive
@@ -138,21 +141,26 @@ impl Keys {
         self.values.remove(key);
         self.deadlines.remove(key);
         self.stamps.remove(key);
+        self.latest_watches.remove(key);
     }
 
     /// Changes a value, and keeps its deadline.
     fn replace(&mut self, key: &Bytes, value: Bytes) {
         self.values.insert(key.clone(), value);
         self.stamps.remove(key);
+        self.latest_watches.remove(key);
     }
 
     fn watch(&mut self, key: &Bytes, watches_max: u64) -> u64 {
-        if !self.stamps.contains_key(key) {
-            self.last_stamp += 1;
-            let last = self.last_stamp;
-            self.stamps.insert(key.clone(), last);
-            self.stamps.retain(|_, stamp| last - *stamp < watches_max);
+        if self.latest_watches.get(key) != Some(&self.last_watch) {
+            self.last_watch += 1;
         }
+        let last = self.last_watch;
+        self.stamps.entry(key.clone()).or_insert(last);
+        let latest = &mut self.latest_watches;
+        latest.insert(key.clone(), last);
+        latest.retain(|_, watch| last - *watch < watches_max);
+        self.stamps.retain(|key, _| latest.contains_key(key));
         self.stamps[key]
     }
 }
@@ -198,7 +206,12 @@ impl Transaction<'_> {
                 self.increment(key, &value.unwrap_or_else(|| "0".into()), *by)
             }
             (Action::Append(more), value) => self.append(key, &value.unwrap_or_default(), more),
-            (Action::Watch, _) => number(self.keys.watch(key, self.limits.watches_max)),
+            (Action::WatchWithoutRenewal, _) if self.keys.stamps.contains_key(key) => {
+                number(self.keys.stamps[key])
+            }
+            (Action::Watch | Action::WatchWithoutRenewal, _) => {
+                number(self.keys.watch(key, self.limits.watches_max))
+            }
             (Action::Unchanged(stamp), _) => {
                 let present = self.keys.stamps.get(key).ok_or(Abort::Changed)?;
                 if i128::from(*present) != i128::from(*stamp) {

@@ -13,7 +13,8 @@
 //!   Each replica behaves as a plain ordered map with the semantics of Redis, within its
 //!   [`Limits`]: *replies are as specified*, also to retries, and *contents are as specified*, with
 //!   no row left over. *sizes bound encodings*: no operation or reply is longer than its reported
-//!   size allows.
+//!   size allows. *no watch ends early*: a transaction whose watched key was not written aborts
+//!   only after [`Limits::watches_max`] watches that are newer than its own.
 //! - **Assumes.** That bound, for all members that take commands, and no clock that steps by more.
 //!   A Byzantine member of PBFT can make keys expire, just as it can delete them. Members do not
 //!   compare their clocks: one command at one member whose clock is ahead removes every key that
@@ -25,6 +26,17 @@
 //!   increments and watches. The work of matching a pattern is checked only roughly. The
 //!   specification is our reading of Redis; `tests/clients/run.sh` compares most commands with a
 //!   real Redis server.
+//!
+//! # What is stored, and what frees it
+//!
+//! | item | what frees or bounds it |
+//! |---|---|
+//! | the stamp of a watched key, which need not exist | A write to the key, its expiry, or [`Limits::watches_max`] newer watches: *watches are bounded*. `EXEC`, `UNWATCH` and the end of a connection do not, because other clients may share the stamp. |
+//! | a deadline | The removal of its key, or a write that ends the deadline. There is at most one for each key: *contents are as specified*. |
+//! | an expired key | The next command on any key, which removes [`Limits::expired_max`] of them at every replica: *expired keys are freed*, also after a crash, and *expired keys are freed while a cut lasts*. An idle cluster keeps them, because time arrives only with commands. |
+//! | the counters | Nothing. They are one row. |
+//!
+//! A deleted key leaves no tombstone. Sessions belong to the protocol that replicates the keyspace.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -57,7 +69,8 @@ pub struct Limits {
     /// The number of expired keys that one batch removes, besides those that it names. A batch that
     /// removes so many neither lists nor counts keys, because more may be left.
     pub expired_max: usize,
-    /// The number of later stamps at which a key loses its own, as if it had been written; not 0.
+    /// The number of watches after a key's latest one at which the key loses its stamp, as if it
+    /// had been written; not 0. Consecutive watches of one key count once.
     pub watches_max: u64,
     /// The longest value, in bytes.
     pub value_bytes_max: usize,
@@ -94,9 +107,11 @@ enum Table {
     Escaped,
     Deadlines,
     ByDeadline,
+    /// The number of a key's latest watch. The key's stamp is the number of its first watch since
+    /// it was written, and follows if the two differ.
     Stamps,
     ByStamp,
-    /// The number of marks, and the last stamp.
+    /// The number of marks, and the number of the last watch.
     Counters,
 }
 
@@ -146,6 +161,12 @@ impl Keyspace {
             .counters()
             .map_or(0, |(marks, _)| marks.saturating_mul(2) | 1);
         (self.rows.len() as u64).saturating_sub(others)
+    }
+
+    /// The number of keys that have a stamp, whether or not they exist. It takes linear time.
+    pub fn watches(&self) -> usize {
+        let stamps = Table::Stamps.row(&[])..Table::ByStamp.row(&[]);
+        self.rows.range(stamps).count()
     }
 
     /// The keys from `first` on, in order, with their values.
@@ -275,11 +296,12 @@ impl Keyspace {
                 self.write(key, Some(Bytes::from(&new)), self.deadline(key));
                 number(new.len())
             }
-            Action::Watch => {
-                let stamp = self.mark(STAMP, key);
-                number(stamp.unwrap_or_else(|| self.stamp(key, limits.watches_max)))
+            Action::Watch => number(self.watch(key, limits.watches_max)),
+            Action::WatchWithoutRenewal => {
+                let stamp = self.stamp(key);
+                number(stamp.unwrap_or_else(|| self.watch(key, limits.watches_max)))
             }
-            Action::Unchanged(stamp) if self.mark(STAMP, key) == Some(stamp.cast_unsigned()) => {
+            Action::Unchanged(stamp) if self.stamp(key) == Some(stamp.cast_unsigned()) => {
                 Outcome::Nil
             }
             Action::Unchanged(_) => return Err(Abort::Changed),
@@ -338,16 +360,34 @@ impl Keyspace {
         self.set_mark(STAMP, key, None);
     }
 
-    /// Gives a key a new stamp.
-    fn stamp(&mut self, key: &Bytes, watches_max: u64) -> u64 {
+    fn stamp(&self, key: &Bytes) -> Option<u64> {
+        let (latest, rest) = split_number(self.rows.get(&Table::Stamps.row(key))?)?;
+        Some(split_number(rest).map_or(latest, |(first, _)| first))
+    }
+
+    /// Makes this the newest watch, and returns the key's stamp. A key that has a stamp keeps it,
+    /// because earlier watchers still rely on it.
+    fn watch(&mut self, key: &Bytes, watches_max: u64) -> u64 {
         let (marks, last) = self.counters().unwrap_or_default();
-        let stamp = last.wrapping_add(1);
-        self.set_counters(marks, stamp);
-        self.set_mark(STAMP, key, Some(stamp));
-        if let Some(oldest) = self.first_below(STAMP, stamp.saturating_sub(watches_max - 1)) {
+        let kept = self.stamp(key);
+        if let Some(stamp) = kept
+            && self.mark(STAMP, key) == Some(last)
+        {
+            return stamp;
+        }
+        let latest = last.wrapping_add(1);
+        self.set_counters(marks, latest);
+        self.set_mark(STAMP, key, Some(latest));
+        if let Some(stamp) = kept {
+            let numbers = [latest, stamp].map(u64::to_be_bytes);
+            self.rows
+                .insert(Table::Stamps.row(key), numbers.as_flattened().into());
+        }
+        // No two keys have the same number, so at most one has become too old.
+        if let Some(oldest) = self.first_below(STAMP, latest.saturating_sub(watches_max - 1)) {
             self.set_mark(STAMP, &oldest, None);
         }
-        stamp
+        kept.unwrap_or(latest)
     }
 
     fn counters(&self) -> Option<(u64, u64)> {
