@@ -22,6 +22,7 @@ use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::storage::register::Register;
 use quorate_protocols::storage::store::server::Server as StoreServer;
 use quorate_protocols::values::clock::Vector;
+use quorate_protocols::values::keyspace::{Keyspace, WATCHES_MAX};
 use quorate_protocols::values::transaction::{self, Verdict};
 
 mod cache;
@@ -213,6 +214,12 @@ impl Stored {
         let limit = Limit::PerKey;
         Self { name, count, limit }
     }
+}
+
+/// The keys of a keyspace that keep the stamp of a watch.
+fn stored_watches(keyspace: &Keyspace) -> Stored {
+    let bound = usize::try_from(WATCHES_MAX).unwrap_or(usize::MAX);
+    Stored::at_most("watches", keyspace.watches(), bound)
 }
 
 /// A client's command, for any protocol.

@@ -8,7 +8,33 @@ use quorate_checker::property::Property;
 use quorate_machine::NodeSet;
 
 /// Why a protocol has no default world that is asked under every partial cut of its nodes.
-const EXCEPTIONS: &[(&str, &str)] = &[];
+const EXCEPTIONS: &[(&str, &str)] = &[
+    (
+        "commit",
+        "Two-phase commit blocks if its coordinator is deaf, mute or cut off, as if it were down.",
+    ),
+    ("clock", "Clocks are values: nothing in them waits."),
+    (
+        "detector",
+        "The cluster is one synchronous machine, and a node is rightly suspected while its link is down.",
+    ),
+    (
+        "split_brain",
+        "The cluster is one synchronous machine, which asks *a side goes on* under cuts of its own.",
+    ),
+    (
+        "singleton",
+        "Neither the lease authority nor the resource has a substitute, so neither is deaf, mute or cut off.",
+    ),
+    (
+        "replace",
+        "A replacement needs an answer of every other node.",
+    ),
+    (
+        "matrix",
+        "These worlds compare the guarantees of stores, whose own worlds are asked.",
+    ),
+];
 
 /// A default world that is asked under lasting cuts.
 struct Asked {

@@ -123,11 +123,12 @@ fn a_follower_that_reaches_only_its_leader_is_ready() {
 #[test]
 fn a_replica_of_pbft_that_reaches_enough_others_for_their_replies_is_ready() {
     let members = acquainted("pbft --chaos", 7);
-    members.check_replies("n6: CHAOS CUT 3 4 5 -> OK");
+    // n0 is the primary.
+    members.check_replies("n6: CHAOS CUT 0 4 5 -> OK");
     eventually("the cut", || {
-        members.info(6, "reachable") == "{n0, n1, n2, n6}"
+        members.info(6, "reachable") == "{n1, n2, n3, n6}"
     });
     eventually("a write", || is_ready(&members, 6) && serves(&members, 6));
-    members.check_replies("n6: CHAOS CUT 1 2 3 4 5 -> OK");
+    members.check_replies("n6: CHAOS CUT 0 2 3 4 5 -> OK");
     eventually("its unreadiness", || !is_ready(&members, 6));
 }

@@ -313,6 +313,7 @@ impl<K: MemberKeys> Served for Pbft<K> {
             Stored::at_most("batches", durable.batches.len(), batches_max),
             Stored::at_most("snapshots", durable.snapshots.len(), checkpoints_max),
             Stored::at_most("sessions", sessions, size(self.clients_max.into())),
+            super::stored_watches(&durable.service.values),
             // A replica that has left a view alone keeps these two until the next checkpoint.
             Stored::at_most("requests", volatile.pending.len(), self.pending_max),
             Stored::at_most("reads", volatile.reads.len(), self.pending_max),

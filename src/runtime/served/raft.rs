@@ -210,6 +210,7 @@ impl Served for Server {
         std::vec![
             Stored::at_most("log_entries", entries, log_entries_max(self)),
             Stored::at_most("sessions", sessions, self.raft.clients_max as usize),
+            super::stored_watches(&memory.raft.store.values),
             Stored::freed("pending_calls", memory.pending.len()),
             Stored::freed("leader_calls", leader_calls),
             Stored::freed("call_origins", memory.origins.len()),
