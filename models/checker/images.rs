@@ -112,7 +112,7 @@ impl AnyWorld {
 /// The images of states under one permutation. Each part that several states share is permuted once.
 pub(crate) struct Images<'a> {
     pub(crate) world: &'a AnyWorld,
-    permutation: &'a Permutation,
+    pub(crate) permutation: &'a Permutation,
     nodes: HashMap<AnyNode, AnyNode>,
     envelopes: HashMap<Shared<AnyEnvelope>, Shared<AnyEnvelope>>,
     ghosts: HashMap<AnyGhost, AnyGhost>,

@@ -13,6 +13,7 @@ use crate::action::Cut;
 use crate::ghost::Ghost;
 use crate::input::AnyEnvelope;
 use crate::node::{AnyNode, Node};
+use crate::permutation::Permutation;
 use crate::state::{Client, Observed, Parts, Snapshot, WithoutMessages};
 use crate::value::{AnyValue, fingerprint};
 use crate::watchdog::{Code, Running};
@@ -210,6 +211,19 @@ impl Property {
         } else {
             &self.under_cuts
         }
+    }
+
+    /// Each of the [recoveries](Self::recoveries), with the one under the image of its cut.
+    pub(crate) fn recoveries_with_images(&self, permutation: &Permutation) -> Vec<(&Self, &Self)> {
+        let cuts = self.lasting_cuts();
+        let cases = self.recoveries().iter().filter_map(|case| {
+            let image = match &case.plan.cut {
+                Some(cut) => &self.under_cuts[permutation.find_cut(&cuts, cut)?],
+                None => case,
+            };
+            Some((case, image))
+        });
+        cases.collect()
     }
 
     /// The cuts under which the goal must be reached:

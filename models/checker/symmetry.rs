@@ -17,6 +17,7 @@ use crate::engine::{Options, ignore_progress, search};
 use crate::images::{Images, class, swaps};
 pub use crate::permutation::Permutation;
 use crate::property::Kind;
+use crate::property::Property;
 use crate::random_walk::WALK;
 use crate::state::WorldState;
 use crate::world::AnyWorld;
@@ -134,8 +135,14 @@ fn commutes(
     }
     for property in world.properties() {
         // Of a recovery these are the goal, and the condition under which the goal is asked.
-        let mut conditions = std::iter::once(&property.condition).chain(&property.plan.when);
-        if conditions.any(|it| it.holds(&state.parts()) != it.holds(&image.parts())) {
+        let values = |case: &Property, state: &WorldState| {
+            let when = case.plan.when.as_ref().map(|it| it.holds(&state.parts()));
+            (case.condition.holds(&state.parts()), when)
+        };
+        let mut cases = property
+            .recoveries_with_images(images.permutation)
+            .into_iter();
+        if cases.any(|(case, its_image)| values(case, state) != values(its_image, &image)) {
             return Err(format!(
                 "{:?} has one value in {state:?} and another in its image",
                 property.name

@@ -939,7 +939,6 @@ impl AnyWorld {
                 under_cuts: Vec::new(),
             });
         }
-        // The goal under one cut is not symmetric, but the goals under all cuts together are.
         let goals = under_cuts.iter().map(|case| case.condition.clone());
         let conditions = under_cuts.iter().filter_map(|case| case.plan.when.clone());
         let conditions: Vec<Condition> = conditions.collect();

@@ -159,7 +159,7 @@ pub struct CutArguments {
     /// Try only this cut, by the number that the report gives it [default: all]
     #[arg(long)]
     cut: Option<usize>,
-    /// How often each cut is tried.
+    /// The number of times that each cut is tried.
     #[arg(long, default_value = "1")]
     rounds: std::num::NonZeroU64,
     /// Run each member in a network namespace. Needs root, `ip` and `nft`.

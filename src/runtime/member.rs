@@ -397,6 +397,22 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         Value::Array(entries.into_iter().flat_map(pair).collect())
     }
 
+    /// True if the other members would still have a quorum without this one.
+    fn may_stop(&self, roster: &Roster) -> bool {
+        let me = NodeSet::from_iter([self.event_loop.node_id()]);
+        // That this member reaches the others does not mean that they reach each other.
+        let views = roster.reachable_from_others();
+        let machine = self.event_loop.machine();
+        let goes_on = |view: &NodeSet| machine.is_quorum(self.state(), view.difference(me));
+        self.has_quorum_without(me) && (views.is_empty() || views.values().any(goes_on))
+    }
+
+    /// True if the links to and from `node` have lately worked.
+    pub(crate) fn reaches(&self, node: NodeId) -> bool {
+        self.roster()
+            .is_some_and(|it| it.reachable().contains(node))
+    }
+
     /// The machine's status, and the member's place among the others.
     fn states(&self) -> Vec<(&'static str, String)> {
         let mut states = M::status(self.state());
@@ -414,12 +430,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             if !self.event_loop.io().transport.is_on_demand() {
                 states.push(("reachable", roster.reachable().to_string()));
                 states.push(("known", roster.known().to_string()));
-                let me = [self.event_loop.node_id()].into_iter().collect();
-                let may_stop = if self.has_quorum_without(me) {
-                    "yes"
-                } else {
-                    "no"
-                };
+                let may_stop = if self.may_stop(roster) { "yes" } else { "no" };
                 states.push(("may_stop", may_stop.into()));
             }
             states.push(("rejected", roster.rejected().to_string()));
@@ -598,7 +609,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         format!("# {}\r\n", M::NAME) + &lines.chain(stored_lines).collect::<String>()
     }
 
-    /// What the machine keeps besides live data.
+    /// The items that the machine keeps besides live data.
     fn stored(&self) -> Vec<Stored> {
         self.event_loop.machine().stored(self.state())
     }

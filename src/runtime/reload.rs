@@ -44,8 +44,12 @@ pub(crate) struct Reloads {
 
 impl Reloads {
     /// The settings to apply now, if any. `depends_on` says whether the member would lose its
-    /// quorum with some other members.
-    pub(crate) fn due(&mut self, depends_on: impl Fn(NodeSet) -> bool) -> Option<&Cluster> {
+    /// quorum with some other members, and `is_reachable` whether one of them answers.
+    pub(crate) fn due(
+        &mut self,
+        depends_on: impl Fn(NodeSet) -> bool,
+        is_reachable: impl Fn(NodeId) -> bool,
+    ) -> Option<&Cluster> {
         let received = self.receiver.try_iter().last();
         let is_new = received.is_some();
         let new = received.or(self.deferred.take())?;
@@ -64,10 +68,23 @@ impl Reloads {
                 );
                 log::line(self.me, "reload_deferred", &message);
             }
+            // Only the members that still answer keep their old address and key. Another member may
+            // have restarted with its new ones, and could otherwise never restore the quorum.
+            let mut partial = new.clone();
+            for node in changed.iter().filter(|node| is_reachable(*node)) {
+                let address = old.members.get(&node).map(|it| (node, it.clone()));
+                let key = old.public_keys.get(&node).map(|it| (node, it.clone()));
+                partial.members.extend(address);
+                partial.public_keys.extend(key);
+            }
             self.deferred = Some(new);
-            return None;
+            if partial == self.applied {
+                return None;
+            }
+            self.applied = partial;
+        } else {
+            self.applied = new;
         }
-        self.applied = new;
         Some(&self.applied)
     }
 }

@@ -400,7 +400,10 @@ impl Driver<'_> {
                     None => log::line(name, "included", &format!("{name} takes part")),
                 }
             }
-            let reloaded = self.reloads.due(|nodes| member.depends_on(nodes));
+            let reloaded = self.reloads.due(
+                |nodes| member.depends_on(nodes),
+                |node| member.reaches(node),
+            );
             let event_loop = member.event_loop_mut();
             let io = event_loop.io_mut();
             if let Some(cluster) = reloaded {

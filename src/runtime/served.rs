@@ -144,7 +144,7 @@ pub trait Served: Operated {
     /// The node's state as operators see it, in `INFO` and the metrics.
     fn status(state: &State<Self>) -> Vec<(&'static str, String)>;
 
-    /// What the node keeps besides live data, in `INFO` and the metrics.
+    /// The items that the node keeps besides live data, for `INFO` and the metrics.
     fn stored(&self, _: &State<Self>) -> Vec<Stored> {
         Vec::new()
     }
@@ -171,11 +171,11 @@ pub struct Stored {
     pub name: &'static str,
     /// The number of items now.
     pub count: usize,
-    /// What keeps the number from growing without end.
+    /// The reason why the number does not grow without end.
     pub limit: Limit,
 }
 
-/// What keeps the number of some [`Stored`] items from growing without end.
+/// The reason why the number of some [`Stored`] items does not grow without end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
     /// The protocol frees them: none is left in an idle cluster whose members all run and reach

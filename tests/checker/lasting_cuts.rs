@@ -182,6 +182,30 @@ fn a_mistake_in_the_cuts_gets_one_sentence() {
             "is not listed with the two swapped",
         ),
         (
+            world(2, false)
+                .symmetric(NodeSet::from_iter([b, c]))
+                .tolerates_cuts(
+                    RESTS,
+                    SECOND,
+                    partial(),
+                    |_, _| true,
+                    |it, _| it.when(|_| true),
+                ),
+            "under a cut that tells them apart",
+        ),
+        (
+            world(2, false)
+                .symmetric(NodeSet::from_iter([b, c]))
+                .tolerates_cuts(
+                    RESTS,
+                    SECOND,
+                    partial(),
+                    |_, _| true,
+                    |it, _| it.despite(1, b.into()),
+                ),
+            "lets only one of them fail",
+        ),
+        (
             World::of(
                 "poll",
                 2,

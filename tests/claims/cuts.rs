@@ -7,7 +7,7 @@ use quorate_checker::check::{Depth, Protocol};
 use quorate_checker::property::Property;
 use quorate_machine::NodeSet;
 
-/// Why a protocol has no default world that is asked under every partial cut of its nodes.
+/// The protocols without a default world that is asked under every partial cut, with the reasons.
 const EXCEPTIONS: &[(&str, &str)] = &[
     (
         "commit",

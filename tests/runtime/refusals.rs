@@ -39,7 +39,7 @@ fn no_member_of_a_cluster_on_several_hosts_gets_a_loopback_address() {
 #[test]
 fn a_new_key_waits_while_the_quorum_needs_the_old_one() {
     let mut members = acquainted("raft", 3);
-    assert_eq!(members.info(0, "may_stop"), "yes");
+    eventually("a spare member", || members.info(0, "may_stop") == "yes");
     members.kill(2);
     await_reachable(&members, 0, "{n0, n1}");
     assert_eq!(members.info(0, "may_stop"), "no");
@@ -130,4 +130,33 @@ fn procedures_without_a_majority_change_nothing_and_name_the_way_back() {
     }
     members.serve(0, "");
     assert_eq!(get(&members, "colour"), "green");
+}
+
+#[test]
+fn a_member_may_not_stop_if_the_others_do_not_reach_each_other() {
+    let members = acquainted("register --chaos", 3);
+    eventually("a spare member", || members.info(0, "may_stop") == "yes");
+    members.check_replies("n1: CHAOS CUT 2 -> OK");
+    eventually("a needed member", || members.info(0, "may_stop") == "no");
+    await_reachable(&members, 0, "{n0, n1, n2}");
+}
+
+/// n0 needs one of the two, and must accept the one that has restarted with its new key.
+#[test]
+fn two_new_keys_take_effect_one_after_the_other() {
+    let mut members = acquainted("raft", 3);
+    let directory = members.settings[0].parent().unwrap();
+    for id in ["1", "2"] {
+        assert_eq!(run(quorate("rekey").arg(directory).arg(id)).0, 0);
+    }
+    members.signal(0, "HUP");
+    eventually("a notice", || {
+        members.log(0).contains("event=reload_deferred")
+    });
+    for id in [1, 2] {
+        members.kill(id);
+        members.serve(id, "");
+        eventually("its return", || members.info(id, "ready") == "yes");
+    }
+    await_reachable(&members, 0, "{n0, n1, n2}");
 }

@@ -54,7 +54,7 @@ fn survives_faults(protocol: Protocol) {
     ] {
         assert!(report.tally.of(what) > 0, "{name} had no {what}");
     }
-    if let Protocol::Raft | Protocol::Pbft | Protocol::Store = protocol {
+    if let Protocol::Raft | Protocol::Pbft = protocol {
         assert!(report.tally.of("starts apart") > seeds / 2);
     }
 }

@@ -188,15 +188,6 @@ impl AnyWorld {
             require_alike("the adversary controls", self.faults.byzantine)?;
             for (one, other) in kind.iter().zip(kind.iter().skip(1)) {
                 let swap = Permutation::swap(self.len(), one, other);
-                for Property { name, plan, .. } in &self.properties {
-                    let has_image = |nodes: &NodeSet| plan.failures.contains(&swap.set(*nodes));
-                    require(plan.failures.iter().all(has_image), || {
-                        format!(
-                            "{one} and {other} are declared symmetric, but {name:?} lets only one \
-                             of them fail: let both, or declare fewer nodes"
-                        )
-                    })?;
-                }
                 let lasting = self.properties.iter().map(Property::lasting_cuts);
                 for cuts in lasting.chain([self.faults.cuts.clone()]) {
                     let lacks_image = |cut: &&Cut| swap.find_cut(&cuts, cut).is_none();
@@ -207,8 +198,35 @@ impl AnyWorld {
                         ));
                     }
                 }
+                for property in &self.properties {
+                    validate_recoveries(property, &swap).map_err(|why| {
+                        let name = property.name;
+                        format!("{one} and {other} are declared symmetric, but {name:?} {why}")
+                    })?;
+                }
             }
         }
         Ok(())
     }
+}
+
+/// Checks that the recoveries of a property treat the two nodes of a `swap` alike.
+fn validate_recoveries(property: &Property, swap: &Permutation) -> Result<(), String> {
+    for (case, image) in property.recoveries_with_images(swap) {
+        let has_image = |nodes: &NodeSet| image.plan.failures.contains(&swap.set(*nodes));
+        require(case.plan.failures.iter().all(has_image), || {
+            "lets only one of them fail: let both, or declare fewer nodes".into()
+        })?;
+        // The engine evaluates the condition in one permutation of a state and recovers from
+        // another, where the same cut would hit other nodes.
+        require(
+            case.plan.when.is_none() || case.plan.cut == image.plan.cut,
+            || {
+                "has `.when(..)` under a cut that tells them apart: remove the condition, or declare \
+             fewer nodes"
+                .into()
+            },
+        )?;
+    }
+    Ok(())
 }

@@ -1,8 +1,9 @@
-//! What a cluster must do after it has recovered: serve while a cut lasts, and free its storage.
+//! The endings of a run: a recovered cluster must serve while a cut lasts, and free its storage.
 
 use std::time::Duration;
 
 use quorate_checker::action::Cut;
+use quorate_runtime::requests::CALL_TIMEOUT;
 use quorate_runtime::served::{Command, Served};
 
 use super::{
@@ -16,6 +17,8 @@ const STEADY: Duration = Duration::from_secs(3);
 /// The time after the last delete by which the members must have cleaned up. It is this long
 /// because a cache keeps a value for a minute.
 const CLEANUP_MAX: Duration = Duration::from_secs(90);
+/// The rounds of five deletes that reach the next checkpoint of PBFT, at most 32 commands ahead.
+const DELETES_TO_CHECKPOINT: usize = 7;
 /// The time between two looks at what the members store.
 const CLEANUP_POLL: Duration = Duration::from_millis(500);
 
@@ -78,17 +81,29 @@ impl<M: Served> Simulation<M> {
         self.phase = Phase::Scripted;
         self.tally.count("cleanups");
         if has_deletes(self.plan.protocol) {
-            // Where writes may conflict, a delete supersedes only the values that its client has read.
-            let read_and_delete = |key: &str| {
-                let key = key.to_owned();
-                [Command::Get { key: key.clone() }, Command::Delete { key }]
-            };
-            let keys = KEYS.into_iter().chain([COUNTER, ALONE]);
-            self.clients[0].script = keys.flat_map(read_and_delete).collect();
-            self.schedule(Duration::ZERO, Event::ClientCall { client: 0 });
-            self.finish_scripts(RECOVERY_MAX)?;
+            // A write that its client gave up may still take effect, and must not follow the delete.
+            self.wait(CALL_TIMEOUT)?;
+            self.delete_all_keys()?;
+        }
+        // A replica of PBFT that has left a view alone executes nothing until the next checkpoint.
+        if (0..self.nodes.len()).any(|node| self.status(node, "stance") == "changing") {
+            for _ in 0..DELETES_TO_CHECKPOINT {
+                self.delete_all_keys()?;
+            }
         }
         self.await_cleanup(has_deletes(self.plan.protocol))
+    }
+
+    fn delete_all_keys(&mut self) -> Result<(), Violation> {
+        // Where writes may conflict, a delete supersedes only the values that its client has read.
+        let read_and_delete = |key: &str| {
+            let key = key.to_owned();
+            [Command::Get { key: key.clone() }, Command::Delete { key }]
+        };
+        let keys = KEYS.into_iter().chain([COUNTER, ALONE]);
+        self.clients[0].script = keys.flat_map(read_and_delete).collect();
+        self.schedule(Duration::ZERO, Event::ClientCall { client: 0 });
+        self.finish_scripts(RECOVERY_MAX)
     }
 
     /// Requires that soon no member has anything left to free, nor any key if `are_keys_deleted`.

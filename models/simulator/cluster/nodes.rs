@@ -447,10 +447,8 @@ impl<M: Served> Simulation<M> {
     /// Lets some members run alone with a request, one after the other, if they number their terms or views.
     /// Only their disks remain of that.
     pub(super) fn drift_apart(&mut self) -> Result<(), Violation> {
-        if !matches!(
-            self.plan.protocol,
-            Protocol::Raft | Protocol::Pbft | Protocol::Store
-        ) {
+        // A member of `store` that is alone gets no pre-votes, and keeps its term.
+        if !matches!(self.plan.protocol, Protocol::Raft | Protocol::Pbft) {
             return Ok(());
         }
         self.phase = Phase::Apart;

@@ -1,5 +1,4 @@
-//! What real members must do after they have recovered: serve while a cut lasts, and free their
-//! storage.
+//! The endings of a round: recovered members must serve while a cut lasts, and free their storage.
 
 use std::path::Path;
 use std::thread;
@@ -166,18 +165,16 @@ impl Members<'_> {
         Ok(began.elapsed())
     }
 
-    /// Tries to delete the keys that have a value at a member.
+    /// Tries to delete the keys at a member. Absent keys are deleted too, because a replica of PBFT
+    /// that has left a view alone catches up only at the next checkpoint.
     fn delete(&self, id: usize, keys: &[String]) {
         let Ok(mut remote) = Remote::connect(self.client_addresses[id], CLIENT_TIMEOUT) else {
             return;
         };
         for key in keys {
             // Where writes may conflict, a delete supersedes only the values that its client has read.
-            let deleted = match remote.ask(&["GET", key]) {
-                Ok(Value::Nil) => continue,
-                Ok(_) => remote.ask(&["DEL", key]),
-                Err(error) => Err(error),
-            };
+            let read = remote.ask(&["GET", key]);
+            let deleted = read.and_then(|_| remote.ask(&["DEL", key]));
             if matches!(deleted, Ok(Value::Error(_)) | Err(_)) {
                 return;
             }

@@ -32,10 +32,16 @@ pub struct ProxySession {
     client: ClientSession,
     by: Option<NodeId>,
     /// True once the client has asked for a token, with which it can go back to an earlier serial.
+    /// A session that is decoded has come from a token.
+    #[serde(skip, default = "always")]
     has_token: bool,
     /// The client id under which this connection reads from then on. It is no part of the token.
     #[serde(skip)]
     reader: Option<ClientSession>,
+}
+
+fn always() -> bool {
+    true
 }
 
 impl ProxySession {
