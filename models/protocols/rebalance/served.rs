@@ -1049,6 +1049,13 @@ pub(super) fn mutants() -> Vec<Check> {
             cleanup::superseded,
         ),
         seeded(
+            Mutant::DisplacedForgotten,
+            LINEARIZABLE,
+            10,
+            cleanup::displaced,
+        ),
+        seeded(Mutant::DisplacedLeft, RESTS, 3, cleanup::superseded),
+        seeded(
             Mutant::LateAnswerIgnored,
             members_down::HINTS_FREED,
             1,

@@ -64,6 +64,7 @@
 //! |---|---|
 //! | tombstones | A collection: *tombstones are freed*. Without collection, one for each key. |
 //! | open proposals | Their coordinator, or else a replica: *orphaned proposals are finished*. |
+//! | stamps of displaced proposals | At most one for each key. They go as open proposals do. |
 //! | promises of keys without a value | A collection, which they cause: *promises are freed*. |
 //! | promises of keys with a value | One for each key, until a collection passes its ballot. |
 //! | completion records | At most `clients_max` in a version. They go with the version. |
@@ -349,6 +350,9 @@ pub struct Durable {
     pub promises: Map<Key, Promise>,
     /// Fences, by replica set.
     pub fences: Map<NodeSet, Fence>,
+    /// Oldest stamp, by key, of the open versions that later proposals have replaced here. Such a
+    /// version may have been chosen, so no fence passes it. Empty unless tombstones are collected.
+    pub displaced: Map<Key, Stamp>,
 }
 
 /// One change of the durable state.
@@ -368,6 +372,8 @@ pub enum DiskChange {
     Fence(NodeSet, Fence),
     /// Removal of the acceptor state of a key.
     PromiseFreed(Key),
+    /// New oldest displaced stamp of a key. `None` removes it.
+    Displaced(Key, Option<Stamp>),
 }
 
 impl quorate_machine::Durable for Durable {
@@ -403,6 +409,12 @@ impl quorate_machine::Durable for Durable {
         for (group, fence) in self.fences.changed_since(&older.fences) {
             changes.push(DiskChange::Fence(*group, *fence));
         }
+        for (key, stamp) in self.displaced.changed_since(&older.displaced) {
+            changes.push(DiskChange::Displaced(key.clone(), Some(*stamp)));
+        }
+        for key in self.displaced.removed_since(&older.displaced) {
+            changes.push(DiskChange::Displaced(key.clone(), None));
+        }
         changes
     }
 
@@ -431,6 +443,12 @@ impl quorate_machine::Durable for Durable {
             DiskChange::PromiseFreed(key) => {
                 self.promises.remove(&key);
             }
+            DiskChange::Displaced(key, None) => {
+                self.displaced.remove(&key);
+            }
+            DiskChange::Displaced(key, Some(stamp)) => {
+                self.displaced.insert(key, stamp);
+            }
         }
     }
 }
@@ -452,8 +470,8 @@ pub struct Volatile {
     /// Newest stamp to collect in each replica set when [`Timer::Collect`] last fired. Collection
     /// waits for the next firing, so that the fence does not reject a delete that is under way.
     pub aged: Map<NodeSet, Stamp>,
-    /// Ballots of some proposals that were open when [`Timer::Finish`] last fired, by key. A
-    /// proposal that is still open at the next firing counts as orphaned.
+    /// Ballots of some proposals that were open or displaced when [`Timer::Finish`] last fired, by
+    /// key. A proposal that is still so at the next firing counts as orphaned.
     pub undecided: Map<Key, Stamp>,
     /// Merkle trees of the cells shared with each other replica, if replicas compare.
     pub trees: Map<NodeId, KeyedTree<u64>>,

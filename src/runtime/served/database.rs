@@ -349,6 +349,7 @@ impl Served for Rebalance {
             collected("promises_without_value", disk.promises.len() - with_value),
             Stored::per_key("promises_with_value", with_value),
             Stored::freed("open_proposals", open.count()),
+            Stored::freed("displaced_proposals", disk.displaced.len()),
             Stored::per_key("completions", records.map(kv::Records::len).sum()),
             Stored::freed("hints", disk.hints.len()),
             Stored::freed("operations", memory.pending.len()),

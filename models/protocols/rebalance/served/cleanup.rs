@@ -4,7 +4,7 @@ use quorate_protocols::storage::database::{self, Database, Level};
 use quorate_protocols::storage::rebalance::{Rebalance, Timer};
 use quorate_protocols::values::kv::Operation;
 
-use super::calls::{command, compare_and_set, delete, serial_read};
+use super::calls::{command, compare_and_set, delete, read, serial_read};
 use super::deployment::{Deployment, nodes, stamp};
 use super::ledger::Ledger;
 use super::properties::{are_promises_freed, has_open_proposal, has_tombstone};
@@ -171,14 +171,85 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
     .describe("three members; an orphan is finished while another reads and a third collects")
 }
 
+/// Node 0 alone accepts a change and gives up. Node 2 begins to collect its promise of that ballot,
+/// and node 1 is fenced. Then a read at node 1 gets the change chosen, and only node 1 stores it.
+const CHOSEN_BEHIND_FENCE: &[&str] = &[
+    "client 0 calls n0",
+    "n2 receives from n0: Database { stage: e1 settled, message: Prepare",
+    "n0 receives from n2: Database { stage: e1 settled, message: Promised",
+    "n0's timer fires: Database(Retry(0))",
+    "n0's timer fires: Database(Retry(0))",
+    "n2's timer fires: Database(Collect)",
+    "n2's timer fires: Database(Collect)",
+    "n1 receives from n2: Database { stage: e1 settled, message: Fence",
+    "n2 receives from n1: Database { stage: e1 settled, message: Fenced",
+    "client 1 calls n1",
+    "n0 receives from n1: Database { stage: e1 settled, message: Prepare",
+    "n1 receives from n0: Database { stage: e1 settled, message: Promised",
+    "n0 receives from n1: Database { stage: e1 settled, message: Propose",
+    "n1 receives from n0: Database { stage: e1 settled, message: Accepted",
+];
+
+/// Only the open version at node 0 keeps a collection from discarding a chosen change, and the next
+/// change displaces that version.
+pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
+    use database::Message::{Prepare, Propose, Read};
+    let deployment = Deployment {
+        sizes: |database| Database {
+            retries_max: Some(1),
+            ..database
+        },
+        // The first change is prepared at node 2 and the second at node 1. Only the second is
+        // proposed to another node. The plain read does not hear from node 1.
+        arrives: |route| match (route.from, route.to, route.of_database()) {
+            (0, to, Some(Prepare { ballot, .. })) => (*ballot == stamp(10)) == (to == 2),
+            (0, to, Some(Propose { ballot, .. })) => *ballot != stamp(10) && to == 1,
+            (1, 2, Some(Prepare { .. } | Propose { .. })) => false,
+            (_, _, Some(Read { .. })) => !route.involves(1),
+            _ => true,
+        },
+        fires: |timer| [COLLECT, Timer::Database(database::Timer::Retry(0))].contains(timer),
+        fires_at: |me, state, timer| {
+            if *timer == COLLECT {
+                me == 2 && state.durable.database.fences.is_empty()
+            } else {
+                me == 0
+            }
+        },
+        ..Deployment::new(3, 0)
+    };
+    let clients = vec![
+        client(&[0], [compare_and_set("x", None, Some("A"))]),
+        client(&[1, 2], [serial_read("x"), read("x")]),
+        client(&[0], [compare_and_set("x", Some("A"), Some("B"))]),
+    ];
+    let is_right = |_: &Rebalance, _: &super::properties::Nodes<'_>, it: &transactions::History| {
+        it.is_linearizable && it.is_settled
+    };
+    let ghost = transactions::History::default();
+    let world = world(name, &deployment, clients, ghost, is_right, make);
+    some_disk(world, "a chosen version is displaced", |disk| {
+        !disk.database.displaced.is_empty()
+    })
+    .begins_after(CHOSEN_BEHIND_FENCE)
+    .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
+    .always_observed(SETTLED, |seen| seen.ghost.calls.is_settled)
+    .describe("three members; a change is chosen during a collection, and the next displaces it")
+}
+
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(390, 1_088, || orphan("served-orphan", &Variant::correct)),
         Check::holds(260, 689, || {
             orphan_of_outsider("served-orphan-of-outsider", &Variant::correct)
         }),
-        Check::holds_by_subsumption(1_765, 1_879, || {
+        Check::holds_by_subsumption(1_618, 1_708, || {
             superseded("served-superseded", &Variant::correct)
+        }),
+        Check::holds_by_subsumption(4_217, 6_057, || {
+            displaced("served-displaced", &Variant::correct)
+                .never("fire Database Collect")
+                .never("fire Database Retry")
         }),
     ]
 }

@@ -23,6 +23,8 @@ pub(super) enum Mutant {
     OrphanLeft,
     OnlyOwnOrphans,
     PromisesKept,
+    DisplacedForgotten,
+    DisplacedLeft,
     LateAnswerIgnored,
     SilenceIgnored,
     WritesWaitForAll,
@@ -52,6 +54,8 @@ impl Mutant {
             Self::OrphanLeft => "no replica finishes a proposal whose coordinator has died",
             Self::OnlyOwnOrphans => "a replica finishes only the proposals that it made itself",
             Self::PromisesKept => "a collection leaves the promises that its fence has passed",
+            Self::DisplacedForgotten => "a fence passes a version that a later proposal displaced",
+            Self::DisplacedLeft => "a replica begins no ballot for a version that was displaced",
             Self::LateAnswerIgnored => "an acknowledgement after the call's end frees no hint",
             Self::SilenceIgnored => "a change is proposed whichever nodes are unreachable",
             Self::WritesWaitForAll => "a write at QUORUM waits for all replicas",
@@ -156,6 +160,11 @@ impl Mutation<Rebalance> for Mutant {
                 let undecided = &mut state.volatile.database.undecided;
                 undecided.retain(|_, ballot| ballot.writer == me);
             }
+            (Self::DisplacedLeft, _) => {
+                let displaced = &state.durable.database.displaced;
+                let undecided = &mut state.volatile.database.undecided;
+                undecided.retain(|key, _| !displaced.contains_key(key));
+            }
             (Self::SilenceIgnored, _) => state.volatile.missed_polls = Map::new(),
             (Self::WritesWaitForAll, Input::Call(Call::Database(call))) => {
                 if let database::Call::Write { level, .. } = call {
@@ -215,6 +224,9 @@ impl Mutation<Rebalance> for Mutant {
             if outputs.iter().filter_map(sent).any(is_fenced) {
                 outputs.retain(|output| !sent(output).is_some_and(is_swept));
             }
+        }
+        if *self == Self::DisplacedForgotten {
+            state.durable.database.displaced = Map::new();
         }
         if *self == Self::TimersNotCancelled {
             outputs.retain(|output| !matches!(output, Output::CancelTimer(_)));

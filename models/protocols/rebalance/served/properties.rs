@@ -166,10 +166,11 @@ pub(super) fn have_converged(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     })
 }
 
-/// True if the disk has a version that it has accepted, and whose fate it does not know.
+/// True if the disk has a version that it has accepted, and whose fate it does not know. The
+/// version may have been displaced since.
 pub(super) fn has_open_proposal(disk: &Durable) -> bool {
     let mut promises = disk.database.promises.values();
-    promises.any(|promise| promise.open_version().is_some())
+    promises.any(|promise| promise.open_version().is_some()) || !disk.database.displaced.is_empty()
 }
 
 pub(super) fn has_tombstone(disk: &Durable) -> bool {

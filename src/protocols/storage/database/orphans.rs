@@ -5,6 +5,7 @@
 //! not drop the version, and may not raise a [fence](super::sweep) past it. So the replica runs a
 //! ballot of its own, as a linearizable read would. That ballot commits the version if it may have
 //! been chosen, and supersedes it otherwise. Cassandra's Paxos repair does the same (CEP-14).
+//! A version that a later proposal displaced holds back the fence too, and is finished likewise.
 //!
 //! Any node may begin a ballot at any time, so safety does not depend on the timer. The timer only
 //! keeps replicas from preempting coordinators that are alive.
@@ -17,8 +18,10 @@ impl Database {
     pub(super) fn finish_orphans(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         out.set_timer(Timer::Finish);
         let open_ballot = |(key, promise): (&Key, &Promise)| {
-            promise.open_version()?;
-            Some((key.clone(), promise.accepted.as_ref()?.ballot))
+            let open = promise.open_version().and(promise.accepted.as_ref());
+            // A displaced stamp comes first: it stays the same while reads renew the ballot.
+            let displaced = state.durable.displaced.get(key).copied();
+            Some((key.clone(), displaced.or(open.map(|it| it.ballot))?))
         };
         let open: Map<Key, Stamp> = (state.durable.promises.iter())
             .filter_map(open_ballot)
@@ -58,6 +61,7 @@ impl Database {
     pub(super) fn free_foreign_promises(&self, durable: &mut Durable) {
         if self.promises == Promises::Freed {
             durable.promises.retain(|key, _| self.is_replica(key));
+            durable.displaced.retain(|key, _| self.is_replica(key));
         }
     }
 }

@@ -20,6 +20,12 @@
 //! does not reject the deletes themselves. An open proposal would thus stop all collection in its
 //! group if its coordinator died, so the replica [finishes it](super::orphans).
 //!
+//! The refusal outlasts the version if a later proposal *displaces* it. Replicas that were fenced
+//! earlier still accept the version in a later ballot, so it may have been chosen after they sent
+//! their digests, and only this replica keeps the collection from discarding it. The replica keeps
+//! the stamp until it stores a cell as new as its last accepted ballot, or a ballot of its own
+//! succeeds.
+//!
 //! A collection also frees the promises that its fence has passed. A transaction that finds no
 //! value leaves a promise and no tombstone, so such a promise causes a collection too.
 //!
@@ -116,10 +122,12 @@ impl Database {
     }
 
     /// Raises the fence. Returns false if this replica accepted an older version in a transaction that may
-    /// still be chosen.
+    /// still be chosen, or may have been chosen without being stored here.
     fn raise_fence(&self, state: &mut State<Self>, group: NodeSet, upto: Stamp) -> bool {
         let is_undecided = |(key, promise): (&Key, &Promise)| {
-            promise.open_version().is_some_and(|it| it.stamp <= upto)
+            let open = promise.open_version().map(|it| it.stamp);
+            let displaced = state.durable.displaced.get(key).copied();
+            open.into_iter().chain(displaced).any(|it| it <= upto)
                 && self.placement.replicas(key) == group
         };
         if state.durable.promises.iter().any(is_undecided) {

@@ -46,7 +46,8 @@ use serde::{Deserialize, Serialize};
 use super::table::forgotten_until;
 use super::{
     Attempt, Cell, CompareAndSet, Conflicts, Database, Event, Failure, KEY_BYTES_MAX, Key, Level,
-    Message, OperationId, Pending, Refusal, Stamp, Task, VALUE_BYTES_MAX, Value, Version,
+    Message, OperationId, Pending, Refusal, Stamp, Task, Tombstones, VALUE_BYTES_MAX, Value,
+    Version,
 };
 use crate::values::clock::HybridTime;
 use crate::values::kv::{self, Record, Records, Reply, RequestId, Seen};
@@ -334,13 +335,32 @@ impl Database {
         let (cell, swept) = self.local_answer(state, key);
         let settled = cell.stamp().max(swept);
         let promise = self.promise_ballot(state, key, ballot)?;
+        let displaced = stamp_of(promise.open_version())
+            .filter(|open| Some(*open) != stamp_of(version.as_ref()));
         // A version that is no newer than what this replica has, or collected, was chosen before. Only its
         // ballot matters.
         promise.accepted = Some(Accepted {
             ballot,
             version: version.filter(|it| settled < Some(it.stamp)),
         });
+        // The replaced version may have been chosen, and this proposal may never be. The version
+        // therefore goes on holding back the fence.
+        if let Some(stamp) = displaced.filter(|_| self.tombstones == Tombstones::Collected) {
+            let oldest = (state.durable.displaced).entry_or_insert_with(key.into(), || stamp);
+            *oldest = stamp.min(*oldest);
+        }
         Ok(())
+    }
+
+    /// Forgets the displaced versions of a key if `decided` is no earlier than every ballot that
+    /// this replica has accepted. The caller knows that the replica has every version up to
+    /// `decided` that was or can still be chosen, or has a newer cell or has collected it.
+    fn forget_displaced(state: &mut State<Self>, key: &str, decided: Stamp) {
+        let disk = &mut state.durable;
+        let is_decided = |it: &Promise| ballot_of(it.accepted.as_ref()) <= Some(decided);
+        if disk.displaced.contains_key(key) && disk.promises.get(key).is_none_or(is_decided) {
+            disk.displaced.remove(&key.into());
+        }
     }
 
     /// Promises the ballot, or returns the later ballot or the fence that forbids it.
@@ -384,6 +404,7 @@ impl Database {
 
     /// Settles an accepted version that is no later than `stamp`: this replica has it or a newer one.
     pub(super) fn settle(state: &mut State<Self>, key: &str, stamp: Stamp) {
+        Self::forget_displaced(state, key, stamp);
         let Some(promise) = state.durable.promises.get(key) else {
             return;
         };
@@ -492,8 +513,8 @@ impl Database {
     }
 
     /// Stores a chosen version, whatever the fence. Returns true if it was new. Only a collection rejects it:
-    /// no replica drops tombstones while a majority still has the version as accepted, so a replica that did
-    /// has had it.
+    /// the first replica to accept the version held back its fence until it had stored that version or a
+    /// newer one, even if a later proposal displaced it, and the digests were equal after that.
     fn store_chosen(&self, state: &mut State<Self>, key: &str, cell: &Cell) -> bool {
         !self.is_swept(state, key, cell) && Self::store(state, key, cell)
     }
@@ -643,12 +664,15 @@ impl Database {
         if !self.placement.is_agreed(&transaction.key, *accepted) {
             return;
         }
+        let key = transaction.key.clone();
         if let Some(version) = version.clone() {
             transaction.phase = commit(version);
             self.begin_phase(state, number, out);
         } else if let Some(decision) = transaction.decision.take() {
             Self::decide(state, number, decision, out);
         }
+        // This ballot has superseded all earlier ones, and a replica has just stored its result.
+        Self::forget_displaced(state, &key, ballot);
     }
 
     pub(super) fn on_committed(
