@@ -106,7 +106,9 @@ impl<'a> Replica<'a> {
                 operation, ballot, ..
             } => !self.can_be_preempted(*operation, *ballot),
             Message::TooOld { operation, fence } => {
-                fence.time <= disk.time && !self.awaits_written(*operation, envelope.from)
+                fence.time <= disk.time
+                    && !self.awaits_written(*operation, envelope.from)
+                    && !matches!(self.task(*operation), Some(Task::Transact(_)))
             }
             Message::Entries {
                 cells,

@@ -398,7 +398,7 @@ pub(super) fn worlds() -> Vec<Check> {
             sees_forgotten(correct("session-expiry", FORGETTING, &["+*", "+"]))
                 .describe("one client is remembered; two increment, and one retries")
         }),
-        Check::holds_by_subsumption(123_571, 129_080, || {
+        Check::holds_by_subsumption(123_667, 129_224, || {
             correct("session-expiry-tombstone", SWEEPING, &["+-*?"])
                 .sometimes(GONE, |snapshot| {
                     snapshot.ghost.calls.forgotten && has_collected(snapshot)

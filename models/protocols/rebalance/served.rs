@@ -1055,6 +1055,7 @@ pub(super) fn mutants() -> Vec<Check> {
             cleanup::displaced,
         ),
         seeded(Mutant::DisplacedLeft, RESTS, 3, cleanup::superseded),
+        seeded(Mutant::RejectedCommitCounted, VISIBLE, 5, cleanup::hidden),
         seeded(
             Mutant::LateAnswerIgnored,
             members_down::HINTS_FREED,

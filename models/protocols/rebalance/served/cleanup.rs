@@ -4,14 +4,16 @@ use quorate_protocols::storage::database::{self, Database, Level};
 use quorate_protocols::storage::rebalance::{Rebalance, Timer};
 use quorate_protocols::values::kv::Operation;
 
-use super::calls::{command, compare_and_set, delete, read, serial_read};
+use super::calls::{command, compare_and_set, delete, read, serial_read, write};
 use super::deployment::{Deployment, nodes, stamp};
 use super::ledger::Ledger;
-use super::properties::{are_promises_freed, has_open_proposal, has_tombstone};
+use super::properties::{
+    are_promises_freed, has_open_proposal, has_tombstone, is_kept, is_visible,
+};
 use super::{
     COLLECT, Client, FINISH, Model, RECOVERY, State, client, ledgered, settings, some_disk, world,
 };
-use crate::database::properties::{LINEARIZABLE, SETTLED};
+use crate::database::properties::{LINEARIZABLE, SETTLED, VISIBLE};
 use crate::database::transactions;
 use crate::prelude::*;
 
@@ -171,44 +173,58 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
     .describe("three members; an orphan is finished while another reads and a third collects")
 }
 
-/// Node 0 alone accepts a change and gives up. Node 2 begins to collect its promise of that ballot,
-/// and node 1 is fenced. Then a read at node 1 gets the change chosen, and only node 1 stores it.
+/// All nodes store a value. Node 0 alone accepts its deletion, and gives up. Node 2 begins to
+/// collect a later promise for another key, and node 1 is fenced. Then a read at node 1 gets the
+/// deletion chosen, and only node 1 stores it.
 const CHOSEN_BEHIND_FENCE: &[&str] = &[
     "client 0 calls n0",
-    "n2 receives from n0: Database { stage: e1 settled, message: Prepare",
+    "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
+    "n0 receives from n1: Database { stage: e1 settled, message: Promised",
+    "n1 receives from n0: Database { stage: e1 settled, message: Propose",
+    "n0 receives from n1: Database { stage: e1 settled, message: Accepted",
+    "n1 receives from n0: Database { stage: e1 settled, message: Commit",
+    "n2 receives from n0: Database { stage: e1 settled, message: Commit",
+    "n0 receives from n1: Database { stage: e1 settled, message: Committed",
+    "client 0 calls n0",
+    "n2 receives from n0: Database { stage: e1 settled, message: Prepare { operation: 1#1",
     "n0 receives from n2: Database { stage: e1 settled, message: Promised",
-    "n0's timer fires: Database(Retry(0))",
-    "n0's timer fires: Database(Retry(0))",
+    "n0's timer fires: Database(Retry(1))",
+    "n0's timer fires: Database(Retry(1))",
+    "client 1 calls n2",
     "n2's timer fires: Database(Collect)",
     "n2's timer fires: Database(Collect)",
     "n1 receives from n2: Database { stage: e1 settled, message: Fence",
     "n2 receives from n1: Database { stage: e1 settled, message: Fenced",
-    "client 1 calls n1",
+    "client 2 calls n1",
     "n0 receives from n1: Database { stage: e1 settled, message: Prepare",
     "n1 receives from n0: Database { stage: e1 settled, message: Promised",
     "n0 receives from n1: Database { stage: e1 settled, message: Propose",
     "n1 receives from n0: Database { stage: e1 settled, message: Accepted",
 ];
 
-/// Only the open version at node 0 keeps a collection from discarding a chosen change, and the next
-/// change displaces that version.
+/// Only the open version at node 0 keeps a collection from discarding a chosen deletion, and the
+/// next change displaces that version.
 pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
-    use database::Message::{Prepare, Propose, Read};
+    use database::Message::{Commit, Prepare, Propose, Read};
     let deployment = Deployment {
         sizes: |database| Database {
             retries_max: Some(1),
             ..database
         },
-        // The first change is prepared at node 2 and the second at node 1. Only the second is
-        // proposed to another node. The plain read does not hear from node 1.
+        // Node 0 prepares the deletion at node 2, and runs its other changes with node 1. The read
+        // of the other key reaches nobody, and the plain read does not hear from node 1. Node 0
+        // misses the commit of the deletion.
         arrives: |route| match (route.from, route.to, route.of_database()) {
-            (0, to, Some(Prepare { ballot, .. })) => (*ballot == stamp(10)) == (to == 2),
-            (0, to, Some(Propose { ballot, .. })) => *ballot != stamp(10) && to == 1,
-            (1, 2, Some(Prepare { .. } | Propose { .. })) => false,
+            (0, to, Some(Prepare { ballot, .. })) => (*ballot == stamp(20)) == (to == 2),
+            (0, to, Some(Propose { ballot, .. })) => *ballot != stamp(20) && to == 1,
+            (1, 2, Some(Prepare { .. } | Propose { .. })) | (2, _, Some(Prepare { .. })) => false,
+            (from, to, Some(Commit { ballot, .. })) if *ballot != stamp(10) => {
+                (from, to) == (1, 2) || (from, to) == (0, 1)
+            }
             (_, _, Some(Read { .. })) => !route.involves(1),
             _ => true,
         },
-        fires: |timer| [COLLECT, Timer::Database(database::Timer::Retry(0))].contains(timer),
+        fires: |timer| [COLLECT, Timer::Database(database::Timer::Retry(1))].contains(timer),
         fires_at: |me, state, timer| {
             if *timer == COLLECT {
                 me == 2 && state.durable.database.fences.is_empty()
@@ -219,9 +235,17 @@ pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transact
         ..Deployment::new(3, 0)
     };
     let clients = vec![
-        client(&[0], [compare_and_set("x", None, Some("A"))]),
+        client(
+            &[0],
+            [
+                compare_and_set("x", None, Some("A")),
+                compare_and_set("x", Some("A"), None),
+            ],
+        ),
+        // The history takes this for a read of `x`, which is empty at some moment of the call.
+        client(&[2], [serial_read("y")]),
         client(&[1, 2], [serial_read("x"), read("x")]),
-        client(&[0], [compare_and_set("x", Some("A"), Some("B"))]),
+        client(&[0], [compare_and_set("x", None, Some("B"))]),
     ];
     let is_right = |_: &Rebalance, _: &super::properties::Nodes<'_>, it: &transactions::History| {
         it.is_linearizable && it.is_settled
@@ -234,7 +258,59 @@ pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transact
     .begins_after(CHOSEN_BEHIND_FENCE)
     .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
     .always_observed(SETTLED, |seen| seen.ghost.calls.is_settled)
-    .describe("three members; a change is chosen during a collection, and the next displaces it")
+    .describe("three members; a deletion is chosen during a collection, and a change displaces it")
+}
+
+/// Node 2 begins to collect its promise of a ballot, and node 1 is fenced. Then the second ballot
+/// of node 0 gets the same change chosen, and only node 0 stores it.
+const RETRIED_BEHIND_FENCE: &[&str] = &[
+    "client 0 calls n0",
+    "n2 receives from n0: Database { stage: e1 settled, message: Prepare",
+    "n0 receives from n2: Database { stage: e1 settled, message: Promised",
+    "n2's timer fires: Database(Collect)",
+    "n2's timer fires: Database(Collect)",
+    "n1 receives from n2: Database { stage: e1 settled, message: Fence",
+    "n2 receives from n1: Database { stage: e1 settled, message: Fenced",
+    "n1 receives from n0: Database { stage: e1 settled, message: Propose",
+    "n0 receives from n1: Database { stage: e1 settled, message: Preempted",
+    "n0's timer fires: Database(Retry(0))",
+    "n1 receives from n0: Database { stage: e1 settled, message: Prepare { operation: 1#0, key: \
+     \"x\", ballot: 10.1",
+    "n0 receives from n1: Database { stage: e1 settled, message: Promised",
+    "n1 receives from n0: Database { stage: e1 settled, message: Propose { operation: 1#0, key: \
+     \"x\", ballot: 10.1",
+    "n0 receives from n1: Database { stage: e1 settled, message: Accepted",
+];
+
+/// A plain write replaces the only copy of a chosen version, which is then in no digest. Both have
+/// the same value, so the ledger allows that value whichever call returns first.
+pub(super) fn hidden(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |route| !is_of_write(route.of_database()),
+        fires: |timer| [COLLECT, Timer::Database(database::Timer::Retry(0))].contains(timer),
+        fires_at: |me, state, timer| {
+            let disk = &state.durable.database;
+            if *timer == COLLECT {
+                me == 2 && disk.fences.is_empty()
+            } else {
+                me == 0 && disk.table.cells.is_empty()
+            }
+        },
+        ..Deployment::new(3, 0)
+    };
+    let clients = vec![
+        client(&[0], [compare_and_set("x", None, Some("A"))]),
+        client(&[0], [write("x", "A", Level::Quorum)]),
+    ];
+    let world = world(name, &deployment, clients, Ledger::new(&[]), is_kept, make);
+    let machine = settings(&world);
+    super::collecting(world)
+        .begins_after(RETRIED_BEHIND_FENCE)
+        .always_without_messages(VISIBLE, move |state| {
+            let nodes: Vec<_> = state.nodes().collect();
+            is_visible(&machine, &nodes, &state.ghost.calls, &[])
+        })
+        .describe("three members; a change is chosen during a collection, and a write replaces it")
 }
 
 pub(super) fn worlds() -> Vec<Check> {
@@ -246,8 +322,14 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds_by_subsumption(1_618, 1_708, || {
             superseded("served-superseded", &Variant::correct)
         }),
-        Check::holds_by_subsumption(4_217, 6_057, || {
+        Check::holds_by_subsumption(1_015, 1_130, || {
             displaced("served-displaced", &Variant::correct)
+                .never("fire Database Collect")
+                .never("fire Database Retry")
+        }),
+        Check::holds_by_subsumption(354, 478, || {
+            hidden("served-hidden", &Variant::correct)
+                .never("call Database Transact")
                 .never("fire Database Collect")
                 .never("fire Database Retry")
         }),

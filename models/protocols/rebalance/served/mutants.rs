@@ -25,6 +25,7 @@ pub(super) enum Mutant {
     PromisesKept,
     DisplacedForgotten,
     DisplacedLeft,
+    RejectedCommitCounted,
     LateAnswerIgnored,
     SilenceIgnored,
     WritesWaitForAll,
@@ -56,6 +57,7 @@ impl Mutant {
             Self::PromisesKept => "a collection leaves the promises that its fence has passed",
             Self::DisplacedForgotten => "a fence passes a version that a later proposal displaced",
             Self::DisplacedLeft => "a replica begins no ballot for a version that was displaced",
+            Self::RejectedCommitCounted => "a replica counts as having what its collection rejects",
             Self::LateAnswerIgnored => "an acknowledgement after the call's end frees no hint",
             Self::SilenceIgnored => "a change is proposed whichever nodes are unreachable",
             Self::WritesWaitForAll => "a write at QUORUM waits for all replicas",
@@ -136,6 +138,18 @@ fn forget_collected_proposals(state: &mut State<Rebalance>) {
     }
 }
 
+/// Turns the rejection of a transaction's commit into its acknowledgement.
+fn count_rejected_commit(state: &State<Rebalance>, message: &mut Message) {
+    if let Message::Database { message, .. } = message
+        && let database::Message::TooOld { operation, .. } = *message
+        && let Some(pending) = state.volatile.database.pending.get(&operation.number)
+        && let Task::Transact(transaction) = &pending.task
+    {
+        let ballot = transaction.ballot;
+        *message = database::Message::Committed { operation, ballot };
+    }
+}
+
 impl Mutation<Rebalance> for Mutant {
     fn mutate_input(
         &self,
@@ -200,6 +214,9 @@ impl Mutation<Rebalance> for Mutant {
                 if let Proposal::Join { virtual_nodes, .. } = proposal {
                     *virtual_nodes = 1;
                 }
+            }
+            (Self::RejectedCommitCounted, Input::Message { message, .. }) => {
+                count_rejected_commit(state, message);
             }
             (_, Input::Message { from, message }) => self.mutate_message(from, message),
             _ => {}

@@ -230,8 +230,9 @@ impl Database {
             Some(Task::Write { .. }) => {
                 Self::fail(state, operation.number, Failure::TooOld, out);
             }
+            Some(Task::Transact(_)) => Self::on_commit_rejected(state, operation.number),
             // Anti-entropy brings the replica what it lacks.
-            Some(Task::Repair { .. } | Task::Transact(_) | Task::Read { .. }) | None => {}
+            Some(Task::Repair { .. } | Task::Read { .. }) | None => {}
         }
     }
 

@@ -103,7 +103,7 @@ pub enum Message {
         /// Operation of the request.
         operation: OperationId,
     },
-    /// From a replica: the write is older than its fence and was rejected.
+    /// From a replica: the write or commit is older than its fence and was rejected.
     TooOld {
         /// Operation of the request.
         operation: OperationId,

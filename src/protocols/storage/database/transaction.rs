@@ -93,7 +93,7 @@ pub struct Transaction {
     pub proposed: Option<Stamp>,
     /// Answer to the client if this ballot succeeds. `None` while it finishes another transaction's proposal.
     pub decision: Option<Decision>,
-    /// True once a replica rejected the ballot for a later one.
+    /// True once a replica rejected the ballot for a later one, or its commit for a collection.
     pub is_preempted: bool,
     /// Phase of the ballot.
     pub phase: Phase,
@@ -260,8 +260,10 @@ impl Database {
                 Err(promised) => Self::on_preempted(state, number, ballot, promised),
             },
             Phase::Commit { version, .. } => {
-                self.store_chosen(state, &key, &Cell::Last(version));
-                self.on_committed(state, self.me, number, ballot, out);
+                match self.store_chosen(state, &key, &Cell::Last(version)) {
+                    Ok(_) => self.on_committed(state, self.me, number, ballot, out),
+                    Err(_) => Self::on_commit_rejected(state, number),
+                }
             }
         }
     }
@@ -505,18 +507,39 @@ impl Database {
             return; // Not a replica, or no message of a correct coordinator.
         }
         let cell = Cell::Last(version);
-        let is_news = self.store_chosen(state, key, &cell);
+        let is_news = match self.store_chosen(state, key, &cell) {
+            Ok(is_news) => is_news,
+            Err(fence) => return out.send(from, Message::TooOld { operation, fence }),
+        };
         out.send(from, Message::Committed { operation, ballot });
         if is_news {
             self.learn_chosen(state, key, &cell, out);
         }
     }
 
-    /// Stores a chosen version, whatever the fence. Returns true if it was new. Only a collection rejects it:
-    /// the first replica to accept the version held back its fence until it had stored that version or a
-    /// newer one, even if a later proposal displaced it, and the digests were equal after that.
-    fn store_chosen(&self, state: &mut State<Self>, key: &str, cell: &Cell) -> bool {
-        !self.is_swept(state, key, cell) && Self::store(state, key, cell)
+    /// Stores a chosen version, whatever the fence. Returns true if it was new.
+    ///
+    /// A version up to the last collection is not stored: the first replica to accept it held back
+    /// its fence until it had that version or a newer cell. But a cell later than the fence is in
+    /// no digest, so this replica may never have had either. Unless it has one now, or the version
+    /// is a tombstone, it must not count towards a majority, and returns the collection's stamp.
+    fn store_chosen(&self, state: &mut State<Self>, key: &str, cell: &Cell) -> Result<bool, Stamp> {
+        let (here, swept) = self.local_answer(state, key);
+        match swept.filter(|_| self.is_swept(state, key, cell)) {
+            None => Ok(Self::store(state, key, cell)),
+            Some(_) if cell.is_tombstone() || here.covers(cell) => Ok(false),
+            Some(swept) => Err(swept),
+        }
+    }
+
+    /// A replica will never store the chosen version. If the others are no majority when the retry
+    /// timer fires, a new ballot finds out what has become of the key.
+    pub(super) fn on_commit_rejected(state: &mut State<Self>, number: u64) {
+        if let Some(transaction) = transaction(state, number)
+            && matches!(transaction.phase, Phase::Commit { .. })
+        {
+            transaction.is_preempted = true;
+        }
     }
 
     /// Learns the fate of this node's own proposal from another coordinator's commit, before the retry timer
