@@ -27,6 +27,14 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "Neither the lease authority nor the resource has a substitute, so neither is deaf, mute or cut off.",
     ),
     (
+        "batch",
+        "The one log has no substitute, so it is not deaf, mute or cut off.",
+    ),
+    (
+        "backoff",
+        "The one server has no substitute, so it is not deaf, mute or cut off.",
+    ),
+    (
         "replace",
         "A replacement needs an answer of every other node.",
     ),

@@ -220,7 +220,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .fires_only_in_recovery(|timer| !matches!(timer, Timer::Retry(_)))
         }),
-        Check::holds_by_subsumption(200, 200, move || {
+        Check::holds_by_subsumption(220, 220, move || {
             let compared = Cluster {
                 anti_entropy: true,
                 ..COLLECTED_ALONE
@@ -229,7 +229,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 "a client writes, deletes and reads, while two replicas repair and collect",
             )
         }),
-        Check::holds(253, 708, move || {
+        Check::holds(269, 744, move || {
             tombstones("tombstones-unrepaired", COLLECTED_ALONE, "A-r")
                 .describe("a client writes, deletes and reads, while two replicas collect")
         }),
@@ -237,7 +237,7 @@ pub(super) fn worlds() -> Vec<Check> {
             tombstones("tombstones-of-three", three, "A-")
                 .describe("a client writes and deletes, while three replicas collect")
         }),
-        Check::holds_by_subsumption(2_675, 3_103, move || {
+        Check::holds_by_subsumption(2_845, 3_273, move || {
             tombstones("tombstones-of-three-read", three, "A-r")
                 .describe("a client writes, deletes and reads, while three replicas collect")
         }),

@@ -311,7 +311,7 @@ pub fn protocol() -> Protocol {
         worlds: vec![
             Check::holds(9_798, 32_398, move || watching().named("transactions")
                 .describe("two members of Raft; a client at the follower watches and transfers, one at the leader transfers and reads")),
-            Check::holds(2_463, 6_324, || pbft().named("pbft-transactions")
+            Check::holds(3_389, 9_462, || pbft().named("pbft-transactions")
                 .describe("the same clients at two replicas of PBFT")),
             Check::holds(2_098, 9_876, move || failover().named("forwarding").never("deliver Conflict")
                 .describe("three members, of which the third only listens; it forwards a transfer while the leader changes")),

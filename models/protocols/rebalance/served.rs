@@ -961,7 +961,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(155, 399, slow_clock),
         Check::holds(99, 143, fast_clock),
         Check::holds(9_547, 33_138, undecided),
-        Check::holds_by_subsumption(889, 889, || {
+        Check::holds_by_subsumption(853, 853, || {
             collected_change("served-collected-change", &Variant::correct)
                 .never("call Database Transact")
         }),
@@ -1055,6 +1055,7 @@ pub(super) fn mutants() -> Vec<Check> {
             cleanup::displaced,
         ),
         seeded(Mutant::DisplacedLeft, RESTS, 3, cleanup::superseded),
+        seeded(Mutant::CollectedValueRead, RESTS, 11, cleanup::displaced),
         seeded(Mutant::RejectedCommitCounted, VISIBLE, 5, cleanup::hidden),
         seeded(
             Mutant::LateAnswerIgnored,

@@ -408,7 +408,7 @@ pub fn protocol() -> Protocol {
                 cap_cp(Plan("cap-cp", "1:A 2:r", "12", None))
                     .describe("CP; n1 puts, n2 gets, and both reach only n0")
             }),
-            Check::holds(9_847, 33_800, || {
+            Check::holds_by_subsumption(1_105, 1_267, || {
                 cap_cp(Plan("cap-cp-leader", "0:ABr", "", None))
                     .describe("CP; n0 puts twice and gets")
             }),

@@ -205,22 +205,18 @@ const CHOSEN_BEHIND_FENCE: &[&str] = &[
 /// Only the open version at node 0 keeps a collection from discarding a chosen deletion, and the
 /// next change displaces that version.
 pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
-    use database::Message::{Commit, Prepare, Propose, Read};
+    use database::Message::{Prepare, Propose, Read};
     let deployment = Deployment {
         sizes: |database| Database {
             retries_max: Some(1),
             ..database
         },
         // Node 0 prepares the deletion at node 2, and runs its other changes with node 1. The read
-        // of the other key reaches nobody, and the plain read does not hear from node 1. Node 0
-        // misses the commit of the deletion.
+        // of the other key reaches nobody, and the plain read does not hear from node 1.
         arrives: |route| match (route.from, route.to, route.of_database()) {
             (0, to, Some(Prepare { ballot, .. })) => (*ballot == stamp(20)) == (to == 2),
             (0, to, Some(Propose { ballot, .. })) => *ballot != stamp(20) && to == 1,
             (1, 2, Some(Prepare { .. } | Propose { .. })) | (2, _, Some(Prepare { .. })) => false,
-            (from, to, Some(Commit { ballot, .. })) if *ballot != stamp(10) => {
-                (from, to) == (1, 2) || (from, to) == (0, 1)
-            }
             (_, _, Some(Read { .. })) => !route.involves(1),
             _ => true,
         },
@@ -322,7 +318,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds_by_subsumption(1_618, 1_708, || {
             superseded("served-superseded", &Variant::correct)
         }),
-        Check::holds_by_subsumption(1_015, 1_130, || {
+        Check::holds_by_subsumption(4_195, 5_951, || {
             displaced("served-displaced", &Variant::correct)
                 .never("fire Database Collect")
                 .never("fire Database Retry")

@@ -26,6 +26,7 @@ pub(super) enum Mutant {
     DisplacedForgotten,
     DisplacedLeft,
     RejectedCommitCounted,
+    CollectedValueRead,
     LateAnswerIgnored,
     SilenceIgnored,
     WritesWaitForAll,
@@ -58,6 +59,7 @@ impl Mutant {
             Self::DisplacedForgotten => "a fence passes a version that a later proposal displaced",
             Self::DisplacedLeft => "a replica begins no ballot for a version that was displaced",
             Self::RejectedCommitCounted => "a replica counts as having what its collection rejects",
+            Self::CollectedValueRead => "a read keeps a value whose tombstone was collected",
             Self::LateAnswerIgnored => "an acknowledgement after the call's end frees no hint",
             Self::SilenceIgnored => "a change is proposed whichever nodes are unreachable",
             Self::WritesWaitForAll => "a write at QUORUM waits for all replicas",
@@ -96,6 +98,11 @@ impl Mutant {
     fn mutate_message(self, from: &mut NodeId, message: &mut Message) {
         match (self, message) {
             (Self::FirstChunkOnly, Message::Chunk { next, .. }) => *next = None,
+            (Self::CollectedValueRead, Message::Database { message, .. }) => {
+                if let database::Message::Data { swept, .. } = message {
+                    *swept = None;
+                }
+            }
             (Self::NoDescent, Message::Database { message, .. }) => {
                 if let database::Message::Children { digests, .. } = message {
                     digests.clear();

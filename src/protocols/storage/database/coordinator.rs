@@ -307,7 +307,14 @@ impl Database {
         if !answered.insert(from) && seen.is_in(cell) {
             return; // Counted already, and not asked again for a newer version.
         }
-        if !cell.covers(theirs) {
+        // Up to a collection all replicas were equal. If an answer from after the collection lacks
+        // a cell from before it, the cell was deleted, and its tombstone is no longer there to win
+        // the merge. That holds whichever of the two answers arrives first.
+        let is_collected = |cell: &Cell, upto| cell.stamp().is_some() && cell.stamp() <= upto;
+        if is_collected(cell, theirs_swept) && !theirs.covers(cell) {
+            *holders = NodeSet::EMPTY;
+            *cell = theirs.clone();
+        } else if !cell.covers(theirs) && !is_collected(theirs, *swept) {
             // The replicas that had the merge so far lack this cell.
             *holders = NodeSet::EMPTY;
             cell.merge(theirs);
