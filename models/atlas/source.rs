@@ -138,8 +138,10 @@ impl Sources {
         // The bugs of Raft's server have a prefix, by which the kit knows to leave them out.
         let unprefixed = name.strip_prefix("server-").unwrap_or(name);
         let variant: String = unprefixed.split('-').filter_map(capital).collect();
-        let is_unnamed =
-            |code: &str| !code.contains(".named(") && words(code).any(|word| word == variant);
+        let is_unnamed = |code: &str| {
+            let has_own_name = code.contains(".named(") && !code.contains(".named(&name_of(");
+            !has_own_name && words(code).any(|word| word == variant)
+        };
         let named = self.checks(&format!("{name:?}")).next();
         let (home, check) = named.or_else(|| {
             self.checks(&variant)

@@ -115,7 +115,7 @@ pub(crate) fn lines(
     schedule.log.unwrap_or_default()
 }
 
-/// A fair schedule after the last fault that does not reach its goal.
+/// A fair schedule, after the last fault or under a lasting cut, that does not reach its goal.
 #[derive(Clone, Debug, Default, serde::Serialize)]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub(crate) struct Recorded {
@@ -124,7 +124,6 @@ pub(crate) struct Recorded {
     /// The nodes that stay down.
     down: Vec<u64>,
     /// The cut that lasts throughout the schedule, as a sentence without its full stop.
-    #[serde(skip_serializing_if = "Option::is_none")]
     cut: Option<String>,
     /// The first steps of the schedule.
     steps: Vec<Step>,
@@ -137,7 +136,7 @@ pub(crate) struct Recorded {
 }
 
 impl Recorded {
-    const STEPS_MAX: usize = 60;
+    const STEPS_MAX: usize = 40;
 
     fn push(&mut self, step: impl FnOnce() -> Step) {
         if self.steps.len() < Self::STEPS_MAX {

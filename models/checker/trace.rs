@@ -250,9 +250,14 @@ fn head(
 ) {
     let (name, summary) = (world.name(), world.summary());
     page.line("# ", &format!("{protocol}/{name}: {summary}"));
+    let mut properties = world.properties().iter();
+    let is_under_cuts = properties.any(|it| it.name == property && !it.under_cuts.is_empty());
     let outcome = match kind {
         Kind::Always => "violated",
         Kind::Sometimes => "reached",
+        Kind::Recovers { within } if is_under_cuts => {
+            &format!("violated: while a cut lasts, not {within}")
+        }
         Kind::Recovers { within } => &format!("violated: once all faults end, not {within}"),
         Kind::Eventually => "violated by a fair run",
     };
