@@ -347,6 +347,13 @@ fn run_lasting_cuts(arguments: CutArguments) -> Result<ExitCode, String> {
         namespaces: arguments.namespaces,
         upgrade_from: None,
     };
+    let least = crate::lasting_cuts::members_min(protocol);
+    if plan.members < least {
+        let name = protocol.name();
+        return Err(format!(
+            "--members must be at least {least} for {name} to tolerate a cut"
+        ));
+    }
     let count = nemesis::cuts(&plan).map_err(|it| it.to_string())?.len();
     if cut.is_some_and(|cut| cut >= count) {
         return Err(format!("--cut takes a number below {count}"));

@@ -325,21 +325,20 @@ fn a_check_subsumes_unless_its_world_is_small_or_it_is_told_not_to() {
     let large = run(&unpinned("leases"), default);
     assert_eq!((large.cores, large.unique), (Some(2_256), 2_356));
 
-    // These are the counts that the world had before there was subsumption.
     let pinned = raft::protocol();
     let all = run(pinned.check("leases").expect("a world"), never);
-    assert_eq!((all.unique, all.generated), (1_196_568, 9_745_133));
+    assert_eq!((all.unique, all.generated), (1_549_088, 12_555_909));
     assert_eq!(
         (all.cores, all.mismatch, all.no_subsumption),
         (None, None, None)
     );
 
     let world = pinned.check("leases").expect("a world").world();
-    let wrong = Check::holds_by_subsumption(2_233, 2_336, move || world.clone());
+    let wrong = Check::holds_by_subsumption(2_256, 2_355, move || world.clone());
     assert_eq!(
         run(&wrong, default).mismatch.as_deref(),
         Some(
-            "expected 2233 cores and 2336 maximal states, found 2233 cores and 2337 maximal states"
+            "expected 2256 cores and 2355 maximal states, found 2256 cores and 2356 maximal states"
         )
     );
 }

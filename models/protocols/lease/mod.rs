@@ -245,7 +245,7 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
 fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
     world(name, bounds(&["ARW"], 1, 0), make)
-        .only(&[PASSES_ON, CALLS_RETURN])
+        .only(&[ONE_HOLDER, LARGER, PASSES_ON, CALLS_RETURN])
         .tolerates_cuts(
             SERVES,
             ROUNDS,
