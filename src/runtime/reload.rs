@@ -72,8 +72,8 @@ impl Reloads {
             // have restarted with its new ones, and could otherwise never restore the quorum.
             let mut partial = new.clone();
             for node in changed.iter().filter(|node| is_reachable(*node)) {
-                let address = old.members.get(&node).map(|it| (node, it.clone()));
-                let key = old.public_keys.get(&node).map(|it| (node, it.clone()));
+                let address = old.members.get(&node).map(|it| (node, *it));
+                let key = old.public_keys.get(&node).map(|it| (node, *it));
                 partial.members.extend(address);
                 partial.public_keys.extend(key);
             }

@@ -1,4 +1,4 @@
-//! `quorate salvage`: an [export](super::export) from the disk of one stopped member, for a cluster
+//! `quorate salvage`: an [export] from the disk of one stopped member, for a cluster
 //! of `raft` or `pbft` that has lost its quorum permanently.
 //!
 //! The export goes into a new cluster, with another cluster id and other keys, as with `etcdutl

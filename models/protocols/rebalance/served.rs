@@ -1011,6 +1011,7 @@ fn seeded<G: Ghost<Variant<Database>>>(
     })
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn mutants() -> Vec<Check> {
     vec![
         seeded(Mutant::ConditionIgnored, AS_ONE_MAP, 20, commands),
