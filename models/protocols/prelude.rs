@@ -21,6 +21,12 @@ pub(crate) fn with<M: Machine>(bug: impl Mutation<M> + Copy) -> impl Fn(M) -> Va
     move |correct| Variant::mutant(correct, bug)
 }
 
+/// The nodes other than `server` that reach it in both directions while a cut lasts.
+pub(crate) fn connected_to(server: NodeId, nodes: NodeSet, cut: &Cut) -> NodeSet {
+    let others = nodes.difference(server.into()).iter();
+    others.filter(|node| cut.connects(*node, server)).collect()
+}
+
 /// The name of a mutant's world, unless it is [named](World::named) otherwise: `no-retry` for `NoRetry`.
 pub(crate) fn name_of(bug: impl fmt::Debug) -> String {
     let mut name = String::new();

@@ -134,12 +134,7 @@ fn correct(name: &str, clients: usize) -> Model {
 /// Adds [`SERVES`] to a world of two clients, under every partial cut that leaves one connected.
 fn under_cuts(world: Model) -> Model {
     let nodes = NodeSet::first(3);
-    let connected = move |cut: &Cut| -> NodeSet {
-        let clients = nodes.difference(SERVER.into()).iter();
-        clients
-            .filter(|client| cut.connects(*client, SERVER))
-            .collect()
-    };
+    let connected = move |cut: &Cut| connected_to(SERVER, nodes, cut);
     let mut cuts = Cut::partial(nodes);
     cuts.retain(|cut| !connected(cut).is_empty());
     world.tolerates_cuts(

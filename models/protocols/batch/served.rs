@@ -153,12 +153,7 @@ fn misfits() -> Model {
 /// Adds [`SERVES`] to a world of two batchers, under every partial cut that leaves one connected.
 fn under_cuts(world: Model) -> Model {
     let members = NodeSet::first(3);
-    let connected = move |cut: &Cut| -> NodeSet {
-        let batchers = members.difference(SERVER.into()).iter();
-        batchers
-            .filter(|batcher| cut.connects(*batcher, SERVER))
-            .collect()
-    };
+    let connected = move |cut: &Cut| connected_to(SERVER, members, cut);
     let mut cuts = Cut::partial(members);
     cuts.retain(|cut| !connected(cut).is_empty());
     world.tolerates_cuts(

@@ -159,8 +159,7 @@ fn under_cuts(name: &str, make: Make<'_, Cache>) -> Model {
                     .all(|(_, node)| node.volatile.waiting.is_empty())
             },
             |recovery, cut| {
-                let connected = caches.iter().filter(|cache| cut.connects(*cache, STORE));
-                let connected: NodeSet = connected.collect();
+                let connected = connected_to(STORE, caches, cut);
                 if connected.is_empty() {
                     return recovery.without_history();
                 }

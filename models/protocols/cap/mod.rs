@@ -32,6 +32,15 @@ use crate::prelude::*;
 pub use sequential::Calls;
 pub use sequential::is_sequential;
 
+/// The prefix in which n0 completes the first write of client 0, with n1 as its majority.
+const FIRST_WRITE_DONE: &[&str] = &[
+    "client 0 calls n0",
+    "n1 receives from n0: Query",
+    "n0 receives from n1: Answer",
+    "n1 receives from n0: Store",
+    "n0 receives from n1: Stored",
+];
+
 /// The one key of these worlds.
 const KEY: &str = "x";
 /// CP; a call may claim two epochs.

@@ -177,13 +177,7 @@ pub(super) fn mutants() -> Vec<Check> {
         }),
         Check::violates(LINEARIZABLE, 10, move || {
             mutant(Mutant::BlindPuts, 3, 2, &["+*", "aA"])
-                .begins_after(&[
-                    "client 0 calls n0",
-                    "n1 receives from n0: Query",
-                    "n0 receives from n1: Answer",
-                    "n1 receives from n0: Store",
-                    "n0 receives from n1: Stored",
-                ])
+                .begins_after(super::FIRST_WRITE_DONE)
                 .named("cp-blind-puts")
                 .describe(
                     "a new leader puts without a query, and drops the records of earlier commands",

@@ -160,13 +160,7 @@ fn cp_worlds() -> Vec<Check> {
             commands(3)
                 .client_at(NodeId(0), [increment(0)])
                 .client_at(NodeId(2), calls)
-                .begins_after(&[
-                    "client 0 calls n0",
-                    "n1 receives from n0: Query",
-                    "n0 receives from n1: Answer",
-                    "n1 receives from n0: Store",
-                    "n0 receives from n1: Stored",
-                ])
+                .begins_after(super::FIRST_WRITE_DONE)
                 .never("fire Retry")
                 .named("served-cp-two-keys")
                 .describe(

@@ -27,7 +27,8 @@ const FAILOVER: Duration = Duration::from_millis(3_100);
 const PROBE: &str = "fire Swim Probe";
 /// The timer of a worker's pings, of which it has none left within the bounds.
 const PING: &str = "fire Singleton Ping";
-/// The timer by which the authority passes over a worker.
+/// The timer that fires at the lease authority when a worker's pings have stopped. The authority
+/// then tells the other workers to run the service without that worker.
 const SILENCE: &str = "fire Singleton Silence";
 
 type Step<'a> = crate::trials::steps::Step<'a, Membership>;

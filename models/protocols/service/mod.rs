@@ -263,8 +263,7 @@ fn under_cuts(world: Model) -> Model {
         Cut::partial(nodes),
         |snapshot, _| nothing_is_left(snapshot),
         |recovery, cut| {
-            let callers = nodes.difference(SERVER.into()).iter();
-            let connected: NodeSet = callers.filter(|it| cut.connects(*it, SERVER)).collect();
+            let connected = connected_to(SERVER, nodes, cut);
             if connected.is_empty() {
                 return recovery.without_history();
             }
