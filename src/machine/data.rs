@@ -7,10 +7,11 @@ use alloc::vec::Vec;
 
 use crate::{Durable, Map, NodeId, NodeSet, Seq, Value};
 
-/// A [`Value`] that was declared in [`state!`](crate::state), or a standard type made of such values.
+/// A [`Value`] that was declared in [`state!`](crate::state), or a standard type made of such
+/// values.
 ///
-/// It has no methods. Unlike `Value` it is implemented type by type, so that a type that lacks nine derives
-/// causes one error, not nine.
+/// The trait has no methods. Unlike `Value`, it is implemented for each type separately, so that a
+/// type without the nine required derives causes one compiler error instead of nine.
 #[diagnostic::on_unimplemented(
     message = "declare `{Self}` inside `state! {{ .. }}`, or use a type with an order, such as `u64` or `BTreeMap`",
     label = "states and messages are compared, hashed and encoded"
@@ -30,7 +31,8 @@ data! { bool char u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 String NodeId No
 data! { Box<T> Option<T> Result<T, E> Vec<T> VecDeque<T> BTreeSet<T> BTreeMap<K, V> Seq<T> Map<K, V> }
 data! { () (A, B) (A, B, C) (A, B, C, D) }
 
-/// Writes the whole value whenever it has changed. Implement [`Durable`] instead of [`Data`] for state that grows.
+/// Writes the whole value to the journal whenever any part of it has changed. For state that grows,
+/// implement [`Durable`] instead of [`Data`], so that only the changes are written.
 #[diagnostic::do_not_recommend]
 impl<T: Data + Default> Durable for T {
     type Change = Self;
@@ -44,8 +46,9 @@ impl<T: Data + Default> Durable for T {
     }
 }
 
-/// Declares structs and enums as [`Data`]: derives `Clone`, `Debug`, equality, order, `Hash` and the encodings.
-/// The name `serde` must be in scope, as it is with a prelude.
+/// Declares structs and enums, and implements [`Data`] for them. Derives `Clone`, `Debug`,
+/// `PartialEq`, `Eq`, `PartialOrd`, `Ord`, `Hash`, `Serialize` and `Deserialize`. The name `serde`
+/// must be in scope; quorate's preludes import it.
 ///
 /// ```
 /// quorate_machine::state! {

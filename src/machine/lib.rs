@@ -1,33 +1,38 @@
 #![doc = include_str!("README.md")]
 //! # By value outside, `&mut` inside
 //!
-//! [`step`] takes a state and returns the next one. Handlers take `&mut` and may return early. Both are the
-//! same function: the `Hash` bound on every state excludes cells and atomics, so an exclusive reference can
-//! do nothing that a move could not.
+//! [`step`] takes a state by value and returns the next state. Handlers instead take `&mut` and may
+//! return early. The two forms are equivalent: the `Hash` bound on every state excludes cells and
+//! atomics, so a handler can do nothing through its exclusive reference that it could not do with a
+//! moved value.
 //!
 //! # Why a step may be treated as atomic
 //!
-//! A crash can fall anywhere: before the disk write, during it, after it but before the messages leave, or
-//! between two messages. The checker crashes a node only *between* steps. It misses nothing, because of the
-//! order that [`Sealed`] enforces:
+//! A real crash can happen anywhere: before the disk write, during the write, after the write but
+//! before the messages leave, or between two messages. The checker crashes a node only *between*
+//! steps. This misses no behaviour, because of the order that [`Sealed`] enforces:
 //!
-//! 1. Outputs leave in the order of the steps, and only after the changes that they depend on are durable.
-//! 2. So the disk of a crashed node holds a prefix of its steps, and every output that anyone saw belongs to
-//!    that prefix.
-//! 3. For the steps after the prefix, it is as if their inputs had been lost, as any datagram may be.
-//! 4. Of the last steps of the prefix, some outputs may be missing. They are lost, as any datagram may be.
+//! 1. Outputs leave in the order of the steps, and only after the changes that they depend on are
+//!    durable.
+//! 2. So the disk of a crashed node holds a prefix of its steps, and every output that anyone saw
+//!    belongs to that prefix.
+//! 3. The steps after that prefix left no trace, exactly as if their inputs had been lost.
+//! 4. Some outputs of the last steps in the prefix may not have been sent, exactly as if the
+//!    network had lost them.
 //!
-//! The checker's network may lose anything at any time, so each such crash is already among the executions in
-//! which a node crashes between two steps. That is why the runtime may continue in memory while the disk is
-//! still writing, and may group many steps into one flush. The argument needs a disk that keeps what it
-//! acknowledged: a world in which the disk loses acknowledged writes refutes the properties that depend on
-//! it.
+//! The checker's network may lose any message at any time, so each such crash is equivalent to an
+//! execution in which the node crashes between two steps. For the same reason, the runtime may
+//! continue in memory while the disk is still writing, and may group many steps into one flush. The
+//! argument assumes a disk that keeps the writes that it has acknowledged. In a world (a finite
+//! model) whose disks lose such writes, the checker refutes the properties that depend on them.
 //!
 //! # Time and randomness
 //!
-//! Both enter at one point: *which of the timers that are set fires next*. A timer is an identifier that is
-//! set or not; no state holds an instant, a tick or a random number. A random choice is a race of timers. The
-//! checker tries every order; the runtime draws delays from [`Machine::delay`].
+//! Time and randomness reach a machine in only one way: through *the order in which its timers
+//! fire*. A timer is an identifier that is either set or not set; no state holds an instant, a tick
+//! or a random number. To make a random choice, a machine sets several timers and sees which one
+//! fires first. The checker tries every order, while the runtime draws delays from
+//! [`Machine::delay`].
 
 #![no_std]
 
@@ -53,8 +58,10 @@ pub use data::Data;
 pub use mark::Mark;
 pub use quorum::{QuorumError, Quorums};
 
-/// A node's id. Members of a cluster have the ids 0 to 63, so that a [`NodeSet`] of them is one word. Larger
-/// ids belong to outsiders, such as clients that come and go, or to members of protocols that need no such set.
+/// Identifies a node.
+///
+/// A [`NodeSet`] is a 64-bit mask, so protocols that use one give their members the ids 0 to 63.
+/// Larger ids are for nodes that are never put into such a set, such as short-lived clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
@@ -64,17 +71,19 @@ impl Display for NodeId {
     }
 }
 
-/// As [`Display`], because states and traces are read by people.
+/// Prints the same short form as [`Display`], which keeps states and traces readable.
 impl Debug for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Display::fmt(self, f)
     }
 }
 
-/// Identifies a call of the local application. The caller chooses it, and the event that answers repeats it.
+/// Identifies a call that the local application makes to its node. The application chooses the id,
+/// and the event that answers the call carries the same id.
 pub type CallId = u64;
 
-/// Plain data with an order, a hash and an encoding: the bound on everything in a state or a message.
+/// Plain data that can be cloned, compared, hashed and serialized. Every part of a state or a
+/// message must be a `Value`. The trait is implemented for all types that meet its bounds.
 pub trait Value:
     Clone + Debug + Ord + Hash + Serialize + DeserializeOwned + Send + Sync + 'static
 {
@@ -85,58 +94,66 @@ impl<T> Value for T where
 {
 }
 
-/// State that survives a crash. The default is the empty disk, which the first boot finds.
+/// State that survives a crash. The [`Default`] value stands for the empty disk of a first boot.
 ///
-/// Law: for any two values `old` and `new` that one execution reaches in this order, applying
-/// `new.changes_since(&old)` to `old`, in order, gives `new`. So does applying
-/// `new.changes_since(&Self::default())` to the empty disk, which is how a journal is compacted.
-/// The checker tests both for every step that it searches.
+/// An implementation must obey two laws, which the checker tests at every step that it explores:
+///
+/// 1. If a node's durable state is `old` and later `new`, then applying the changes of
+///    `new.changes_since(&old)` to `old`, in order, gives `new`.
+/// 2. Applying the changes of `new.changes_since(&Self::default())` to the default value also gives
+///    `new`. The runtime relies on this law to compact its journal (write-ahead log).
 #[diagnostic::on_unimplemented(
     message = "declare `{Self}` inside `state! {{ .. }}` with `#[derive(Default)]`, or implement `Durable` for it"
 )]
 pub trait Durable: Value + Default {
-    /// One change, as the journal stores it.
+    /// One change of the state, in the form in which it is written to the journal.
     type Change: Value;
 
-    /// The changes since `older`, an earlier value of the same node. Empty if there were none.
+    /// Returns the changes that turn `older`, an earlier state of the same node, into `self`. The
+    /// result is empty if nothing changed.
     fn changes_since(&self, older: &Self) -> Vec<Self::Change>;
 
-    /// Applies one change. Must not panic on any change: it may come from a damaged disk.
+    /// Applies one change. This must not panic on any change, since a damaged disk may supply it.
     fn apply(&mut self, change: Self::Change);
 }
 
-/// The timer or change of a machine that has none.
+/// A type without values, for a machine that has no timers or no durable changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Never {}
 
-/// One participant of a protocol. `self` is its fixed configuration, which is not part of the state.
+/// One node of a protocol, as a deterministic state machine. `self` is the node's fixed
+/// configuration, which is not part of its [`State`].
 ///
-/// Every input is legal. A handler never panics, whatever it receives and from whomever: it ignores what it
-/// cannot use, in an explicit match arm. The checker reports a panic as a refutation.
+/// Every input is legal. A handler must never panic, whatever it receives and whoever sent it; it
+/// should ignore inputs that it cannot use. The checker reports a panic as a counterexample.
 pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
-    /// A call of the local application.
+    /// A request that the local application makes to this node, such as a read or a write.
     type Call: Value;
     /// A message between nodes.
     type Message: Value;
-    /// Identifies a timer. A timer is set or not; setting it again only restarts its delay.
+    /// Identifies a timer. Each timer is either set or not set; setting a timer that is already set
+    /// only restarts its delay.
     type Timer: Value;
-    /// An observable event: a reply, a decision, an election.
+    /// An event that the node reports to the application or to observers, such as the reply to a
+    /// call, a decision or an election.
     type Event: Value;
-    /// The state that survives a crash. Each change is written before any output that follows it leaves, so
-    /// there is no `save` to forget.
+    /// The state that survives a crash. Handlers simply modify it: a step's changes are written to
+    /// disk before that step's messages and events are released, so there is no `save` to call.
     type Durable: Durable;
-    /// The state that a crash destroys.
+    /// The state that is kept only in memory, and is lost in a crash.
     type Volatile: Value;
 
-    /// Starts the node from its disk. The first boot is recovery from an empty disk, so there is only one way
-    /// to start. Changes to the durable state (a new incarnation, say) are persisted before any message
-    /// leaves, as in every step. No timer is set when this is called.
+    /// Starts the node from its durable state, and returns its initial volatile state.
+    ///
+    /// The first boot is treated as recovery from an empty disk, so there is only one way to start.
+    /// As in every step, changes to the durable state (such as a new incarnation number) are
+    /// persisted before any message leaves. No timer is set when this method is called.
     fn boot(&self, durable: &mut Self::Durable, out: &mut Outbox<Self>) -> Self::Volatile;
 
-    /// Handles a call of the local application.
+    /// Handles a request from the local application.
     fn on_call(&self, state: &mut State<Self>, call: Self::Call, out: &mut Outbox<Self>);
 
-    /// Handles a message that `from` sent, perhaps long ago and perhaps not for the first time.
+    /// Handles a message from the node `from`. The message may be arbitrarily old, or a duplicate.
     fn on_message(
         &self,
         state: &mut State<Self>,
@@ -145,50 +162,58 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         out: &mut Outbox<Self>,
     );
 
-    /// Handles a timer that fired. It is no longer set.
+    /// Handles a timer that has fired. The timer is no longer set, so a periodic timer must be set
+    /// again here.
     fn on_timer(&self, state: &mut State<Self>, timer: Self::Timer, out: &mut Outbox<Self>);
 
-    /// The time between setting a timer and its firing: at least `start`, less than `end`. The runtime draws
-    /// from this range, and the recovery schedule of the checker follows it. Safety never depends on it.
+    /// Returns the range of delays between setting `timer` and its firing: at least `start` and
+    /// less than `end`.
+    ///
+    /// The runtime draws each delay from this range. The checker uses the range to schedule timers
+    /// when it checks progress after faults have ended. When it checks safety, it ignores the range
+    /// and lets a timer fire at any time.
     fn delay(&self, timer: &Self::Timer) -> Range<Duration>;
 
-    /// An invariant of every reachable state. The checker checks it as a property; the runtime asserts it
-    /// before it persists.
+    /// Returns true if `state` satisfies the node's local invariant, as every reachable state must.
+    /// The checker checks the invariant as a property, and the runtime asserts it before it
+    /// persists a step. The default accepts every state.
     fn holds(&self, state: &State<Self>) -> bool {
         let _ = state;
         true
     }
 
-    /// Given that the invariant holds in `before`, whether it holds in `after`, a later state of the same
-    /// node. A machine with much state checks only what changed
-    /// ([`Map::changed_since`](crate::Map::changed_since)), so that the cost of a step does not grow with the
-    /// state. The runtime asserts this one in release builds.
+    /// Returns true if the invariant holds in `after`, assuming that it held in `before`, an
+    /// earlier state of the same node. The runtime calls this method even in release builds.
+    ///
+    /// The default calls [`Machine::holds`]. A machine with a large state should check only what
+    /// changed (see [`Map::changed_since`](crate::Map::changed_since)), so that the cost of a step
+    /// does not grow with the size of the state.
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
         let _ = before;
         self.holds(after)
     }
 }
 
-/// The whole state of one node, except for which timers are set.
+/// The whole state of one node, apart from its timers, which the runtime or the checker tracks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State<M: Machine> {
     /// The part that survives a crash.
     pub durable: M::Durable,
-    /// The part that a crash destroys.
+    /// The part that is lost in a crash.
     pub volatile: M::Volatile,
 }
 
-/// An input of a node.
+/// An input that makes a node take a step.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum Input<M: Machine> {
-    /// A call of the local application.
+    /// The local application makes a request.
     Call(M::Call),
     /// A message arrives.
     Message {
-        /// The sender.
+        /// The node that sent the message.
         from: NodeId,
-        /// The content.
+        /// The message that arrived.
         message: M::Message,
     },
     /// A timer fires, and is no longer set.
@@ -199,18 +224,18 @@ pub enum Input<M: Machine> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum Output<M: Machine> {
-    /// A message to another node. It may arrive never, once or often.
+    /// Sends a message to a node. The network may lose, delay, reorder or duplicate the message.
     Send {
-        /// The receiver.
+        /// The node to which the message is addressed.
         to: NodeId,
-        /// The content.
+        /// The message to send.
         message: M::Message,
     },
-    /// Sets the timer: it fires once, after a new delay.
+    /// Sets the timer to fire once. If the timer is already set, its delay restarts.
     SetTimer(M::Timer),
-    /// Cancels the timer.
+    /// Cancels the timer, if it is set.
     CancelTimer(M::Timer),
-    /// An event for observers.
+    /// Reports an event to the application or to observers.
     Event(M::Event),
 }
 
@@ -241,33 +266,35 @@ impl<M: Machine> Outbox<M> {
         }
     }
 
-    /// Sets a timer. If it is set already, its delay starts anew.
+    /// Sets a timer to fire once. If the timer is already set, its delay restarts.
     pub fn set_timer(&mut self, timer: M::Timer) {
         self.outputs.push(Output::SetTimer(timer));
     }
 
-    /// Cancels a timer, set or not.
+    /// Cancels a timer. Does nothing if the timer is not set.
     pub fn cancel_timer(&mut self, timer: M::Timer) {
         self.outputs.push(Output::CancelTimer(timer));
     }
 
-    /// Emits an event for observers.
+    /// Reports an event, such as the reply to a call, to the application or to observers.
     pub fn emit(&mut self, event: M::Event) {
         self.outputs.push(Output::Event(event));
     }
 
-    /// Adds an output of another machine, for a machine that is composed of several.
+    /// Appends a ready-made output. A machine that wraps others uses this to pass their outputs on.
     pub fn push(&mut self, output: Output<M>) {
         self.outputs.push(output);
     }
 
-    /// Removes all outputs, for a machine that is composed of several and translates those of its parts.
+    /// Removes and returns all outputs, in order. A machine that wraps others uses this to
+    /// translate their outputs into its own.
     pub fn drain(&mut self) -> impl Iterator<Item = Output<M>> + use<M> {
         core::mem::take(&mut self.outputs).into_iter()
     }
 }
 
-/// The result of one input: the next state, and the outputs, sealed until the changes are durable.
+/// The result of one input: the next state, and the outputs, which are withheld until the step's
+/// changes are durable.
 #[must_use = "a step that is dropped never happened"]
 #[derive(Debug, PartialEq, Eq)]
 pub struct Step<M: Machine> {
@@ -277,10 +304,11 @@ pub struct Step<M: Machine> {
     pub sealed: Sealed<M>,
 }
 
-/// Changes of the durable state, and the outputs that depend on them. The outputs are released only by
-/// [`Sealed::persist`], so that no node announces what a crash could undo.
+/// Changes of the durable state, and the outputs that depend on them. The outputs are released only
+/// by [`Sealed::persist`], so that no node announces what a crash could undo.
 ///
-/// It cannot be cloned: a copy could be read without being persisted.
+/// `Sealed` is deliberately not `Clone`, since a copy would let a caller take the outputs without
+/// persisting the changes.
 #[must_use = "outputs leave by `persist` alone; dropping them loses messages, which is safe, and replies"]
 #[derive(Debug, PartialEq, Eq)]
 pub struct Sealed<M: Machine> {
@@ -294,9 +322,12 @@ impl<M: Machine> Sealed<M> {
         self.changes.is_empty()
     }
 
-    /// The timer outputs, in order: [`Output::SetTimer`] and [`Output::CancelTimer`]. They may take effect
-    /// before the changes are durable: no other node sees a timer, and a crash destroys it with the rest of
-    /// the memory. The outputs of a step that an early timer causes are sealed after this one.
+    /// Returns the outputs that concern timers, [`Output::SetTimer`] and [`Output::CancelTimer`],
+    /// in order.
+    ///
+    /// These outputs may take effect before the changes are durable, because no other node can see
+    /// a timer and a crash clears all timers. If such a timer fires before the write completes, the
+    /// outputs of the resulting step still wait for the changes of this step.
     pub fn timers(&self) -> impl Iterator<Item = &Output<M>> {
         self.outputs.iter().filter(|output| match output {
             Output::SetTimer(_) | Output::CancelTimer(_) => true,
@@ -304,20 +335,23 @@ impl<M: Machine> Sealed<M> {
         })
     }
 
-    /// Appends the sealed half of a *later* step of the same node, so that one write persists both.
+    /// Appends the changes and outputs of a *later* step of the same node, so that one write
+    /// persists both steps (group commit).
     pub fn join(&mut self, later: Self) {
         self.changes.extend(later.changes);
         self.outputs.extend(later.outputs);
     }
 
-    /// Passes the changes to `write`, in order, and returns the outputs if it succeeds. The changes must be
-    /// durable when `write` returns. It is not called if there are none. Sealed halves must be persisted in
-    /// the order of their steps.
+    /// Passes the changes to `write`, in order, and returns the outputs if `write` succeeds.
+    ///
+    /// The changes must be durable when `write` returns. If there are no changes, `write` is not
+    /// called. A node's `Sealed` values must be persisted in the order of their steps.
     ///
     /// # Errors
     ///
-    /// Those of `write`. The outputs are then lost and the content of the disk is unknown: the node must stop
-    /// and boot from its disk. It must not continue from the state in memory.
+    /// Returns the error of `write`. The outputs are then lost and the content of the disk is
+    /// unknown, so the node must stop and boot from its disk. The node must not continue from the
+    /// state in memory.
     pub fn persist<E>(
         self,
         write: impl FnOnce(&[<M::Durable as Durable>::Change]) -> Result<(), E>,
@@ -329,7 +363,7 @@ impl<M: Machine> Sealed<M> {
     }
 }
 
-/// Starts a node from the content of its disk: [`Default`] if that is empty.
+/// Starts a node from its durable state. Pass the [`Default`] value if the disk is empty.
 pub fn boot<M: Machine>(machine: &M, durable: M::Durable) -> Step<M> {
     let mut out = Outbox::default();
     let mut booted = durable.clone();
@@ -342,10 +376,12 @@ pub fn boot<M: Machine>(machine: &M, durable: M::Durable) -> Step<M> {
     seal(state, changes, out)
 }
 
-/// Handles one input: `(state, input) -> (state, outputs)`. Equal arguments give equal results, in the
-/// checker, in the simulator and on a cluster.
+/// Handles one input: `(state, input) -> (state, outputs)`. Equal arguments give equal results, in
+/// the checker, in the simulator and on a cluster.
 pub fn step<M: Machine>(machine: &M, mut state: State<M>, input: Input<M>) -> Step<M> {
     let mut out = Outbox::default();
+    // Handlers change the durable state in place. Comparing it with this copy afterwards yields the
+    // changes to persist, so no handler can forget to record one.
     let before = state.durable.clone();
     handle(machine, &mut state, input, &mut out);
     let changes = state.durable.changes_since(&before);

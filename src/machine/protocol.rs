@@ -1,4 +1,5 @@
-//! The short way to write a machine: one whose clients call, and wait for a reply.
+//! A shorter way to write a [`Machine`], for protocols whose clients make calls and wait for
+//! replies.
 
 use core::fmt::{self, Debug};
 use core::mem::take;
@@ -9,27 +10,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CallId, Data, Durable, Machine, NodeId, NodeSet, Outbox, State};
 
-/// A protocol that answers calls. `self` is its settings, the same at every node.
+/// A protocol that answers calls. `self` holds the protocol's settings, which are the same at every
+/// node.
 ///
-/// [`Member`] makes a [`Machine`] of it, so the same rules hold. Handlers are deterministic and never panic. A
-/// message may arrive late, twice or never. The disk is written before anything that follows leaves the node.
+/// [`Member`] turns a `Protocol` into a [`Machine`], so the rules for machines apply. Handlers must
+/// be deterministic and must never panic. A message may arrive late, twice or never. Changes to the
+/// disk are persisted before the handler's messages and replies leave the node.
 pub trait Protocol: Data {
-    /// A call of a client.
+    /// A request from a client, such as a read or a write.
     type Call: Data;
     /// The reply to a call.
     type Reply: Data;
     /// A message between nodes.
     type Message: Data;
-    /// The name of a timer; `()` if there is at most one.
+    /// Identifies a timer. Use `()` if the protocol has at most one timer.
     type Timer: Data;
-    /// The state that survives a crash: any [`Data`] with a default, which is written as a whole, or a type
-    /// that says how it changes.
+    /// The state that survives a crash. Use any [`Data`] type with a default, which is rewritten
+    /// whole at each change, or implement [`Durable`] to write only the changes.
     type Disk: Durable;
     /// The state that a crash resets to its default.
     type Memory: Data + Default;
 
-    /// The version of `Message` and `Disk`. Raise it when they change, so that deployed members refuse older
-    /// datagrams and journals instead of misreading them.
+    /// The version of the formats of `Message` and `Disk`. Raise it when either type changes, so
+    /// that deployed members refuse older datagrams and journals instead of misreading them.
     const VERSION: u32 = 1;
 
     /// Handles the first start, and each restart after a crash. No timer is set.
@@ -37,27 +40,32 @@ pub trait Protocol: Data {
         let _ = node;
     }
 
-    /// Handles a call. This node owes it one [`Node::reply`], [`Node::refuse`] or [`Node::give_up`],
-    /// now or later, unless the node crashes.
-    /// `id` is unique among the calls of all nodes and restarts; only a refused call may come again with its id.
-    /// The order of ids means nothing.
+    /// Handles a client's call. Unless the node crashes, it must answer the call once, now or in a
+    /// later step, with [`Node::reply`], [`Node::refuse`] or [`Node::give_up`].
+    ///
+    /// `id` is unique across all nodes and restarts, except that a refused call may be retried with
+    /// the same id. Ids say nothing about the order of calls.
     fn on_call(&self, node: &mut Node<Self>, id: CallId, call: Self::Call);
 
-    /// Handles a message that `from` sent, perhaps long ago and perhaps not for the first time.
+    /// Handles a message from the member `from`. The message may be arbitrarily old, or a
+    /// duplicate.
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Self::Message);
 
-    /// Handles a timer that fired. It is no longer set.
+    /// Handles a timer that has fired. The timer is no longer set, so a periodic timer must be set
+    /// again here.
     fn on_timer(&self, node: &mut Node<Self>, timer: Self::Timer) {
         let _ = (node, timer);
     }
 
-    /// The delay of a timer, as in [`Machine::delay`]. The checker lets a timer fire at any time.
+    /// Returns the range of delays of a timer, as [`Machine::delay`] does. The default is 100 to
+    /// 120 ms. The checker lets a timer fire at any time.
     fn delay(&self, timer: &Self::Timer) -> Range<Duration> {
         let _ = timer;
         Duration::from_millis(100)..Duration::from_millis(120)
     }
 
-    /// The settings with which a world of these is served, simulated and tested, if checks need smaller ones.
+    /// Returns the settings to use when the protocol is served, simulated or tested. Override this
+    /// if `self` was scaled down for model checking. The default returns `self` unchanged.
     #[must_use]
     fn deployed(&self) -> Self {
         self.clone()
@@ -79,7 +87,8 @@ pub struct Node<P: Protocol> {
 }
 
 impl<P: Protocol> Node<P> {
-    /// Sends a message to a node. One to this node, too, may arrive late, twice or never.
+    /// Sends a message to a node. The message may arrive late, twice or never, even if the node
+    /// sends it to itself.
     pub fn send(&mut self, to: NodeId, message: P::Message) {
         self.out.send(to, message);
     }
@@ -90,19 +99,20 @@ impl<P: Protocol> Node<P> {
             .broadcast(self.members.difference(self.id.into()), &message);
     }
 
-    /// Answers a call that this node got.
+    /// Answers the call `id`, which this node received.
     pub fn reply(&mut self, id: CallId, reply: P::Reply) {
         self.out.emit(Numbered(id, Answer::Reply(reply)));
     }
 
-    /// Tells the client of a call that it has no effect, now or later, and may be made again at any node.
-    /// For a lasting "no", reply.
+    /// Tells the client that the call `id` has no effect, now or later, and may be retried at any
+    /// node. To reject a call permanently, use [`Node::reply`] instead.
     pub fn refuse(&mut self, id: CallId) {
         self.out.emit(Numbered(id, Answer::Refused));
     }
 
-    /// Tells the client of a call that its outcome is unknown: the call may have taken effect, may
-    /// take effect later, or never. Use it after a timeout, when a refusal would be a lie.
+    /// Tells the client that the outcome of the call `id` is unknown: the call may have taken
+    /// effect, may take effect later, or may never do so. Use this after a timeout, when the node
+    /// cannot rule out an effect as [`Node::refuse`] requires.
     ///
     /// The checker counts the call as returned, so a protocol that always gives up after some fault
     /// does not violate "every call returns".
@@ -110,12 +120,12 @@ impl<P: Protocol> Node<P> {
         self.out.emit(Numbered(id, Answer::Unknown));
     }
 
-    /// Sets a timer, which fires once. If it is set already, its delay starts anew.
+    /// Sets a timer to fire once. If the timer is already set, its delay restarts.
     pub fn set_timer(&mut self, timer: P::Timer) {
         self.out.set_timer(timer);
     }
 
-    /// Cancels a timer, set or not.
+    /// Cancels a timer. Does nothing if the timer is not set.
     pub fn cancel_timer(&mut self, timer: P::Timer) {
         self.out.cancel_timer(timer);
     }
@@ -125,7 +135,7 @@ impl<P: Protocol> Node<P> {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Numbered<T>(pub CallId, pub T);
 
-/// A call that has no id yet.
+/// Wraps a call that has not been given an id yet. The id is 0.
 impl<T> From<T> for Numbered<T> {
     fn from(call: T) -> Self {
         Self(0, call)
@@ -138,18 +148,19 @@ impl<T: Debug> Debug for Numbered<T> {
     }
 }
 
-/// The end of a call.
+/// The answer that ends a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Answer<R> {
-    /// The call took effect.
+    /// The call took effect, with this reply.
     Reply(R),
-    /// The call has no effect.
+    /// The call has no effect, now or later, and may be retried.
     Refused,
     /// The call may have taken effect, may take effect later, or never.
     Unknown,
 }
 
-/// A node of a [`Protocol`] as a [`Machine`], which the checker and the runtime take.
+/// Adapts one node of a [`Protocol`] to the [`Machine`] trait, which the checker and the runtime
+/// require.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member<P> {
     /// The protocol, with its settings.
@@ -168,6 +179,8 @@ impl<P: Protocol> Member<P> {
         out: &mut Outbox<Self>,
         handler: impl FnOnce(&mut Node<P>),
     ) {
+        // `Node` owns the state so that handlers need no lifetime parameter. The state is moved in
+        // here, and moved back after the handler has run.
         let mut node = Node {
             id: self.id,
             members: self.members,

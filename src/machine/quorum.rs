@@ -1,7 +1,7 @@
 //! Read and write quorums.
 //!
-//! Sizes refer to the *membership*, which is fixed, never to the nodes that are reachable at the moment: with
-//! a majority of the reachable nodes, an isolated node would acknowledge writes alone.
+//! Quorum sizes refer to the fixed *membership*, never to the nodes that are currently reachable.
+//! If a majority of the reachable nodes sufficed, an isolated node could acknowledge writes alone.
 
 use core::fmt;
 
@@ -12,9 +12,10 @@ use crate::NodeSet;
 
 /// A set of members, and the sizes of its read and write quorums.
 ///
-/// Gifford, *Weighted Voting for Replicated Data* (SOSP 1979) also requires that two write quorums intersect,
-/// 2W > N. A writer that learns the latest version from a *read* quorum, as every writer here does, needs
-/// only R + W > N.
+/// With N members, read quorums of size R and write quorums of size W, [`Quorums::new`] requires
+/// R + W > N. Gifford, *Weighted Voting for Replicated Data* (SOSP 1979) also requires that two
+/// write quorums intersect (2W > N). That is unnecessary here, because every writer first learns
+/// the latest version from a *read* quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Quorums {
     members: NodeSet,
@@ -22,12 +23,12 @@ pub struct Quorums {
     write: u32,
 }
 
-/// The reason why sizes do not form a quorum system.
+/// The reason why the requested sizes do not form a quorum system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuorumError {
     /// There are no members.
     NoMembers,
-    /// A quorum of size 0 is satisfied before any member answers.
+    /// A quorum has size 0, so it would be complete before any member had answered.
     Empty,
     /// A quorum is larger than the membership.
     TooLarge {
@@ -36,13 +37,14 @@ pub enum QuorumError {
         /// The number of members.
         members: usize,
     },
-    /// A read quorum and a write quorum may be disjoint: R + W must exceed N.
+    /// A read quorum and a write quorum could be disjoint, because the sum of their sizes does not
+    /// exceed the number of members.
     Disjoint {
-        /// R.
+        /// The requested size of a read quorum.
         read: usize,
-        /// W.
+        /// The requested size of a write quorum.
         write: usize,
-        /// N.
+        /// The number of members.
         members: usize,
     },
 }
@@ -73,11 +75,13 @@ impl fmt::Display for QuorumError {
 impl core::error::Error for QuorumError {}
 
 impl Quorums {
-    /// Creates quorums of `read` and `write` members.
+    /// Creates a quorum system in which any `read` members form a read quorum, and any `write`
+    /// members form a write quorum.
     ///
     /// # Errors
     ///
-    /// If a size cannot be reached, or the sizes do not force every read and write quorum to intersect.
+    /// Fails if there are no members, if a size is 0 or exceeds the number of members, or if a read
+    /// quorum and a write quorum could be disjoint.
     pub fn new(members: NodeSet, read: usize, write: usize) -> Result<Self, QuorumError> {
         let count = members.len();
         if count == 0 {
@@ -107,12 +111,13 @@ impl Quorums {
     ///
     /// # Errors
     ///
-    /// If there are no members.
+    /// Returns [`QuorumError::NoMembers`] if `members` is empty.
     pub fn majority(members: NodeSet) -> Result<Self, QuorumError> {
         Self::new(members, members.majority(), members.majority())
     }
 
-    /// Creates quorums without checking that they intersect. Only for models that drop this assumption.
+    /// Creates quorums without validating their sizes. This is only for models that show what goes
+    /// wrong when quorums do not intersect.
     pub fn unchecked(members: NodeSet, read: usize, write: usize) -> Self {
         let size = |size: usize| u32::try_from(size).unwrap_or(u32::MAX);
         Self {
@@ -122,7 +127,7 @@ impl Quorums {
         }
     }
 
-    /// The members.
+    /// The nodes whose answers count towards a quorum.
     pub fn members(&self) -> NodeSet {
         self.members
     }
