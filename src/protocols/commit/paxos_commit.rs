@@ -1,42 +1,49 @@
 //! # Paxos Commit
 //!
-//! Atomic commit that no single crash blocks. As in [two-phase commit](crate::commit::two_phase_commit), the
-//! *coordinator* asks every *participant* to prepare, and a participant that can commit makes its vote and
-//! its locks durable and is bound by them. But no single node decides: 2F + 1 *acceptors* agree on each vote,
-//! in an instance of Paxos of its own. The transaction commits if *prepared* is chosen in every instance, and
-//! aborts if *aborted* is chosen in one. A node that knows the values that F + 1 acceptors have accepted
-//! knows the outcome.
+//! An atomic commit protocol that no single crash can block. As in [two-phase
+//! commit](crate::commit::two_phase_commit), the *coordinator* asks every *participant* to prepare,
+//! and a participant that can commit makes its vote and its locks durable and is bound by them. But
+//! no single node decides. Instead, 2F + 1 *acceptors* agree on each participant's vote, in a
+//! separate instance of Paxos, and F of them may fail. The transaction commits if *prepared* is
+//! chosen in every instance, and aborts if *aborted* is chosen in any instance. A node knows the
+//! outcome once F + 1 acceptors have reported accepting the deciding values in the same ballot.
 //!
-//! *Ballot 0* of an instance belongs to its participant, which proposes its vote without phase 1: no other
-//! node proposes in ballot 0. A fault-free run needs no other ballot, and each acceptor sends one answer for
-//! all instances. A coordinator or a participant in doubt that waits too long *leads*: it begins a higher
-//! ballot of all instances at once, collects promises, and proposes in each instance the value accepted in
-//! the highest ballot, or *aborted* where there is none. Any number of nodes may lead at once. They may
-//! preempt each other, but they cannot disagree.
+//! *Ballot 0* of an instance belongs to its participant, which proposes its vote without phase 1:
+//! no other node proposes in ballot 0. A fault-free run needs no other ballot, and each acceptor
+//! sends one answer for all instances. A coordinator or a participant in doubt that waits too long
+//! becomes a *leader*: it begins a higher ballot of all instances at once, collects promises, and
+//! proposes in each instance the value accepted in the highest ballot, or *aborted* where there is
+//! none. Any number of nodes may lead at once. They may preempt each other, but they cannot
+//! disagree.
 //!
-//! So there is no commit record and no request for the outcome. The acceptors' disks hold the decision, and a
-//! node that has not learned it finds it by leading. With one acceptor, F = 0, this is two-phase commit.
+//! So there is no commit record and no request for the outcome. The acceptors' disks hold the
+//! decision, and a node that has not learned it finds it by leading a ballot. With one acceptor, F
+//! = 0, this is two-phase commit.
 //!
-//! - **Source.** Gray and Lamport, *Consensus on Transaction Commit*, ACM TODS 31(1), 2006, §4. Each message
-//!   between a leader and an acceptor covers all instances of a transaction, as §4.2 allows. Quorums need not
-//!   be majorities: Howard, Malkhi, Spiegelman, *Flexible Paxos*, OPODIS 2016.
-//! - **Guarantees.** Named as in Babaoğlu and Toueg, *Non-Blocking Atomic Commitment*, 1993. *AC1 agreement*:
-//!   no two nodes decide differently. *AC2 unanimity*: a commit is decided only if every participant voted
-//!   yes. *AC3 no abort without a cause*: an abort is decided only if a participant voted no, a node timed
-//!   out, or a node crashed. *AC4 decisions are stable*: a node that has decided neither changes its decision
-//!   nor votes again. *AC5 non-blocking*: every participant that stays up decides, if at most F acceptors
-//!   stay down. *one lock per key*: no two transactions in doubt write one key of a node. *one order*: two
-//!   transactions with keys in common at two nodes take effect in the same order at both. *recovery*: once
-//!   every node is up and faults end, every participant decides and no key stays locked. *calls return*: once
-//!   faults end, every call at a live node returns. *yes votes are kept*, whatever crashes.
-//!   *decides while a cut lasts*: if one node is deaf, mute or cut off, or one link is down, every
-//!   node that is connected to a majority of the acceptors decides, and new transactions commit.
-//! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not Byzantine. Nothing
-//!   is assumed of the network or of time, except that for AC5 and for recovery leaders do not preempt each
-//!   other for ever: their delays differ.
-//! - **Leaves out.** Forgetting outcomes: an acceptor keeps two ballots and two sets of nodes for each
-//!   transaction, and a participant one word. *Faster Paxos Commit* (§4.3), which saves one message delay for
-//!   more messages. Reads; waiting for locks.
+//! - **Source.** Gray and Lamport, *Consensus on Transaction Commit*, ACM TODS 31(1), 2006, §4.
+//!   Each message between a leader and an acceptor covers all instances of a transaction, as §4.2
+//!   allows. Quorums need not be majorities: Howard, Malkhi, Spiegelman, *Flexible Paxos*, OPODIS
+//!   2016.
+//! - **Guarantees.** The properties AC1 to AC5 are named as in Babaoğlu and Toueg, *Non-Blocking
+//!   Atomic Commitment*, 1993. *AC1 agreement*: no two nodes decide differently. *AC2 unanimity*: a
+//!   commit is decided only if every participant voted yes. *AC3 no abort without a cause*: an
+//!   abort is decided only if a participant voted no, a node timed out, or a node crashed. *AC4
+//!   decisions are stable*: a node that has decided neither changes its decision nor votes again.
+//!   *AC5 non-blocking*: every participant that stays up decides, if at most F acceptors stay down.
+//!   *one lock per key*: no two transactions in doubt write the same key at the same node. *one
+//!   order*: two transactions with keys in common at two nodes take effect in the same order at
+//!   both. *recovery*: once every node is up and faults end, every participant decides and no key
+//!   stays locked. *calls return*: once faults end, every call at a live node returns. *yes votes
+//!   are kept*, whichever nodes crash. *decides while a cut lasts*: if one node cannot receive,
+//!   cannot send or is isolated, or one link is down, every node that is connected to a majority of
+//!   the acceptors decides, and new transactions commit.
+//! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not
+//!   Byzantine. Nothing is assumed of the network or of time, with one exception: AC5 and recovery
+//!   require that leaders do not preempt each other forever, which their randomized delays make
+//!   unlikely.
+//! - **Leaves out.** Forgetting outcomes: an acceptor keeps two ballots and two sets of nodes for
+//!   each transaction, and a participant keeps the outcome. *Faster Paxos Commit* (§4.3), which
+//!   saves one message delay at the cost of more messages. Reads; waiting for locks.
 //!
 //! # What is stored, and what frees it
 //!
@@ -45,7 +52,7 @@
 //! | pending calls of a coordinator | The outcome: *calls return*. At most [`VOTING_MAX`]. |
 //! | prepared writes, their locks, and the ballots that a node leads | The outcome: *recovery*, *AC5 non-blocking* if the coordinator stays down, and *decides while a cut lasts*. |
 //! | promises and accepted values | Nothing: an acceptor keeps two ballots and two sets of nodes for each transaction. |
-//! | outcomes at a participant | Nothing: one word stays for each transaction. |
+//! | outcomes at a participant | Nothing: the outcome of every transaction is kept. |
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -73,8 +80,8 @@ pub struct PaxosCommit {
     pub me: NodeId,
     /// All nodes.
     pub members: NodeSet,
-    /// The acceptors. Promises need a read quorum, a choice needs a write quorum. Participants may be
-    /// acceptors too.
+    /// The acceptors and their quorum sizes. Phase 1 needs promises from a read quorum, and a value
+    /// is chosen once a write quorum has accepted it. Participants may be acceptors too.
     pub acceptors: Quorums,
     /// Delays of the timers.
     pub timeouts: Timeouts,
@@ -83,14 +90,16 @@ pub struct PaxosCommit {
 timeouts! {
     /// The timeouts of a node. Safety depends on none of them.
     pub struct Timeouts {
-        /// The wait before a coordinator resends its requests to prepare; up to twice as long, at
-        /// random. Less than a round trip and a flush sends needless copies. More makes each lost
-        /// message hold the locks for that long.
+        /// The time that a coordinator waits before it resends its prepare requests. Each wait is
+        /// drawn at random between this value and twice this value. A value below one round trip
+        /// plus one disk flush causes needless retransmissions. With a larger value, each lost
+        /// message keeps keys locked for longer.
         retry_ms = 100,
-        /// The wait before a node in doubt leads a ballot, or repeats the requests of its ballot;
-        /// up to twice as long, at random. Less than a whole commit aborts transactions that would
-        /// have committed, and makes leaders preempt each other. More holds the locks for longer
-        /// after the coordinator has failed.
+        /// The time that a node waits for the outcome before it leads a ballot, or resends the
+        /// requests of its ballot. Each wait is drawn at random between this value and twice this
+        /// value. A value below the duration of a normal commit aborts transactions that would have
+        /// committed, and makes leaders preempt each other. With a larger value, keys stay locked
+        /// for longer after the coordinator has failed.
         lead_ms = 1_000,
     }
 }
@@ -100,23 +109,24 @@ timeouts! {
 pub enum Message {
     /// From the coordinator to a participant: a request to prepare and to vote.
     Prepare {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// All participants.
+        /// All participants of the transaction.
         participants: NodeSet,
-        /// The writes of the receiver.
+        /// The writes that the receiving participant is to prepare.
         writes: Writes,
     },
     /// From a leader to the acceptors: a request to accept nothing in a lower ballot.
     Phase1a {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
         /// The leader's ballot.
         ballot: Ballot,
     },
-    /// From an acceptor: a promise.
+    /// From an acceptor to a leader: a promise to accept nothing in a lower ballot, with the values
+    /// that the acceptor accepted last.
     Phase1b {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
         /// The leader's ballot.
         ballot: Ballot,
@@ -125,29 +135,32 @@ pub enum Message {
         /// The values accepted in that ballot.
         values: Values,
     },
-    /// To the acceptors, from a leader, or in ballot 0 from a participant: a request to accept these values.
+    /// A request that the acceptors accept these values. In ballot 0 a participant sends it; in
+    /// higher ballots the leader does.
     Phase2a {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// All participants.
+        /// All participants of the transaction.
         participants: NodeSet,
         /// The sender's ballot.
         ballot: Ballot,
-        /// A value for each instance. In ballot 0, for the sender's alone.
+        /// The proposed value for each instance. In ballot 0, only the sender's own instance has a
+        /// value.
         values: Values,
     },
     /// From an acceptor to the leader, or in ballot 0 to the coordinator: the values are accepted.
     Phase2b {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
         /// The leader's ballot.
         ballot: Ballot,
         /// The values accepted in that ballot.
         values: Values,
     },
-    /// From an acceptor to a leader: a higher ballot is promised.
+    /// From an acceptor to a leader: the request is rejected, because the acceptor has promised a
+    /// higher ballot.
     Overtaken {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
         /// The leader's ballot.
         ballot: Ballot,
@@ -156,11 +169,11 @@ pub enum Message {
     },
     /// The outcome, from a node that knows it.
     Decision {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// All participants.
+        /// All participants of the transaction.
         participants: NodeSet,
-        /// The outcome.
+        /// Whether the transaction committed or aborted.
         outcome: Outcome,
     },
 }
@@ -170,28 +183,30 @@ pub enum Message {
 pub enum Timer {
     /// At the coordinator: sends the requests to prepare again.
     Retry(Transaction),
-    /// At a coordinator or a participant in doubt: leads, or sends the unanswered requests of its ballot
-    /// again.
+    /// At a coordinator, or at a participant in doubt: begins a new ballot, or resends the
+    /// unanswered requests of the current one.
     Lead(Transaction),
 }
 
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
-    /// Number of boots. Makes the names of transactions and the ballots unique.
+    /// The number of times this node has booted. It keeps transaction ids and ballots unique across
+    /// restarts.
     pub incarnation: u64,
-    /// As an acceptor: promises and accepted values.
+    /// The node's state as an acceptor: its promise and accepted values for each transaction.
     pub acceptances: Map<Transaction, Acceptance>,
-    /// As a participant: votes, locks, decisions and values.
+    /// The node's state as a participant: its votes, locks, outcomes and committed values.
     pub branches: Branches,
 }
 
 /// One change of the durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// The node booted, in this incarnation.
+    /// The node booted, and this is its new incarnation number.
     Booted(u64),
-    /// An acceptor promised or accepted.
+    /// The acceptor made a promise or accepted values, and this is its new state for the
+    /// transaction.
     Accepted(Transaction, Acceptance),
     /// A change of the participant's state.
     Branch(BranchChange),
@@ -230,8 +245,8 @@ pub struct Volatile {
     pub next: u64,
     /// The transactions that this node coordinates and whose outcome it does not know.
     pub pending: Map<Transaction, Pending>,
-    /// The ballots that this node leads, or in ballot 0 observes: of the transactions that it coordinates,
-    /// and of those in which it is a participant in doubt.
+    /// The ballot that this node leads for each transaction that it coordinates or is in doubt
+    /// about. A coordinator also has an entry during ballot 0, in which it only counts acceptances.
     pub leading: Map<Transaction, Leading>,
 }
 
@@ -253,7 +268,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// The participants.
+    /// The nodes at which the transaction writes.
     pub fn participants(&self) -> NodeSet {
         self.branches.keys().copied().collect()
     }
@@ -269,7 +284,7 @@ impl Machine for PaxosCommit {
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         durable.incarnation = durable.incarnation.saturating_add(1);
-        // The coordinator may never return, so a participant in doubt leads.
+        // The coordinator may never return, so a participant in doubt prepares to lead a ballot.
         for transaction in durable.branches.in_doubt() {
             out.set_timer(Timer::Lead(transaction));
         }
@@ -372,8 +387,8 @@ impl Machine for PaxosCommit {
         let timeouts = &self.timeouts;
         match timer {
             Timer::Retry(_) => spread(timeouts.retry_ms, 100),
-            // A wide range, so that one of several nodes in doubt leads and finishes before the
-            // next begins.
+            // The range is wide so that, of several nodes in doubt, one is likely to finish its
+            // ballot before the next one begins.
             Timer::Lead(_) => spread(timeouts.lead_ms, 100),
         }
     }
@@ -409,7 +424,8 @@ impl Machine for PaxosCommit {
                     && (leading.get(name))
                         .is_some_and(|leading| leading.participants == pending.participants())
             })
-            // A node leads only for its own transactions, and stops once it knows the outcome.
+            // A node leads only transactions that it coordinates or is in doubt about, and stops
+            // once it knows the outcome.
             && leading.iter().all(|(name, leading)| {
                 (pending.contains_key(name) || branches.prepared(*name).is_some())
                     && (is_mine(leading.ballot) || pending.contains_key(name))
@@ -432,7 +448,7 @@ impl PaxosCommit {
         let participants = pending.participants();
         for (to, writes) in &pending.branches {
             if !state.volatile.observes_ballot_0(transaction) {
-                return; // Decided by the coordinator's own vote or acceptance.
+                return; // The coordinator's own vote or acceptance has decided the transaction.
             }
             let prepare = Message::Prepare {
                 transaction,
@@ -443,7 +459,8 @@ impl PaxosCommit {
         }
     }
 
-    /// Votes at a participant, or repeats its vote: proposes it in ballot 0 of the participant's instance.
+    /// Casts or repeats this participant's vote, by proposing it in ballot 0 of the participant's
+    /// own instance.
     fn on_prepare(
         &self,
         state: &mut State<Self>,
@@ -463,7 +480,7 @@ impl PaxosCommit {
             return; // No correct coordinator sends this.
         }
         if let Some(outcome) = state.durable.branches.outcome(transaction) {
-            // An outcome says more than a vote.
+            // The outcome is already known, so send it instead of a vote.
             let decision = Message::Decision {
                 transaction,
                 participants,
@@ -476,18 +493,19 @@ impl PaxosCommit {
         if is_new {
             out.emit(Event::Voted { transaction, vote });
             match vote {
-                // Set once: if each repeated request restarted the delay, a coordinator without progress
-                // would keep every participant from leading.
+                // Set the timer only for a new vote. If each repeated request restarted it, a stuck
+                // coordinator would keep every participant from leading.
                 Vote::Yes => out.set_timer(Timer::Lead(transaction)),
-                // A no is a decision to abort, because no other node proposes *prepared* in this instance.
+                // A no is a decision to abort, because no other node proposes *prepared* in this
+                // instance.
                 Vote::No => out.emit(Event::Decided {
                     transaction,
                     outcome: Outcome::Abort,
                 }),
             }
         }
-        // §4.2: the participant sends the phase 2a messages of ballot 0. They leave only once the vote is
-        // durable.
+        // §4.2: the participant sends the phase 2a messages of ballot 0. They leave only once the
+        // vote is durable.
         let proposal = Message::Phase2a {
             transaction,
             participants,
@@ -508,12 +526,12 @@ impl PaxosCommit {
         out: &mut Outbox<Self>,
     ) {
         if !self.members.contains(from) {
-            return; // Not a participant.
+            return; // The sender is not a member.
         }
         self.learn(state, transaction, participants, outcome, out);
     }
 
-    /// Applies the outcome, replies to the call, and stops leading.
+    /// Applies the outcome, answers the call if this node is the coordinator, and stops leading.
     fn learn(
         &self,
         state: &mut State<Self>,
@@ -551,7 +569,8 @@ impl PaxosCommit {
         }
     }
 
-    /// Sends a message to each of `nodes`, last to this node itself.
+    /// Sends a message to each of `nodes`. If this node is among them, it handles its own copy
+    /// last.
     fn broadcast(
         &self,
         state: &mut State<Self>,

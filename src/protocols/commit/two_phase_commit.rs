@@ -1,38 +1,45 @@
 //! # Two-phase commit
 //!
-//! A transaction writes keys at several nodes, at all of them or at none. Its *coordinator* asks every
-//! *participant* to prepare. A participant that can commit makes its vote and its locks durable and votes
-//! yes; from then on it may not end the transaction alone. If all vote yes, the coordinator makes a commit
-//! record durable, which decides the transaction, and sends the decision. In every other case it aborts.
+//! A transaction writes keys at several nodes, and takes effect at all of them or at none. The
+//! transaction's *coordinator* asks every *participant* to prepare its *branch*: the writes at that
+//! participant. A participant that can commit makes its vote and its locks durable and votes yes.
+//! From then on the participant is *in doubt*, and may not end the transaction on its own. If all
+//! participants vote yes, the coordinator makes a commit record durable, which decides the
+//! transaction, and sends the decision. In every other case the coordinator aborts.
 //!
-//! Aborts are presumed: a coordinator without a commit record answers that the transaction aborted. So it
-//! records no abort, and no participant acknowledges one. A commit record stays until every participant has
-//! acknowledged it. A participant that waits too long for the decision asks the coordinator and the other
-//! participants. One that knows the outcome answers with it, one that has not voted aborts durably, and one
-//! that is in doubt does not answer.
+//! The protocol uses presumed abort: a coordinator without a commit record answers that the
+//! transaction aborted. So the coordinator records no aborts, and participants do not acknowledge
+//! them. A commit record stays until every participant has acknowledged the commit. A participant
+//! that waits too long for the decision asks the coordinator and the other participants. A node
+//! that knows the outcome answers with it, a participant that has not voted aborts durably, and a
+//! participant that is itself in doubt does not answer.
 //!
-//! - **Source.** Gray, *Notes on Data Base Operating Systems*, 1978; Mohan, Lindsay, Obermarck, *Transaction
-//!   Management in the R\* Distributed Database Management System*, TODS 11(4), 1986 (presumed abort);
-//!   Bernstein, Hadzilacos, Goodman, *Concurrency Control and Recovery in Database Systems*, 1987, §7.4
-//!   (cooperative termination).
-//! - **Guarantees.** Named as in Babaoğlu and Toueg, *Non-Blocking Atomic Commitment*, 1993. *AC1 agreement*:
-//!   no two nodes decide differently. *AC2 unanimity*: a commit is decided only if every participant voted
-//!   yes. *AC3 no abort without a cause*: an abort is decided only if a participant voted no, a node timed
-//!   out, or a node crashed. *AC4 decisions are stable*: a node that has decided neither changes its decision
-//!   nor votes again. *one lock per key*: no two transactions in doubt write one key of a node. *one order*:
-//!   two transactions with keys in common at two nodes take effect in the same order at both. *recovery*:
-//!   once every node is up and faults end, every participant decides and no key stays locked. *termination*:
-//!   the same on every fair run. *calls return*: once faults end, every call at a live node returns.
-//!   *decides while a cut lasts*: if one link is down, or one participant is deaf, mute or cut off,
-//!   the other nodes decide. A participant that cannot ask the coordinator learns from another.
-//! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not Byzantine. Nothing
-//!   is assumed of the network or of time.
-//! - **Leaves out.** *AC5 non-blocking*: every participant that stays up decides. No protocol in which one
-//!   node decides can guarantee it: when all participants have voted yes and the coordinator stays down, no
-//!   node knows the decision, and the locks stay (`commit/coordinator-stays-down`). [Paxos
-//!   Commit](crate::commit::paxos_commit) guarantees it. Also left out: reads; waiting for locks; forgetting
-//!   outcomes. A participant keeps one word for each transaction, because a delayed request to prepare can
-//!   arrive at any time. A coordinator that is deaf, mute or cut off blocks as one that is down.
+//! - **Source.** Gray, *Notes on Data Base Operating Systems*, 1978; Mohan, Lindsay, Obermarck,
+//!   *Transaction Management in the R\* Distributed Database Management System*, TODS 11(4), 1986
+//!   (presumed abort); Bernstein, Hadzilacos, Goodman, *Concurrency Control and Recovery in
+//!   Database Systems*, 1987, §7.4 (cooperative termination).
+//! - **Guarantees.** The properties AC1 to AC5 are named as in Babaoğlu and Toueg, *Non-Blocking
+//!   Atomic Commitment*, 1993. *AC1 agreement*: no two nodes decide differently. *AC2 unanimity*: a
+//!   commit is decided only if every participant voted yes. *AC3 no abort without a cause*: an
+//!   abort is decided only if a participant voted no, a node timed out, or a node crashed. *AC4
+//!   decisions are stable*: a node that has decided neither changes its decision nor votes again.
+//!   *one lock per key*: no two transactions in doubt write the same key at the same node. *one
+//!   order*: two transactions with keys in common at two nodes take effect in the same order at
+//!   both. *recovery*: once every node is up and faults end, every participant decides and no key
+//!   stays locked. *termination*: the same is true on every fair run. *calls return*: once faults
+//!   end, every call at a live node returns. *decides while a cut lasts*: if one link is down, or
+//!   one participant cannot receive, cannot send or is isolated, the other nodes decide. A
+//!   participant that cannot ask the coordinator learns the outcome from another participant.
+//! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not
+//!   Byzantine. Nothing is assumed of the network or of time.
+//! - **Leaves out.** *AC5 non-blocking*: every participant that stays up decides. No protocol in
+//!   which one node decides can guarantee it: when all participants have voted yes and the
+//!   coordinator stays down, no node knows the decision, and the locks stay
+//!   (`commit/coordinator-stays-down`). [Paxos Commit](crate::commit::paxos_commit) guarantees it.
+//!   Also left out: reads; waiting for locks; forgetting outcomes. A participant keeps the outcome
+//!   of every transaction forever, because a delayed request to prepare can arrive at any time. A
+//!   coordinator that cannot send or cannot receive blocks the participants just as a crashed one
+//!   does.
 //!
 //! # What is stored, and what frees it
 //!
@@ -41,7 +48,7 @@
 //! | votes that a coordinator counts | The decision, at the latest after a timeout: *calls return*. At most [`VOTING_MAX`] transactions. |
 //! | prepared writes and their locks | The outcome: *recovery* and *decides while a cut lasts*. They stay while no reachable node knows it. |
 //! | commit records | The acknowledgements of all participants: *recovery*. A record stays while the link to a participant is down, but no new transaction with that participant commits meanwhile. |
-//! | outcomes at a participant | Nothing: one word stays for each transaction. |
+//! | outcomes at a participant | Nothing: the outcome of every transaction is kept. |
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -60,10 +67,12 @@ pub use branches::{
     Writes,
 };
 
-/// Most transactions that one node coordinates at once. More are refused.
+/// The maximum number of undecided transactions that one node coordinates at once. Further calls
+/// are refused with [`Refusal::Busy`].
 pub const VOTING_MAX: usize = 1024;
 
-/// One node: coordinator of the transactions begun at it, participant in those of others.
+/// One node of two-phase commit. The node coordinates the transactions that are begun at it, and
+/// participates in every transaction that writes its keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Commit {
     /// This node.
@@ -77,17 +86,18 @@ pub struct Commit {
 timeouts! {
     /// The timeouts of a node. Safety depends on none of them.
     pub struct Timeouts {
-        /// The wait before a coordinator resends its requests to prepare, or its decision; up to
-        /// twice as long, at random. Less than a round trip and a flush sends needless copies. More
-        /// makes each lost message hold the locks for that long.
+        /// The time that a coordinator waits before it resends its prepare requests or its
+        /// decision. Each wait is drawn at random between this value and twice this value. A value
+        /// below one round trip plus one disk flush causes needless retransmissions. With a larger
+        /// value, each lost message keeps keys locked for longer.
         retry_ms = 100,
-        /// The wait before a participant in doubt asks for the outcome; up to half as long again,
-        /// at random. Less than a whole commit sends needless inquiries. More holds the locks for
-        /// longer after the coordinator has restarted.
+        /// The time that a participant in doubt waits before it asks for the outcome, plus up to
+        /// 50% at random. A value below the duration of a normal commit causes needless inquiries.
+        /// With a larger value, keys stay locked for longer after the coordinator has restarted.
         inquire_ms = 400,
-        /// The time after which a coordinator aborts because votes are missing; up to a fifth
-        /// longer, at random. With less than a round trip and a flush, every transaction aborts.
-        /// More holds the locks for longer while a participant is down.
+        /// The time after which a coordinator aborts because votes are missing, plus up to 20% at
+        /// random. With a value below one round trip plus one disk flush, every transaction aborts.
+        /// With a larger value, keys stay locked for longer while a participant is down.
         abort_ms = 1_000,
     }
 }
@@ -97,7 +107,7 @@ timeouts! {
 pub enum Call {
     /// Begins a transaction.
     Begin {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The writes of each participant.
         branches: Map<NodeId, Writes>,
@@ -109,35 +119,35 @@ pub enum Call {
 pub enum Message {
     /// From the coordinator: a request to prepare and to vote.
     Prepare {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// All participants.
+        /// All participants of the transaction.
         participants: NodeSet,
-        /// The writes of the receiver.
+        /// The writes that the receiving participant is to prepare.
         writes: Writes,
     },
     /// From a participant: its vote.
     Vote {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// The vote.
+        /// Whether the participant can commit.
         vote: Vote,
     },
     /// The outcome, from the coordinator or from a participant that knows it.
     Decision {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// The outcome.
+        /// Whether the transaction committed or aborted.
         outcome: Outcome,
     },
-    /// From a participant: the commit is on its disk.
+    /// From a participant to the coordinator: the participant has durably committed.
     Acknowledge {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
     },
     /// From a participant in doubt: a request for the outcome.
     Inquire {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
     },
 }
@@ -145,7 +155,8 @@ pub enum Message {
 /// Timers of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    /// At the coordinator: sends the unanswered requests to prepare, or the unacknowledged decision, again.
+    /// At the coordinator: resends the unanswered prepare requests, or the unacknowledged commit
+    /// decision.
     Retry(Transaction),
     /// At the coordinator: aborts, because votes are missing.
     TimeOut(Transaction),
@@ -158,44 +169,45 @@ pub enum Timer {
 pub enum Event {
     /// The coordinator began a transaction for a call.
     Begun {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
     },
     /// A participant voted.
     Voted {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// The vote.
+        /// Whether the participant can commit.
         vote: Vote,
     },
-    /// A participant decided. A commit has taken effect there.
+    /// A participant learned or decided the outcome. If the outcome is a commit, the participant
+    /// has applied its writes.
     Decided {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// The outcome.
+        /// Whether the transaction committed or aborted.
         outcome: Outcome,
     },
     /// A node stopped waiting for votes.
     TimedOut {
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
     },
     /// The reply to a call: the transaction's outcome.
     Done {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The transaction.
+        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// The outcome.
+        /// Whether the transaction committed or aborted.
         outcome: Outcome,
     },
     /// The reply to a call that was not begun and has no effect.
     Refused {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The reason.
+        /// The reason why the call was refused.
         refusal: Refusal,
     },
 }
@@ -207,7 +219,7 @@ pub enum Refusal {
     Busy,
     /// The call has no branches.
     Empty,
-    /// A branch belongs to a node that is no member.
+    /// A branch is addressed to a node that is not a member.
     NotAMember,
     /// A branch has more than [`BRANCH_KEYS_MAX`] keys or [`BRANCH_BYTES_MAX`] bytes.
     TooLong,
@@ -216,21 +228,21 @@ pub enum Refusal {
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
-    /// Number of boots. Makes the names of transactions unique.
+    /// The number of times this node has booted. It keeps transaction ids unique across restarts.
     pub incarnation: u64,
-    /// As a coordinator: the commit records, each with the participants elsewhere. A record exists from the
-    /// decision until all of them have acknowledged it.
+    /// The coordinator's commit records, each with the transaction's participants other than this
+    /// node. A record exists from the decision until all those participants have acknowledged it.
     pub commits: Map<Transaction, NodeSet>,
-    /// As a participant: votes, locks, decisions and values.
+    /// The node's state as a participant: its votes, locks, outcomes and committed values.
     pub branches: Branches,
 }
 
 /// One change of the durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// The node booted, in this incarnation.
+    /// The node booted, and this is its new incarnation number.
     Booted(u64),
-    /// The coordinator decided to commit.
+    /// The coordinator decided to commit, and must tell these other participants.
     Commit(Transaction, NodeSet),
     /// Every participant has acknowledged the commit.
     End(Transaction),
@@ -276,7 +288,7 @@ pub struct Volatile {
     pub next: u64,
     /// The transactions that this node coordinates and has not decided. A crash aborts them.
     pub voting: Map<Transaction, Voting>,
-    /// The participants that have not acknowledged each commit record.
+    /// For each commit record, the participants that have not acknowledged it yet.
     pub unacknowledged: Map<Transaction, NodeSet>,
 }
 
@@ -287,12 +299,13 @@ pub struct Voting {
     pub call_id: CallId,
     /// The writes of each participant.
     pub branches: Map<NodeId, Writes>,
-    /// The participants that voted yes. The first no ends the vote.
+    /// The participants that have voted yes. A vote of no is not recorded, because it aborts the
+    /// transaction at once.
     pub yes: NodeSet,
 }
 
 impl Voting {
-    /// The participants.
+    /// The nodes at which the transaction writes.
     pub fn participants(&self) -> NodeSet {
         self.branches.keys().copied().collect()
     }
@@ -308,8 +321,9 @@ impl Machine for Commit {
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         durable.incarnation = durable.incarnation.saturating_add(1);
-        // Presumed abort, for the coordinator's own branches too: a step that commits one writes the commit
-        // record as well.
+        // Presumed abort also applies to the coordinator's own branches. The step that decides to
+        // commit also commits the coordinator's branch, so a branch that is still in doubt belongs
+        // to a transaction that was never committed.
         let in_doubt: Vec<Transaction> = durable.branches.in_doubt().collect();
         for transaction in in_doubt {
             if transaction.coordinator == self.me {
@@ -318,6 +332,7 @@ impl Machine for Commit {
                 out.set_timer(Timer::Inquire(transaction));
             }
         }
+        // Acknowledgements are not durable, so every participant is told of each commit again.
         for (transaction, others) in &durable.commits {
             out.set_timer(Timer::Retry(*transaction));
             send_decision(out, *others, *transaction, Outcome::Commit);
@@ -445,7 +460,7 @@ impl Machine for Commit {
                 name.coordinator == self.me
                     && name.incarnation == *incarnation
                     && name.number < *next
-                    // A complete vote has been decided.
+                    // A transaction is decided as soon as all its votes are in.
                     && voting.yes != voting.participants()
                     && voting.yes.is_subset(voting.participants())
                     && branches.outcome(*name).is_none()
@@ -497,7 +512,7 @@ impl Commit {
         out: &mut Outbox<Self>,
     ) {
         let Some(voting) = state.volatile.voting.get_mut(&transaction) else {
-            return; // Decided. A voter in doubt asks for the outcome.
+            return; // Already decided. If the voter is in doubt, it will ask for the outcome.
         };
         let participants = voting.participants();
         if !participants.contains(from) {
@@ -533,7 +548,8 @@ impl Commit {
             state.durable.commits.insert(transaction, others);
             (state.volatile.unacknowledged).insert(transaction, others);
         } else {
-            // An abort is presumed: neither recorded nor sent again.
+            // No record is needed: an abort is presumed, and a commit without other participants
+            // leaves nobody in doubt.
             out.cancel_timer(Timer::Retry(transaction));
         }
         if takes_part {
@@ -547,7 +563,8 @@ impl Commit {
         });
     }
 
-    /// Phase 2, at a participant: applies an outcome from the coordinator or from another participant.
+    /// Phase 2, at a participant: applies an outcome from the coordinator or from another
+    /// participant.
     fn on_decision(
         &self,
         state: &mut State<Self>,
@@ -567,7 +584,8 @@ impl Commit {
         }
     }
 
-    /// Phase 2, at the coordinator: ends the commit record once every participant has acknowledged it.
+    /// Phase 2, at the coordinator: counts an acknowledgement, and deletes the commit record once
+    /// every participant has acknowledged it.
     fn on_acknowledge(
         state: &mut State<Self>,
         from: NodeId,
@@ -575,19 +593,19 @@ impl Commit {
         out: &mut Outbox<Self>,
     ) {
         let Some(missing) = state.volatile.unacknowledged.get_mut(&transaction) else {
-            return; // The record has ended.
+            return; // The commit record has already been deleted.
         };
         missing.remove(from);
         if missing.is_empty() {
-            // No participant is in doubt any more, so no answer needs the record.
+            // No participant is in doubt any more, so none will need the record.
             state.volatile.unacknowledged.remove(&transaction);
             state.durable.commits.remove(&transaction);
             out.cancel_timer(Timer::Retry(transaction));
         }
     }
 
-    /// Cooperative termination: answers a participant in doubt, if this node knows the outcome or can decide
-    /// it.
+    /// Cooperative termination: answers a participant in doubt, if this node knows the outcome or
+    /// can decide it.
     fn on_inquire(
         &self,
         state: &mut State<Self>,
@@ -596,7 +614,7 @@ impl Commit {
         out: &mut Outbox<Self>,
     ) {
         if !self.members.contains(from) {
-            return; // Not a participant.
+            return; // The sender is not a member.
         }
         let is_coordinator = transaction.coordinator == self.me;
         let outcome = if let Some(outcome) = state.durable.branches.outcome(transaction) {
@@ -608,10 +626,11 @@ impl Commit {
         } else if is_coordinator {
             Outcome::Abort // Presumed abort.
         } else if state.durable.branches.prepared(transaction).is_some() {
-            return; // In doubt as well.
+            return; // This participant is in doubt too, so it cannot help.
         } else {
-            // Not asked to vote yet, and so free to vote no. The vote must be durable before the answer
-            // leaves: a delayed request to prepare would otherwise get a yes.
+            // This participant has not voted yet, so it is free to vote no. The vote must be
+            // durable before the answer leaves; otherwise a delayed prepare request could still get
+            // a yes.
             let vote = Vote::No;
             out.emit(Event::Voted { transaction, vote });
             decide(&mut state.durable, transaction, Outcome::Abort, out);
@@ -645,7 +664,7 @@ impl Commit {
     }
 }
 
-/// Votes at a participant, and emits the vote if it is new.
+/// Casts this participant's vote, or returns its earlier one. Emits an event only for a new vote.
 fn vote(
     durable: &mut Durable,
     transaction: Transaction,
@@ -668,7 +687,7 @@ fn vote(
     vote
 }
 
-/// Applies an outcome at a participant, and emits it if it is new.
+/// Applies an outcome at this participant, and emits an event unless the outcome was already known.
 fn decide(
     durable: &mut Durable,
     transaction: Transaction,
@@ -697,7 +716,8 @@ fn send_decision(
     out.broadcast(to, &decision);
 }
 
-/// The reason to refuse a call at a node that coordinates `under_way` transactions, if there is one.
+/// Returns the reason to refuse a transaction with these `branches`, or `None` if it may begin.
+/// `under_way` is the number of undecided transactions that this node already coordinates.
 pub(crate) fn refusal(
     members: NodeSet,
     under_way: usize,

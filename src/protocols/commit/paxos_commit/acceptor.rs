@@ -8,20 +8,22 @@ use super::{Message, PaxosCommit};
 use crate::commit::two_phase_commit::{Transaction, Vote};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
-/// A ballot of every instance of one transaction. Its owner proposes at most one value in it.
+/// A Paxos ballot, which covers all instances of one transaction. The ballot's owner proposes at
+/// most one value for each instance in it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Ballot {
-    /// Ballot 0. In each instance it belongs to the participant, so that it needs no phase 1.
+    /// Ballot 0. In each instance, this ballot belongs to that instance's participant. No ballot is
+    /// lower, so it needs no phase 1.
     #[default]
     Zero,
-    /// A higher ballot.
+    /// A ballot above 0, which a leader begins with phase 1.
     Led {
-        /// Orders the ballots; 1 or more.
+        /// The round, from 1. Ballots are ordered by round first.
         round: u64,
-        /// The owner.
+        /// The node that owns the ballot.
         leader: NodeId,
-        /// The owner's number of boots. A restarted leader has forgotten its proposals, and needs another
-        /// ballot.
+        /// The number of times the leader has booted. A restarted leader has forgotten its
+        /// proposals, so it must not reuse a ballot.
         incarnation: u64,
     },
 }
@@ -44,7 +46,7 @@ impl Ballot {
     }
 }
 
-/// One word, for traces.
+/// Prints a compact form without spaces, which keeps traces readable.
 impl fmt::Debug for Ballot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -58,7 +60,8 @@ impl fmt::Debug for Ballot {
     }
 }
 
-/// The values of the instances of one transaction. An instance is identified by its participant.
+/// The values of the Paxos instances of one transaction. Each participant has one instance, which
+/// is identified by the participant's node id.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -70,7 +73,7 @@ pub struct Values {
 }
 
 impl Values {
-    /// The vote of one participant.
+    /// Returns values in which only the instance of `participant` is set, according to `vote`.
     pub fn vote(participant: NodeId, vote: Vote) -> Self {
         let own = NodeSet::from_iter([participant]);
         match vote {
@@ -90,12 +93,12 @@ impl Values {
         self.prepared.union(self.aborted)
     }
 
-    /// True if no instance has two values. Always true of what a correct node sends.
+    /// True if no instance is both *prepared* and *aborted*. Correct nodes send only such values.
     pub fn is_sound(self) -> bool {
         self.prepared.is_disjoint(self.aborted)
     }
 
-    /// Adds the values of `other` for the instances that have none.
+    /// Returns `self`, with the values of `other` added for instances that have no value in `self`.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         let known = self.instances();
@@ -105,7 +108,8 @@ impl Values {
         }
     }
 
-    /// The values for exactly these participants, *aborted* where there is none.
+    /// Returns a value for each of `participants`: its value in `self`, or *aborted* if it has
+    /// none.
     #[must_use]
     pub fn or_aborted(self, participants: NodeSet) -> Self {
         let prepared = self.prepared.intersection(participants);
@@ -118,13 +122,13 @@ impl Values {
 
 /// An acceptor's durable state of one transaction.
 ///
-/// One promise covers all instances, because a leader begins a ballot for all at once. One ballot covers all
-/// accepted values, because a proposal above ballot 0 has a value for every instance.
+/// One promise covers all instances, because a leader begins a ballot for all at once. One ballot
+/// covers all accepted values, because a proposal above ballot 0 has a value for every instance.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Acceptance {
-    /// The lowest ballot in which the acceptor still accepts.
+    /// The highest ballot promised. The acceptor rejects requests of lower ballots.
     pub promised: Ballot,
     /// The ballot in which `values` were accepted.
     pub accepted: Ballot,
@@ -133,7 +137,8 @@ pub struct Acceptance {
 }
 
 impl Acceptance {
-    /// Phase 1: promises to accept nothing below `ballot`. Returns false if a higher ballot is promised.
+    /// Phase 1: promises to accept nothing below `ballot`. Returns false if a higher ballot is
+    /// promised.
     pub fn promise(&mut self, ballot: Ballot) -> bool {
         if ballot < self.promised {
             return false;
@@ -225,7 +230,8 @@ impl PaxosCommit {
             promised, values, ..
         } = *acceptance;
         if is_accepted {
-            // §4.2: one message for all instances. In ballot 0 it waits for every vote, or for one no.
+            // §4.2: one message answers for all instances. In ballot 0, the acceptor withholds that
+            // message until it has every vote, or one no.
             let waits = values.instances() != participants && values.aborted.is_empty();
             if ballot != Ballot::Zero || !waits {
                 let accepted = Message::Phase2b {

@@ -7,15 +7,16 @@ use super::{Message, PaxosCommit, Timer};
 use crate::commit::two_phase_commit::{Event, Outcome, Transaction};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, Quorums, State};
 
-/// A ballot that a node leads, for all instances of one transaction. Lost in a crash: the restarted node
-/// begins another ballot.
+/// A ballot that a node leads, for all instances of one transaction. This state is lost in a crash,
+/// after which the node begins a different ballot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Leading {
     /// The participants, one for each instance.
     pub participants: NodeSet,
-    /// The ballot. In ballot 0 the coordinator only counts answers: each participant proposes for itself.
+    /// The ballot. In ballot 0 the coordinator only counts answers: each participant proposes for
+    /// itself.
     pub ballot: Ballot,
-    /// The phase.
+    /// The phase of the ballot, with the answers collected so far.
     pub phase: Phase,
 }
 
@@ -26,7 +27,7 @@ pub enum Phase {
     One {
         /// The acceptors that have promised.
         answered: NodeSet,
-        /// The highest ballot in which one of them has accepted values.
+        /// The highest ballot in which any of those acceptors has accepted values.
         accepted: Ballot,
         /// The values accepted in that ballot.
         values: Values,
@@ -38,7 +39,8 @@ pub enum Phase {
         /// The values that each acceptor has accepted.
         accepted: Map<NodeId, Values>,
     },
-    /// An acceptor has promised a higher ballot. The next ballot has to be higher still.
+    /// An acceptor has promised a higher ballot, so this ballot is abandoned. The leader's next
+    /// ballot must be in a later round.
     Overtaken {
         /// The round of the promised ballot.
         round: u64,
@@ -46,7 +48,7 @@ pub enum Phase {
 }
 
 impl Leading {
-    /// Ballot 0, as the coordinator observes it.
+    /// Creates the state in which the coordinator counts the acceptances of ballot 0.
     pub fn ballot_0(participants: NodeSet) -> Self {
         Self {
             participants,
@@ -58,7 +60,7 @@ impl Leading {
         }
     }
 
-    /// A higher ballot, at the start of phase 1.
+    /// Creates the state of a leader that starts phase 1 of `ballot`.
     pub fn phase_1(participants: NodeSet, ballot: Ballot) -> Self {
         Self {
             participants,
@@ -71,9 +73,12 @@ impl Leading {
         }
     }
 
-    /// Counts a promise, and returns the proposal once a read quorum has promised. The proposal has, for each
-    /// instance, the value accepted in the highest ballot, because that value may be chosen; and *aborted*
-    /// where no acceptor of the quorum has accepted a value, because none can be chosen in a lower ballot.
+    /// Counts a promise from the acceptor `from`, which last accepted the values `found` in
+    /// `ballot`. Returns the proposal once a read quorum has promised.
+    ///
+    /// For each instance, the proposal has the value accepted in the highest ballot, because that
+    /// value may have been chosen. Where no acceptor of the quorum has accepted a value, none can
+    /// be chosen in a lower ballot, and the proposal is *aborted*.
     pub fn promised(
         &mut self,
         quorums: &Quorums,
@@ -93,6 +98,8 @@ impl Leading {
         if *accepted < ballot {
             (*accepted, *values) = (ballot, found);
         } else if *accepted == ballot {
+            // In ballot 0, different acceptors may have received different participants' votes, so
+            // their values are merged.
             *values = values.or(found);
         }
         let proposed = values.or_aborted(self.participants);
@@ -105,11 +112,13 @@ impl Leading {
         self.phase = Phase::Two { values, accepted };
     }
 
-    /// Counts an acceptance.
+    /// Records that the acceptor `from` has accepted the values `found`. Does nothing outside phase
+    /// 2.
     pub fn accepted(&mut self, from: NodeId, found: Values) {
         match &mut self.phase {
             Phase::Two { accepted, .. } => {
-                // In ballot 0 answers may arrive out of order, and an older one must not remove a value.
+                // In ballot 0 answers may arrive out of order, and an older one must not remove a
+                // value.
                 let known = accepted.entry_or_insert_with(from, Values::default);
                 *known = known.or(found);
             }
@@ -117,9 +126,9 @@ impl Leading {
         }
     }
 
-    /// The outcome, once it is chosen. A value is chosen if a write quorum has accepted it in one ballot. The
-    /// transaction commits if *prepared* is chosen in every instance, and aborts if *aborted* is chosen in
-    /// one.
+    /// The outcome, once it is chosen. A value is chosen if a write quorum has accepted it in one
+    /// ballot. The transaction commits if *prepared* is chosen in every instance, and aborts if
+    /// *aborted* is chosen in one.
     pub fn outcome(&self, quorums: &Quorums) -> Option<Outcome> {
         let Phase::Two { accepted, .. } = &self.phase else {
             return None;
@@ -137,7 +146,7 @@ impl Leading {
             .then_some(Outcome::Commit)
     }
 
-    /// The acceptors that have not answered, in a ballot above 0.
+    /// The acceptors that have not answered in the current phase. Meaningful only above ballot 0.
     pub fn missing(&self, quorums: &Quorums) -> NodeSet {
         match &self.phase {
             Phase::One { answered, .. } => quorums.members().difference(*answered),
@@ -151,7 +160,8 @@ impl Leading {
 }
 
 impl PaxosCommit {
-    /// Begins a ballot for a transaction that takes too long, or continues the present one.
+    /// Handles the timeout of an undecided transaction: begins a new ballot, or resends the
+    /// requests of the current one.
     pub(super) fn lead(
         &self,
         state: &mut State<Self>,
@@ -168,14 +178,14 @@ impl PaxosCommit {
         match (leading.ballot, &leading.phase) {
             (Ballot::Zero, _) => self.begin(state, transaction, participants, 1, out),
             (Ballot::Led { .. }, Phase::Overtaken { round }) => {
-                // Above the largest round there is none. Correct nodes never come near it.
+                // Correct nodes never come near the largest round, but it must not cause a panic.
                 if let Some(round) = round.checked_add(1) {
                     self.begin(state, transaction, participants, round, out);
                 }
             }
             (Ballot::Led { .. }, Phase::One { .. } | Phase::Two { .. }) => {
-                // No higher ballot is known, so a message was lost. Another ballot would not recover it, and
-                // might preempt another leader.
+                // No higher ballot is known, so a message was probably lost. A new ballot would not
+                // help, and might preempt another leader.
                 out.set_timer(Timer::Lead(transaction));
                 self.propose(state, transaction, out);
             }
@@ -242,7 +252,7 @@ impl PaxosCommit {
         }
         let leading = state.volatile.leading.get_mut(&transaction);
         let Some(leading) = leading.filter(|leading| leading.ballot == ballot) else {
-            return; // Of an earlier ballot.
+            return; // The promise is for a ballot that this node no longer leads.
         };
         if let Some(values) = leading.promised(&self.acceptors, from, accepted, values) {
             leading.phase_2(values);
@@ -265,7 +275,7 @@ impl PaxosCommit {
         }
         let leading = state.volatile.leading.get_mut(&transaction);
         let Some(leading) = leading.filter(|leading| leading.ballot == ballot) else {
-            return; // Of an earlier ballot.
+            return; // The acceptance is for a ballot that this node no longer leads.
         };
         leading.accepted(from, values);
         let Some(outcome) = leading.outcome(&self.acceptors) else {
@@ -298,13 +308,13 @@ impl PaxosCommit {
         }
         let leading = state.volatile.leading.get_mut(&transaction);
         let Some(leading) = leading.filter(|leading| leading.ballot == ballot) else {
-            return; // Of an earlier ballot.
+            return; // The rejection is for a ballot that this node no longer leads.
         };
         if ballot == Ballot::Zero || matches!(leading.phase, Phase::Overtaken { .. }) {
             return; // Nothing to give up.
         }
-        // The next ballot waits for the timer: two leaders that preempt each other at once would do so for
-        // ever.
+        // The next ballot waits for the timer. If leaders retried at once, two of them could
+        // preempt each other forever.
         let round = round.max(ballot.round());
         leading.phase = Phase::Overtaken { round };
     }

@@ -1,5 +1,5 @@
-//! The participant's state: votes, decisions, locks and values. Two-phase commit and Paxos Commit share it,
-//! because they differ only in how a transaction is decided.
+//! The participant's state: votes, decisions, locks and values. Two-phase commit and Paxos Commit
+//! share it, because they differ only in how a transaction is decided.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,26 +9,28 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::{Map, NodeId, NodeSet};
 
-/// Most bytes that the keys and values of one branch have together, so that its message fits one datagram.
+/// The maximum total size of the keys and values in one branch, in bytes. The limit lets the
+/// prepare request fit in one datagram.
 pub const BRANCH_BYTES_MAX: usize = 896;
-/// Most keys that one branch writes, so that its message fits one datagram.
+/// The maximum number of keys that one branch writes. The limit lets the prepare request fit in one
+/// datagram.
 pub const BRANCH_KEYS_MAX: usize = 16;
 
-/// The branch of a transaction at one participant: new values by key.
+/// A branch: the new values, by key, that a transaction writes at one participant.
 pub type Writes = Map<String, String>;
 
-/// Identifies a transaction. No two transactions share one.
+/// The unique id of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Transaction {
     /// The node where the transaction began.
     pub coordinator: NodeId,
-    /// The number of boots of the coordinator.
+    /// The number of times the coordinator had booted when the transaction began.
     pub incarnation: u64,
-    /// A count within the incarnation.
+    /// The transaction's sequence number within that incarnation, from 0.
     pub number: u64,
 }
 
-/// One word, for traces.
+/// Prints a compact form without spaces, which keeps traces readable.
 impl fmt::Debug for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
@@ -43,7 +45,8 @@ impl fmt::Debug for Transaction {
 /// A participant's vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Vote {
-    /// The participant can commit in any case, and will not abort alone.
+    /// The participant promises that it can commit, even after a crash, and will not abort on its
+    /// own.
     Yes,
     /// The participant cannot commit, and has aborted.
     No,
@@ -61,23 +64,23 @@ pub enum Outcome {
 /// A participant's state of one transaction.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Branch {
-    /// Voted yes, outcome unknown. The keys of the branch are locked.
+    /// The participant voted yes and does not know the outcome. The keys of the branch are locked.
     Prepared {
-        /// All participants, to ask for the outcome.
+        /// All participants of the transaction, whom this one can ask for the outcome.
         participants: NodeSet,
         /// The writes that wait for a commit.
         writes: Writes,
     },
-    /// Committed.
+    /// The transaction committed, and its writes have been applied.
     Committed,
-    /// Aborted, perhaps before a request to vote arrived.
+    /// The transaction aborted, possibly before its prepare request arrived.
     Aborted,
 }
 
 /// A participant's durable state.
 ///
-/// There is no lock table: the prepared branch that writes a key locks it, so that a lock is exactly as
-/// durable as the vote that needs it.
+/// There is no separate lock table. A key is locked if a prepared branch writes it, so a lock is
+/// exactly as durable as the vote that needs it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Branches {
     /// The branches, by transaction.
@@ -105,7 +108,8 @@ impl Branches {
         }
     }
 
-    /// The participants of a transaction that is in doubt here.
+    /// Returns the transaction's participants if the transaction is in doubt here, and otherwise
+    /// `None`.
     pub fn prepared(&self, transaction: Transaction) -> Option<NodeSet> {
         match self.known.get(&transaction)? {
             Branch::Prepared { participants, .. } => Some(*participants),
@@ -113,15 +117,17 @@ impl Branches {
         }
     }
 
-    /// The transactions in doubt: voted yes, outcome unknown.
+    /// The transactions in doubt: those for which this participant voted yes and knows no outcome.
     pub fn in_doubt(&self) -> impl Iterator<Item = Transaction> {
         let prepared = |branch: &Branch| matches!(branch, Branch::Prepared { .. });
         (self.known.iter()).filter_map(move |(name, branch)| prepared(branch).then_some(*name))
     }
 
-    /// Votes, and returns whether the vote is new. The vote is no if another transaction in doubt has locked
-    /// a key: no transaction waits for a lock, so there is no deadlock. A repeated request gets the same
-    /// vote.
+    /// Votes on a transaction. Returns the vote, and true if it was cast now and not earlier.
+    ///
+    /// The vote is no if another transaction in doubt has locked one of the keys. No transaction
+    /// waits for a lock, so there can be no deadlock. A repeated request changes nothing: it gets a
+    /// no if the branch has aborted, and otherwise a yes.
     pub fn vote(
         &mut self,
         transaction: Transaction,
@@ -147,8 +153,9 @@ impl Branches {
         }
     }
 
-    /// Applies an outcome. Returns false if the branch was decided before. A commit takes effect in the same
-    /// step.
+    /// Records an outcome and, for a commit, applies the writes. Returns false, and changes
+    /// nothing, if the branch is already decided or if a commit arrives for a branch that never
+    /// prepared.
     pub fn decide(&mut self, transaction: Transaction, outcome: Outcome) -> bool {
         let writes = match (self.known.get(&transaction), outcome) {
             // A commit without a vote of this participant is not possible among correct nodes.
@@ -156,6 +163,8 @@ impl Branches {
                 return false;
             }
             (None | Some(Branch::Prepared { .. }), Outcome::Abort) => {
+                // Record the abort even without a vote, so that a delayed prepare request gets a
+                // no.
                 self.known.insert(transaction, Branch::Aborted);
                 return true;
             }
@@ -173,7 +182,7 @@ impl Branches {
         self.locks().any(|lock| lock == key)
     }
 
-    /// True if no two transactions in doubt have locked one key.
+    /// True if no key is locked by two transactions at once.
     pub fn locks_are_exclusive(&self) -> bool {
         let mut locks: Vec<&str> = self.locks().collect();
         locks.sort_unstable();
