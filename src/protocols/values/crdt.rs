@@ -1,11 +1,12 @@
 //! # Conflict-free replicated data types
 //!
-//! State-based CRDTs: each replica updates its own copy and merges the copies of others, in any order and any
-//! number of times; replicas that have seen the same updates are equal. The states of each type form a
-//! *join-semilattice*: every update goes up, and a merge is the least upper bound. So merges lose nothing and
-//! are commutative, associative and idempotent.
+//! State-based CRDTs. Each replica updates its own copy and merges the copies of others, in any
+//! order and any number of times. Replicas that have seen the same updates are equal. The states of
+//! each type form a *join-semilattice*: every update moves the state upwards in the order, and a
+//! merge computes the least upper bound. So merges lose nothing, and are commutative, associative
+//! and idempotent.
 //!
-//! | | |
+//! | type | meaning |
 //! |---|---|
 //! | [`GCounter`] | a counter that grows |
 //! | [`PnCounter`] | a counter that grows and shrinks |
@@ -13,11 +14,12 @@
 //! | [`LwwRegister`] | a register; the last write wins |
 //! | [`MvRegister`] | a register that keeps all concurrent writes |
 //!
-//! - **Source.** Shapiro, Preguiça, Baquero, Zawirski, *A Comprehensive Study of Convergent and Commutative
-//!   Replicated Data Types*, INRIA RR-7506, 2011: specifications 6, 7, 9, 10, 15; Bieniusa et al., *An
-//!   Optimized Conflict-Free Replicated Set*, INRIA RR-8083, 2012, for the set.
-//! - **Assumes.** A replica never loses its own updates, and replica ids are unique. A merge takes a whole
-//!   state, never a part.
+//! - **Source.** Shapiro, Preguiça, Baquero, Zawirski, *A Comprehensive Study of Convergent and
+//!   Commutative Replicated Data Types*, INRIA RR-7506, 2011: specifications 6, 7, 9, 10, 15;
+//!   Bieniusa et al., *An Optimized Conflict-Free Replicated Set*, INRIA RR-8083, 2012, for the
+//!   set.
+//! - **Assumes.** A replica never loses its own updates, and replica ids are unique. A merge takes
+//!   a whole state, never a part.
 //! - **Leaves out.** Delta states; removing the entries of former replicas.
 
 use core::fmt::Debug;
@@ -33,7 +35,7 @@ pub use set::OrSet;
 
 /// A value with a join: commutative, associative and idempotent.
 pub trait Join {
-    /// Replaces `self` by the least upper bound of both.
+    /// Replaces `self` by the least upper bound of `self` and `other`.
     fn join(&mut self, other: &Self);
 }
 
@@ -43,7 +45,7 @@ impl Join for Vector {
     }
 }
 
-/// A counter that grows: the number of increments at each replica.
+/// A grow-only counter, which stores the number of increments made at each replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GCounter(Vector);
 
@@ -52,7 +54,7 @@ impl GCounter {
     ///
     /// # Errors
     ///
-    /// If the count of `me` overflows. Nothing changed.
+    /// Fails, and changes nothing, if the count of `me` would overflow.
     pub fn add(&mut self, me: NodeId) -> Result<(), Exhausted> {
         self.add_many(me, 1)
     }
@@ -61,14 +63,14 @@ impl GCounter {
     ///
     /// # Errors
     ///
-    /// If the count of `me` overflows. Nothing changed.
+    /// Fails, and changes nothing, if the count of `me` would overflow.
     pub fn add_many(&mut self, me: NodeId, times: u64) -> Result<(), Exhausted> {
         let count = self.0.get(me).checked_add(times).ok_or(Exhausted)?;
         self.0.merge(&Vector::from_iter([(me, count)]));
         Ok(())
     }
 
-    /// Sum over all replicas.
+    /// The counter's value: the sum of the increments at all replicas.
     pub fn value(&self) -> u128 {
         self.0.iter().map(|(_, count)| u128::from(count)).sum()
     }
@@ -76,17 +78,18 @@ impl GCounter {
 
 impl Join for GCounter {
     fn join(&mut self, other: &Self) {
-        // The maximum per replica. A sum would count twice what both know.
+        // Take the maximum for each replica. A sum would count shared increments twice.
         self.0.merge(&other.0);
     }
 }
 
-/// A counter that grows and shrinks: one that counts up, one that counts down.
+/// A counter that can grow and shrink. It consists of two grow-only counters, one of increments and
+/// one of decrements.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PnCounter {
-    /// Increments.
+    /// The increments. Add to this counter to raise the value.
     pub added: GCounter,
-    /// Decrements.
+    /// The decrements. Add to this counter to lower the value.
     pub taken: GCounter,
 }
 
@@ -105,10 +108,11 @@ impl Join for PnCounter {
     }
 }
 
-/// A register in which the last write wins, by Lamport's total order: no write loses to one of its causes.
+/// A last-writer-wins register. Writes are ordered by Lamport timestamps, so a write never loses to
+/// one that happened before it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LwwRegister<T> {
-    /// Stamp and value of the last write.
+    /// The stamp and value of the winning write, or `None` if there has been no write.
     pub latest: Option<(Stamp, T)>,
 }
 
@@ -123,7 +127,7 @@ impl<T> LwwRegister<T> {
     ///
     /// # Errors
     ///
-    /// If the time overflows. Nothing changed.
+    /// Fails, and changes nothing, if the stamp's time would overflow.
     pub fn write(&mut self, me: NodeId, value: T) -> Result<(), Exhausted> {
         let before = self.latest.as_ref().map_or(0, |(stamp, _)| stamp.time);
         let time = before.checked_add(1).ok_or(Exhausted)?;
@@ -146,7 +150,7 @@ impl<T: Clone> Join for LwwRegister<T> {
     }
 }
 
-/// A register that keeps every write that no other has overwritten.
+/// A multi-value register, which keeps every write that no other write has overwritten.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound(deserialize = "T: Deserialize<'de>"))]
 pub struct MvRegister<T>(Siblings<T>);
@@ -162,7 +166,7 @@ impl<T> MvRegister<T> {
     ///
     /// # Errors
     ///
-    /// If the count of `me` overflows. Nothing changed.
+    /// Fails, and changes nothing, if the count of `me` would overflow.
     pub fn write(&mut self, me: NodeId, value: T) -> Result<(), Exhausted> {
         let context = self.0.context();
         self.0.write(me, &context, value).map(|_| ())

@@ -1,6 +1,8 @@
-//! Groups too large for a [`NodeSet`], and the trees and tours over them that each member computes alone.
+//! Groups that may be too large for a [`NodeSet`], with broadcast trees and an order of visiting
+//! peers that each member computes locally.
 //!
-//! - **Source.** El-Ansary, Alima, Brand, Haridi, *Efficient Broadcast in Structured P2P Networks*, IPTPS 2003.
+//! - **Source.** El-Ansary, Alima, Brand, Haridi, *Efficient Broadcast in Structured P2P Networks*,
+//!   IPTPS 2003.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -10,10 +12,11 @@ use core::iter::successors;
 
 use quorate_machine::{NodeId, NodeSet};
 
-/// Limit on the members of a group. Their ids are below it.
+/// The maximum number of members in a group. Member ids must be below this number.
 pub const MEMBERS_MAX: u64 = 1_000;
 
-/// The members of a group, on a circle in the order of their ids. Clones share their memory.
+/// The members of a group, arranged on a circle in the order of their ids. Clones share their
+/// memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Group(Arc<[NodeId]>);
 
@@ -29,7 +32,7 @@ impl FromIterator<NodeId> for Group {
     }
 }
 
-/// As a [`NodeSet`].
+/// Prints the ids in the same form as a [`NodeSet`] does.
 impl fmt::Display for Group {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.ids()).finish()
@@ -37,7 +40,7 @@ impl fmt::Display for Group {
 }
 
 impl Group {
-    /// The nodes 0 to `count - 1`, at most [`MEMBERS_MAX`].
+    /// Creates the group of the nodes 0 to `count - 1`. `count` is capped at [`MEMBERS_MAX`].
     pub fn first(count: usize) -> Self {
         Self((0..MEMBERS_MAX).take(count).map(NodeId).collect())
     }
@@ -47,7 +50,7 @@ impl Group {
         &self.0
     }
 
-    /// The position of a member in [`Self::ids`].
+    /// The index of `node` in [`Self::ids`], or `None` if the node is not a member.
     pub fn rank(&self, node: NodeId) -> Option<usize> {
         self.0.binary_search(&node).ok()
     }
@@ -57,7 +60,8 @@ impl Group {
         self.rank(node).is_some()
     }
 
-    /// True if a member has an id that no [`NodeSet`] holds. Members of such groups have partial views.
+    /// True if some member's id is too large for a [`NodeSet`] (64 or more). In such a group, each
+    /// member keeps track of only some of the others.
     pub fn is_large(&self) -> bool {
         self.0
             .last()
@@ -74,19 +78,24 @@ impl Group {
             .collect()
     }
 
+    /// The number of steps forwards along the circle from one member to another.
     fn distance(&self, from: NodeId, to: NodeId) -> Option<usize> {
         Some((self.rank(to)? + self.0.len() - self.rank(from)?) % self.0.len())
     }
 
+    /// The member that is `distance` steps after `from` on the circle.
     fn ahead(&self, from: NodeId, distance: usize) -> Option<NodeId> {
         Some(self.0[(self.rank(from)? + distance) % self.0.len()])
     }
 
-    /// The children of `node` in the spanning tree of `root`. Each hop covers one digit of the distance from
-    /// the root, in base `radix` (at least 2), the highest first.
+    /// Returns the children of `node` in the broadcast tree that is rooted at `root`.
     ///
-    /// So a tree of N members has a depth of at most d = ⌈log N / log radix⌉, and in all N trees together a
-    /// member has at most (radix − 1) · d different children.
+    /// Write a member's distance from the root along the circle in base `radix` (a radix below 2
+    /// counts as 2). The path from the root to that member has one hop for each nonzero digit, most
+    /// significant digit first.
+    ///
+    /// So a tree of N members has a depth of at most d = ⌈log N / log radix⌉, and in all N trees
+    /// together a member has at most (radix − 1) · d different children.
     pub fn children(&self, radix: u8, root: NodeId, node: NodeId) -> Vec<NodeId> {
         let (radix, count) = (usize::from(radix.max(2)), self.0.len());
         let Some(at) = self.distance(root, node) else {
@@ -109,10 +118,14 @@ impl Group {
         self.ahead(root, at - at % unit)
     }
 
-    /// The peer after `last` on the tour of `me`, which visits all others before it repeats. Its stride is
-    /// near the golden section of the circle, so that successive peers are far apart.
+    /// Returns the peer that `me` should contact after `last`, or its first peer if `last` is
+    /// `None`. Returns `None` if `me` has no peers.
+    ///
+    /// The sequence visits every other member once before it repeats. Its stride is about 38% of
+    /// the circle (the golden section), so that successive peers are far apart.
     pub fn next_peer(&self, me: NodeId, last: Option<NodeId>) -> Option<NodeId> {
         let others = self.0.len().checked_sub(1).filter(|others| *others > 0)?;
+        // A stride that is coprime to the number of peers reaches every peer.
         let is_coprime = |stride: &usize| {
             let euclid = successors(Some((others, *stride)), |(a, b)| {
                 Some((*b, a.checked_rem(*b)?))
@@ -130,7 +143,8 @@ impl Group {
     }
 }
 
-/// Hashes a node and a number with the finalizer of `SplitMix64`. For each node it is a bijection.
+/// Hashes a node id and a number with the finalizer of `SplitMix64`. For a fixed node, different
+/// numbers have different hashes.
 pub(crate) fn hash(node: NodeId, number: u64) -> u64 {
     let mut bits = number.wrapping_add(node.0.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -4,17 +4,17 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Identifies one operation of a node. Later operations have larger ids, even after a restart, so a reply to
-/// an earlier one is recognized.
+/// Identifies one operation of a node. Later operations have larger ids, even after a restart, so
+/// the node can recognize a late reply to an earlier operation.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OperationId {
-    /// Number of boots of the node.
+    /// The number of times the node had booted when the operation began.
     pub incarnation: u64,
     /// Sequence number within the incarnation.
     pub number: u64,
 }
 
-/// One word, for traces.
+/// Prints a compact form without spaces, which keeps traces readable.
 impl fmt::Debug for OperationId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}#{}", self.incarnation, self.number)

@@ -1,29 +1,33 @@
 //! # Consistent hashing
 //!
-//! A ring places keys on nodes. Keys and nodes are hashed to *tokens*, points on a circle of 64-bit integers.
-//! A key is replicated by the first nodes that a clockwise walk from its token meets. A node has several
-//! tokens, its virtual nodes: its share is thus close to the mean, and when it leaves, its keys spread over
-//! all others. The walk counts a node once, and takes a node of every rack before a second one of any.
+//! A ring assigns keys to nodes. Keys and nodes are hashed to *tokens*, which are points on a
+//! circle of 64-bit integers. A key's replicas are the first nodes that a clockwise walk from its
+//! token meets; their number is the replication factor (RF). Each node has several tokens, its
+//! virtual nodes, so that its share of the keys is close to the mean, and so that its keys spread
+//! over the other nodes when it leaves. The walk counts each node only once, and skips a node whose
+//! rack already has a replica if that is necessary to use as many racks as possible.
 //!
-//! The replicas of a key are a pure function of the key and the ring, so no directory is needed. Each ring
-//! has an epoch, so that of two nodes that disagree the one that is behind can be told.
+//! The replicas of a key are a pure function of the key and the ring, so no directory is needed.
+//! Each ring has an epoch, so that two nodes with different rings can tell which ring is older.
 //! [`crate::storage::rebalance`] moves data from one ring to the next.
 //!
-//! - **Source.** Karger et al., *Consistent Hashing and Random Trees*, STOC 1997; DeCandia et al., *Dynamo:
-//!   Amazon's Highly Available Key-value Store*, SOSP 2007, §4.2 and §4.3; Lakshman and Malik, *Cassandra: A
-//!   Decentralized Structured Storage System*, 2010, §5.1 and §5.2. Tokens are those of Cassandra's
-//!   `Murmur3Partitioner`, and the walk is that of its `NetworkTopologyStrategy` in one data centre.
-//! - **Guarantees.** *replicas are RF distinct nodes*, for every key. *as many racks as there can be*: the
-//!   replicas of a key are on min(RF, number of racks) racks. *the order of joining does not matter*. *only
-//!   the joiner's keys move*: when a node joins, no other node gains a key, and keys that the joiner does not
-//!   gain stay where they are; when a node leaves, no other node loses a key. *moves are the difference*:
-//!   [`moves`] covers exactly the keys whose replicas change, with their old and new replicas. *ranges are
-//!   the replicas*: the [ranges](Ring::ranges) of a node contain exactly the keys that it replicates.
+//! - **Source.** Karger et al., *Consistent Hashing and Random Trees*, STOC 1997; DeCandia et al.,
+//!   *Dynamo: Amazon's Highly Available Key-value Store*, SOSP 2007, §4.2 and §4.3; Lakshman and
+//!   Malik, *Cassandra: A Decentralized Structured Storage System*, 2010, §5.1 and §5.2. Tokens are
+//!   those of Cassandra's `Murmur3Partitioner`, and the walk is that of its
+//!   `NetworkTopologyStrategy` in one data centre.
+//! - **Guarantees.** *replicas are RF distinct nodes*, for every key. *as many racks as there can
+//!   be*: the replicas of a key are on min(RF, number of racks) racks. *the order of joining does
+//!   not matter*. *only the joiner's keys move*: when a node joins, no other node gains a key, and
+//!   keys that the joiner does not gain stay where they are; when a node leaves, no other node
+//!   loses a key. *moves are the difference*: [`moves`] covers exactly the keys whose replicas
+//!   change, with their old and new replicas. *ranges are the replicas*: the [ranges](Ring::ranges)
+//!   of a node contain exactly the keys that it replicates.
 //! - **Assumes.** No two nodes share a token, which [`Ring::new`] checks.
 //! - **Leaves out.** Several data centres. Weights of nodes, except by their number of tokens.
-//! - **Limits of the check.** The model checker asks for these guarantees only of the rings that
-//!   the worlds `rebalance/served-*` reach. `cargo test --test laws ring` checks them on every
-//!   small ring, and some of them on random larger rings.
+//! - **Limits of the check.** The model checker checks these guarantees only for the rings that the
+//!   worlds `rebalance/served-*` reach. `cargo test --test laws ring` checks them on every small
+//!   ring, and some of them on random larger rings.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -44,8 +48,8 @@ pub use murmur::murmur3;
 pub struct Token(pub i64);
 
 impl Token {
-    /// Token of a key, byte for byte that of Cassandra's `Murmur3Partitioner`. Only the empty key has the
-    /// smallest token.
+    /// Returns the token of a key, which is identical to the token that Cassandra's
+    /// `Murmur3Partitioner` computes. Only the empty key has the smallest token.
     ///
     /// ```
     /// use quorate_protocols::values::ring::Token;
@@ -89,18 +93,18 @@ impl fmt::Debug for Rack {
     }
 }
 
-/// Member of a ring.
+/// The placement of one member of a ring: its rack and its tokens.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Member {
     /// Rack of the member.
     pub rack: Rack,
-    /// Tokens of the member.
+    /// The member's positions on the ring, one for each virtual node.
     pub tokens: Vec<Token>,
 }
 
 impl Member {
-    /// Creates a member whose tokens follow from its id: each is the hash of the 8 bytes of the id and the 4
-    /// bytes of the token's index, both big-endian.
+    /// Creates a member with `virtual_nodes` tokens that are derived from its id. Each token is the
+    /// hash of the id (8 bytes) followed by the token's index (4 bytes), both big-endian.
     pub fn new(node: NodeId, rack: Rack, virtual_nodes: u32) -> Self {
         let token = |place: u32| {
             let mut name = [0; 12];
@@ -115,7 +119,8 @@ impl Member {
     }
 }
 
-/// Members, their tokens, and the replication factor. Every key has that many replicas.
+/// A consistent-hashing ring: its members, their tokens, and the replication factor, which is the
+/// number of replicas of every key.
 ///
 /// ```
 /// use quorate_machine::NodeId;
@@ -167,23 +172,23 @@ pub enum RingError {
         /// Replication factor.
         factor: u32,
     },
-    /// The id is not in 0..=63.
+    /// The node's id is not in the range 0 to 63.
     #[error("{0} cannot be a member: number them from 0 to 63")]
     IdOutOfRange(NodeId),
     /// The member has no token.
     #[error("{0} has no place on the ring: give it at least one token")]
     NoTokens(NodeId),
-    /// A token appears twice, for two nodes or for one.
+    /// The same token is assigned twice, to two nodes or to one.
     #[error(
         "{claimant} cannot have the token {}, which is a place of {owner}: give it another",
         token.0
     )]
     TokenTaken {
-        /// Token.
+        /// The duplicate token.
         token: Token,
-        /// Node that has the token.
+        /// The node that already has the token.
         owner: NodeId,
-        /// Node that was to get it too.
+        /// The node whose request for the token was rejected.
         claimant: NodeId,
     },
     /// The node is a member already.
@@ -192,7 +197,7 @@ pub enum RingError {
     /// The node is not a member, so it cannot leave.
     #[error("{0} is no member: only members can leave")]
     NotMember(NodeId),
-    /// No larger epoch exists.
+    /// The epoch number would overflow.
     #[error("there is no epoch after this one: begin a new ring")]
     EpochsExhausted,
 }
@@ -202,7 +207,8 @@ impl Ring {
     ///
     /// # Errors
     ///
-    /// If the ring has fewer than `factor` members, or two members share a token.
+    /// Fails if `factor` is 0 or exceeds the number of members, if a token or a node appears twice,
+    /// if a member has no tokens, or if an id is above 63.
     pub fn new(
         factor: u32,
         members: impl IntoIterator<Item = (NodeId, Member)>,
@@ -230,7 +236,7 @@ impl Ring {
         self.factor as usize
     }
 
-    /// Majority of the replicas of a key.
+    /// The number of replicas that form a majority of a key's replicas.
     pub fn quorum(&self) -> usize {
         self.factor() / 2 + 1
     }
@@ -240,7 +246,7 @@ impl Ring {
         self.racks.keys().copied().collect()
     }
 
-    /// Rack of a member.
+    /// The rack of `node`, or `None` if the node is not a member.
     pub fn rack(&self, node: NodeId) -> Option<Rack> {
         self.racks.get(&node).copied()
     }
@@ -250,8 +256,9 @@ impl Ring {
         self.owners.iter().map(|(token, node)| (*token, *node))
     }
 
-    /// Replicas of a token: [`factor`](Self::factor) distinct nodes, in the order of the walk. The first owns
-    /// the first token at or after this one.
+    /// Returns the replicas of `token`: [`factor`](Self::factor) distinct nodes, in the order of
+    /// the clockwise walk. The first replica is the owner of the first ring token at or after
+    /// `token`.
     pub fn replicas(&self, token: Token) -> Vec<NodeId> {
         let walk = self.walk(token).into_iter();
         walk.map(|(node, _)| node).collect()
@@ -266,7 +273,8 @@ impl Ring {
     /// Replicas of a token, with their racks.
     fn walk(&self, token: Token) -> Vec<(NodeId, Option<Rack>)> {
         let mut taken: Vec<(NodeId, Option<Rack>)> = Vec::with_capacity(self.factor());
-        // With fewer racks than replicas, this many nodes may repeat a rack: the first ones met.
+        // With fewer racks than replicas, this many replicas must share a rack with an earlier one.
+        // The first such nodes that the walk meets are taken.
         let mut repeats = self.factor.saturating_sub(self.rack_count);
         let ahead = self.owners.range(token..);
         for (_, node) in ahead.chain(&self.owners) {
@@ -279,7 +287,7 @@ impl Ring {
             let rack = self.rack(*node);
             if taken.iter().any(|(_, other)| *other == rack) {
                 if repeats == 0 {
-                    continue; // A rack without a replica is still ahead.
+                    continue; // The remaining replicas are needed for racks that have none yet.
                 }
                 repeats -= 1;
             }
@@ -288,8 +296,8 @@ impl Ring {
         taken
     }
 
-    /// Ranges that a node replicates, in the order of the ring. They do not touch. A range that wraps past
-    /// the largest token comes first.
+    /// Returns the token ranges that `node` replicates, in ring order. Adjacent ranges are merged.
+    /// A range that wraps around past the largest token comes first.
     pub fn ranges(&self, node: NodeId) -> Vec<TokenRange> {
         let tokens: Vec<Token> = self.owners.keys().copied().collect();
         let kept =
@@ -298,7 +306,7 @@ impl Ring {
         kept.into_iter().map(|(range, ())| range).collect()
     }
 
-    /// Next ring, with one more member.
+    /// Returns the ring of the next epoch, in which `node` has joined.
     ///
     /// # Errors
     ///
@@ -310,11 +318,12 @@ impl Ring {
         next.validated()
     }
 
-    /// Next ring, without a member.
+    /// Returns the ring of the next epoch, in which `node` has left.
     ///
     /// # Errors
     ///
-    /// If the node is not a member, or too few would be left.
+    /// Fails if the node is not a member, or if fewer members than the replication factor would
+    /// remain.
     pub fn left(&self, node: NodeId) -> Result<Self, RingError> {
         if !self.racks.contains_key(&node) {
             return Err(RingError::NotMember(node));
@@ -374,7 +383,7 @@ impl Ring {
             return Err(RingError::TooFewMembers { members, factor });
         }
         let racks: BTreeSet<Rack> = self.racks.values().copied().collect();
-        // At most 64.
+        // There are at most 64 members, so the conversion cannot fail.
         self.rack_count = u32::try_from(racks.len()).unwrap_or(u32::MAX);
         Ok(self)
     }
@@ -428,8 +437,8 @@ impl From<Ring> for SerializedRing {
     }
 }
 
-/// Tokens after one and up to another, wrapping past the largest one. From a token to itself it is the whole
-/// ring.
+/// The tokens in the interval (`after`, `up_to`], which may wrap around past the largest token. If
+/// both ends are equal, the range is the whole ring.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TokenRange {
     /// Exclusive start.
@@ -464,7 +473,8 @@ impl fmt::Debug for TokenRange {
     }
 }
 
-/// Ranges between increasing tokens. The first one wraps past the largest token.
+/// Returns the ranges between consecutive `tokens`, which must be sorted. The first range wraps
+/// around past the largest token.
 fn ranges_between(tokens: &[Token]) -> impl Iterator<Item = TokenRange> {
     let before = tokens.last().into_iter().chain(tokens);
     let pairs = before.zip(tokens);

@@ -1,9 +1,10 @@
-//! Dotted version vectors: the concurrent versions of a key, however many clients write through however few
-//! replicas.
+//! Dotted version vectors, which track the concurrent versions of a key even when many clients
+//! write through few replicas.
 //!
-//! A version vector with one entry per *replica* cannot tell apart two clients of one replica: the second
-//! write has the larger count and seems to overwrite the first. So a version has a [`Dot`] that identifies
-//! the write itself, separate from its past, the writes that its client had read.
+//! A version vector with one entry per *replica* cannot tell apart two clients of the same replica:
+//! the second client's write has the larger count, and wrongly appears to overwrite the first. So
+//! each version has a [`Dot`], which identifies the write itself, separately from its causal past,
+//! which is the set of writes that its client had read.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -13,12 +14,12 @@ use serde::{Deserialize, Serialize};
 use super::{Exhausted, Vector};
 use quorate_machine::NodeId;
 
-/// Identifies one write: the `counter`-th that `node` accepted, from 1.
+/// Identifies one write, by the replica that accepted it and that replica's sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Dot {
-    /// The replica that accepted it.
+    /// The replica that accepted the write.
     pub node: NodeId,
-    /// Sequence number of the write at that replica.
+    /// The sequence number of the write at that replica, starting at 1.
     pub counter: u64,
 }
 
@@ -35,7 +36,7 @@ pub struct Version<T> {
     pub dot: Dot,
     /// Writes that the client had read, which this one overwrites.
     pub past: Vector,
-    /// The value.
+    /// The value that was written.
     pub value: T,
 }
 
@@ -46,15 +47,18 @@ impl<T: fmt::Debug> fmt::Debug for Version<T> {
 }
 
 impl<T> Version<T> {
-    /// True if the writer of this version had read `other`, or a version that overwrote it. One comparison,
-    /// whatever the number of replicas.
+    /// True if the writer of this version had read `other`, or a version that overwrote `other`.
+    /// This takes a single comparison, however many replicas there are.
     pub fn overwrites(&self, other: &Self) -> bool {
         self.past.covers(other.dot)
     }
 }
 
-/// The versions of one key at one replica, none of which overwrites another; empty if nobody wrote. Replicas
-/// must exchange the whole set: a context states with one count per node that all writes up to it are known.
+/// The concurrent versions of one key at one replica: none of them overwrites another. The set is
+/// empty if the key has never been written.
+///
+/// Replicas must exchange the whole set. A [context](Self::context) has only one count per node,
+/// and so claims knowledge of all that node's writes up to the count.
 ///
 /// ```
 /// use quorate_protocols::values::clock::{Siblings, Vector};
@@ -62,7 +66,7 @@ impl<T> Version<T> {
 ///
 /// let replica = NodeId(0);
 /// let mut cart = Siblings::default();
-/// // Two clients that have read nothing write through the same replica: both writes stand.
+/// // Two clients that have read nothing write through the same replica: both writes are kept.
 /// cart.write(replica, &Vector::new(), "milk")?;
 /// cart.write(replica, &Vector::new(), "eggs")?;
 /// assert_eq!(cart.values().collect::<Vec<_>>(), [&"milk", &"eggs"]);
@@ -90,17 +94,18 @@ impl<T: fmt::Debug> fmt::Debug for Siblings<T> {
 }
 
 impl<T> Siblings<T> {
-    /// Versions by dot.
+    /// The versions, sorted by their dots.
     pub fn versions(&self) -> &[Version<T>] {
         &self.0
     }
 
-    /// Values by dot.
+    /// The values of the versions, sorted by their dots.
     pub fn values(&self) -> impl ExactSizeIterator<Item = &T> {
         self.0.iter().map(|version| &version.value)
     }
 
-    /// The causal context of a read. The client returns it with its next write.
+    /// Returns the causal context of a read: a vector that covers every version and its past. The
+    /// client passes this context to its next [`write`](Self::write).
     pub fn context(&self) -> Vector {
         let mut context = Vector::new();
         for version in &self.0 {
@@ -110,14 +115,14 @@ impl<T> Siblings<T> {
         context
     }
 
-    /// Accepts a write at replica `me` from a client that had read `context`. The write overwrites exactly
-    /// what the client had read.
+    /// Accepts a write at replica `me` from a client that had read `context`. The write overwrites
+    /// exactly what the client had read.
     ///
     /// # Errors
     ///
-    /// If the count overflows. Nothing changed.
+    /// Fails, and changes nothing, if the replica's write counter would overflow.
     pub fn write(&mut self, me: NodeId, context: &Vector, value: T) -> Result<Dot, Exhausted> {
-        // The count includes writes of this replica that the client has not read.
+        // The new dot must also exceed this replica's writes that the client has not read.
         let count = self.context().get(me).max(context.get(me));
         let counter = count.checked_add(1).ok_or(Exhausted)?;
         let dot = Dot { node: me, counter };
@@ -130,7 +135,7 @@ impl<T> Siblings<T> {
         Ok(dot)
     }
 
-    /// Inserts a version by dot. Keeps the present one if the dot exists.
+    /// Inserts a version in dot order. If a version with the same dot exists, that one is kept.
     fn insert(&mut self, version: Version<T>) {
         let place = self.0.binary_search_by_key(&version.dot, |other| other.dot);
         if let Err(place) = place {
@@ -153,7 +158,7 @@ impl<T: Clone> Siblings<T> {
     }
 }
 
-/// Expects versions sorted by dot, none of which overwrites another or itself.
+/// Accepts only versions that are sorted by dot, and of which none overwrites another or itself.
 impl<T> TryFrom<Vec<Version<T>>> for Siblings<T> {
     type Error = &'static str;
 

@@ -1,4 +1,6 @@
-//! The hybrid logical clock: close to physical time, and increasing along every chain of causes.
+//! The hybrid logical clock, which stays close to physical time and respects happens-before.
+//!
+//! "The paper" here is Kulkarni et al., *Logical Physical Clocks*, OPODIS 2014.
 
 use core::fmt;
 
@@ -8,8 +10,9 @@ use super::Exhausted;
 
 /// The clock of one node: the time of its last event.
 ///
-/// Physical time is an input, in any unit that all nodes share. It may stand still or be set back; the hybrid
-/// clock still increases. Stored on disk, it also increases across a restart.
+/// The caller supplies physical time, in any unit that all nodes share. The hybrid clock increases
+/// even if physical time stops or is set back. If the clock is stored on disk, it also increases
+/// across restarts.
 ///
 /// ```
 /// use quorate_protocols::values::clock::Hybrid;
@@ -29,13 +32,15 @@ pub struct Hybrid {
     latest: HybridTime,
 }
 
-/// A hybrid timestamp: the paper's pair (l, c), in lexicographic order. Two nodes may have equal timestamps;
-/// together with the node, a timestamp identifies an event.
+/// A hybrid timestamp: the pair (l, c) of Kulkarni et al., ordered lexicographically. Events at two
+/// nodes may have equal timestamps, so it takes a timestamp and a node to identify an event.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct HybridTime {
-    /// The paper's l: the greatest physical time among the event and its causes.
+    /// The paper's l: the greatest physical time of the event and of all events that happen before
+    /// it.
     pub physical: u64,
-    /// The paper's c: the length of the longest chain of causes at that physical time.
+    /// The paper's c: the length of the longest causal chain of earlier events with the same
+    /// `physical` time.
     pub counter: u32,
 }
 
@@ -45,7 +50,7 @@ impl fmt::Debug for HybridTime {
     }
 }
 
-/// Reason to reject a message. The clock did not change.
+/// The reason why a received timestamp was rejected. The clock is left unchanged.
 #[derive(
     Clone,
     Copy,
@@ -60,14 +65,15 @@ impl fmt::Debug for HybridTime {
     thiserror::Error,
 )]
 pub enum Refusal {
-    /// The sender's clock is further ahead of this node's physical time than allowed. Accepting it would
-    /// advance this clock, and through it all others.
+    /// The sender's clock is too far ahead of this node's physical time. Accepting the timestamp
+    /// would push this node's clock ahead, and through its messages all other clocks.
     #[error("the sender's clock is {ahead} ahead of physical time: set one of the two right")]
     Drift {
-        /// Distance in units of physical time.
+        /// The amount by which the sender's timestamp is ahead, in units of physical time.
         ahead: u64,
     },
-    /// The counter overflows until physical time passes the latest timestamp.
+    /// The logical counter would overflow. Timestamps are available again once physical time has
+    /// passed the latest timestamp.
     #[error("{Exhausted}")]
     Exhausted,
 }
@@ -85,23 +91,25 @@ impl Hybrid {
         self.latest
     }
 
-    /// Advances the clock for a local event or a send, at physical time `now`. A message carries the returned
-    /// time.
+    /// Advances the clock for a local event or a send, at physical time `now`. Returns the event's
+    /// timestamp, which a sent message should carry.
     ///
     /// # Errors
     ///
-    /// If the counter overflows and physical time has not passed the latest timestamp. Nothing changed.
+    /// Fails, and changes nothing, if the counter would overflow before physical time has passed
+    /// the latest timestamp.
     pub fn tick(&mut self, now: u64) -> Result<HybridTime, Exhausted> {
-        // Fig. 5, send or local event.
+        // Fig. 5 of the paper, send or local event.
         self.advance(now, self.latest)
     }
 
-    /// Advances the clock for the receipt of a message sent at `sent`, at physical time `now`. Rejects a
-    /// message more than `drift_max` ahead of `now`. A message may be arbitrarily old.
+    /// Advances the clock for the receipt, at physical time `now`, of a message with the timestamp
+    /// `sent`. The message may be arbitrarily old.
     ///
     /// # Errors
     ///
-    /// See [`Refusal`]. Nothing changed.
+    /// Fails, and changes nothing, if `sent` is more than `drift_max` ahead of `now`, or if the
+    /// counter would overflow.
     pub fn receive(
         &mut self,
         now: u64,
@@ -112,15 +120,16 @@ impl Hybrid {
         if drift_max < ahead {
             return Err(Refusal::Drift { ahead });
         }
-        // Fig. 5, receive event: the counter continues from the later of the two times, unless physical time
-        // is later still. The paper's three cases (`physical` equal to both, to the own, or to the sender's)
-        // follow from the lexicographic order.
+        // Fig. 5 of the paper, receive event. The counter continues from the later of the two
+        // timestamps, unless physical time is later still. Taking the lexicographic maximum covers
+        // the paper's three cases, in which the new `physical` equals this node's, the sender's, or
+        // both.
         let latest = self.latest.max(sent);
         self.advance(now, latest)
             .map_err(|Exhausted| Refusal::Exhausted)
     }
 
-    /// The earliest time after `latest` that is not behind physical time.
+    /// Sets the clock to the earliest timestamp that is after `latest` and not behind `now`.
     fn advance(&mut self, now: u64, latest: HybridTime) -> Result<HybridTime, Exhausted> {
         self.latest = if latest.physical < now {
             HybridTime {

@@ -1,4 +1,7 @@
-//! Lamport's clock: a number that increases along every chain of causes.
+//! Lamport's logical clock: a counter that respects happens-before.
+//!
+//! IR1 and IR2 are the implementation rules of Lamport, *Time, Clocks, and the Ordering of Events
+//! in a Distributed System*, CACM 21(7), 1978.
 
 use core::fmt;
 
@@ -24,13 +27,14 @@ use quorate_machine::NodeId;
 )]
 pub struct Lamport(u64);
 
-/// Time and node of an event. Stamps are totally ordered, by time and then by node, consistently with
-/// happens-before: Lamport's ⇒.
+/// The timestamp of an event. Stamps are totally ordered, by time and then by node, and this order
+/// is consistent with happens-before. Lamport's paper writes the order as ⇒.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Stamp {
     /// Time of the event.
     pub time: u64,
-    /// Node of the event. It breaks ties: the smaller node is first.
+    /// The node at which the event happened. Of two events with equal times, the one at the smaller
+    /// node id comes first.
     pub node: NodeId,
 }
 
@@ -46,11 +50,12 @@ impl Lamport {
         self.0
     }
 
-    /// Advances the clock for a local event or a send at `me`. A message carries the returned stamp.
+    /// Advances the clock for a local event or a send at the node `me`. Returns the event's stamp,
+    /// which a sent message should carry.
     ///
     /// # Errors
     ///
-    /// If the time overflows.
+    /// Fails, and changes nothing, if the time would overflow.
     pub fn tick(&mut self, me: NodeId) -> Result<Stamp, Exhausted> {
         // IR1: the clock is incremented between any two successive events.
         self.0 = self.0.checked_add(1).ok_or(Exhausted)?;
@@ -64,10 +69,10 @@ impl Lamport {
     ///
     /// # Errors
     ///
-    /// If the time overflows.
+    /// Fails, and changes nothing, if the time would overflow.
     pub fn receive(&mut self, me: NodeId, sent: Stamp) -> Result<Stamp, Exhausted> {
-        // IR2(b): at least the present value, and greater than the message's. The receipt is itself an event,
-        // so its time is greater than both.
+        // IR2(b): the new time is at least the clock's value, and greater than the message's time.
+        // The receipt is itself an event, so its time is greater than both.
         let mut later = Self(self.0.max(sent.time));
         let stamp = later.tick(me)?;
         *self = later;

@@ -8,14 +8,16 @@ use super::Exhausted;
 use super::dotted::Dot;
 use quorate_machine::{Map, NodeId};
 
-/// The number of known events of each node; an absent node counts 0.
+/// The number of known events of each node. A node without an entry has the count 0.
 ///
-/// A *vector clock* advances at every event: [`tick`](Self::tick) for a local event or a send,
-/// [`receive`](Self::receive) for a receipt. Two stamps then [compare](Self::compare) as their events do. A
-/// *version vector* counts updates alone: [`tick`](Self::tick) when a replica writes, [`merge`](Self::merge)
-/// when it takes over the state of another. Members need not be known beforehand.
+/// The type has two uses. A *vector clock* advances at every event: call [`tick`](Self::tick) for a
+/// local event or a send, and [`receive`](Self::receive) for a receipt. Two vectors then
+/// [compare](Self::compare) as their events do. A *version vector* counts only updates: call
+/// [`tick`](Self::tick) when a replica writes, and [`merge`](Self::merge) when it merges the state
+/// of another replica. The set of nodes need not be known in advance.
 ///
-/// The derived `Ord` is for sorting and searching only. [`compare`](Self::compare) gives the causal order.
+/// The derived `Ord` is for sorting and searching only. [`compare`](Self::compare) gives the causal
+/// order.
 ///
 /// ```
 /// use quorate_protocols::values::clock::{Relation, Vector};
@@ -36,13 +38,13 @@ pub struct Vector(Map<NodeId, u64>);
 /// Causal order of two events, versions or stamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Relation {
-    /// Both are the same.
+    /// The two are equal.
     Equal,
-    /// The first is among the causes of the second.
+    /// The first happens before the second.
     Before,
-    /// The second is among the causes of the first.
+    /// The second happens before the first.
     After,
-    /// Neither is among the causes of the other.
+    /// Neither happens before the other.
     Concurrent,
 }
 
@@ -73,12 +75,12 @@ impl Vector {
         self.0.is_empty()
     }
 
-    /// True if the event of this dot is known.
+    /// True if this vector includes the event that `dot` identifies.
     pub fn covers(&self, dot: Dot) -> bool {
         dot.counter <= self.get(dot.node)
     }
 
-    /// True if every event known to `other` is known here.
+    /// True if each count of this vector is at least the corresponding count of `other`.
     pub fn dominates(&self, other: &Self) -> bool {
         other.iter().all(|(node, count)| count <= self.get(node))
     }
@@ -97,26 +99,27 @@ impl Vector {
     ///
     /// # Errors
     ///
-    /// If the count overflows. Nothing changed.
+    /// Fails, and changes nothing, if the count of `me` would overflow.
     pub fn tick(&mut self, me: NodeId) -> Result<u64, Exhausted> {
         let count = self.get(me).checked_add(1).ok_or(Exhausted)?;
         self.0.insert(me, count);
         Ok(count)
     }
 
-    /// Takes the maximum of each count. This is not an event.
+    /// Raises each count to at least the count in `other`. Unlike [`receive`](Self::receive), this
+    /// does not count as an event.
     pub fn merge(&mut self, other: &Self) {
         for (node, count) in other.iter() {
             self.raise(node, count);
         }
     }
 
-    /// Merges the vector of a received message, counts the receipt as an event at `me`, and returns the new
-    /// count.
+    /// Merges the vector of a received message, counts the receipt as an event at `me`, and returns
+    /// the new count.
     ///
     /// # Errors
     ///
-    /// If the count overflows. Nothing changed.
+    /// Fails, and changes nothing, if the count of `me` would overflow.
     pub fn receive(&mut self, me: NodeId, sent: &Self) -> Result<u64, Exhausted> {
         let mut later = self.clone();
         later.merge(sent);

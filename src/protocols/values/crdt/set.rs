@@ -8,9 +8,10 @@ use super::Join;
 use crate::values::clock::{Dot, Exhausted, Vector};
 use quorate_machine::{Element, Map, NodeId};
 
-/// A set in which each add has a unique dot. A remove deletes the adds that its replica has seen; a
-/// concurrent add survives. No tombstones are needed: a replica that has seen an add and lacks it has seen
-/// its removal.
+/// An observed-remove (add-wins) set. Each add is identified by a unique [`Dot`]. A remove deletes
+/// the adds that its replica has seen, so a concurrent add survives. The set needs no tombstones:
+/// if a replica has seen an add and no longer holds it, then that add has been removed or
+/// superseded.
 ///
 /// ```
 /// use quorate_protocols::values::crdt::{Join, OrSet};
@@ -33,7 +34,8 @@ use quorate_machine::{Element, Map, NodeId};
 pub struct OrSet<T: Element + Ord> {
     /// All adds that this replica has seen.
     seen: Vector,
-    /// Adds that were not removed, by element; dots are sorted, and no list is empty.
+    /// The dots of the adds that are still in effect, by element. Each list is sorted and not
+    /// empty.
     adds: Map<T, Vec<Dot>>,
 }
 
@@ -47,11 +49,11 @@ impl<T: Element + Ord> Default for OrSet<T> {
 }
 
 impl<T: Element + Ord> OrSet<T> {
-    /// Adds an element at replica `me`. The new dot replaces the known ones of the element.
+    /// Adds an element at replica `me`. The new add supersedes all known adds of that element.
     ///
     /// # Errors
     ///
-    /// If the count of `me` overflows. Nothing changed.
+    /// Fails, and changes nothing, if the count of `me` would overflow.
     pub fn add(&mut self, me: NodeId, element: T) -> Result<(), Exhausted> {
         let counter = self.seen.tick(me)?;
         let dot = Dot { node: me, counter };
@@ -59,7 +61,7 @@ impl<T: Element + Ord> OrSet<T> {
         Ok(())
     }
 
-    /// Removes the known adds of an element.
+    /// Removes an element, by deleting all its adds that this replica has seen.
     pub fn remove(&mut self, element: &T) {
         self.adds.remove(element);
     }
@@ -86,7 +88,8 @@ impl<T: Element + Ord> Join for OrSet<T> {
         for element in elements {
             let ours = self.adds.get(&element).unwrap_or(&none);
             let theirs = other.adds.get(&element).unwrap_or(&none);
-            // An add survives if both sides have it, or if one has it and the other has not seen it.
+            // An add survives if both sides have it, or if one has it and the other has not seen
+            // it.
             let stays =
                 |dot: &&Dot, has: &[Dot], seen: &Vector| has.contains(dot) || !seen.covers(**dot);
             let kept = ours.iter().filter(|dot| stays(dot, theirs, &other.seen));

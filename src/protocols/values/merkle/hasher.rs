@@ -1,26 +1,30 @@
-//! Hash functions of trees, a parameter so that the checker can use a free term algebra.
+//! The hash function of a tree. It is a type parameter so that the checker can substitute symbolic
+//! hashes.
 
 use core::fmt::Debug;
 use core::hash::Hash;
 
 use quorate_machine::Value;
 
-/// A hash function for trees, which separates its three domains.
+/// A hash function for Merkle trees, with domain separation between the empty tree, leaves and
+/// inner nodes.
 ///
-/// All guarantees of a tree rest on one law: different inputs have different digests. A cryptographic hash
-/// function is assumed to be collision-resistant; a free term algebra satisfies the law exactly.
+/// All guarantees of a tree rest on one law: different inputs have different digests. A
+/// cryptographic hash function is assumed to obey the law because it is collision-resistant. The
+/// checker's symbolic hashes obey it exactly.
 ///
 /// The hasher belongs to a machine's configuration. Trees are built with one and do not store it.
 pub trait Hasher: Clone + Debug + Eq + Ord + Hash + Send + Sync + 'static {
-    /// Digest.
+    /// The output of the hash function.
     type Digest: Value;
 
     /// Digest of the empty tree.
     fn empty(&self) -> Self::Digest;
 
-    /// Digest of an entry. It differs from that of every node, whatever the bytes are.
+    /// Returns the digest of an entry, which must differ from the digest of every inner node,
+    /// whatever the entry's bytes are.
     fn leaf(&self, bytes: &[u8]) -> Self::Digest;
 
-    /// Digest of an inner node.
+    /// Returns the digest of an inner node whose children have these digests.
     fn node(&self, left: &Self::Digest, right: &Self::Digest) -> Self::Digest;
 }

@@ -1,4 +1,5 @@
-//! Keyed trees: one digest for a whole map, and a fast search for the keys in which two maps differ.
+//! Keyed trees: one digest for a whole map, and a fast search for the keys in which two maps
+//! differ.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -13,9 +14,10 @@ mod difference;
 
 pub use difference::Difference;
 
-/// A hash function that also positions keys in a tree.
+/// A hash function that also assigns each key its position in a tree.
 pub trait KeyHasher: Hasher {
-    /// Position of a key. Keys are spread evenly over all 64 bits, and no adversary chooses them to collide.
+    /// Returns the position of a key. Positions should be spread evenly over all 64-bit values.
+    /// Keys are assumed not to be chosen so that their positions collide.
     fn position(&self, key: &str) -> u64;
 }
 
@@ -31,21 +33,23 @@ impl KeyHasher for super::Sha256 {
     }
 }
 
-/// Branching of a tree. All nodes that compare trees use the same shape.
+/// The fan-out and bucket size of a tree. Nodes that compare trees must use the same shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Shape {
-    /// Logarithm of the number of children of a branching node, from 1 to 4.
+    /// The base-2 logarithm of the number of children of an inner node, from 1 to 4. A larger value
+    /// makes the tree shallower, but each level has more digests to compare.
     pub fan_bits: u8,
-    /// Most keys at a place that does not branch, at least 1.
+    /// The maximum number of keys in a bucket (a place without children), at least 1. A place with
+    /// more keys is split into children.
     pub bucket_max: u32,
 }
 
-/// Place in a tree: all positions with a common prefix.
+/// The address of a subtree. The subtree holds all keys whose positions begin with `prefix`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Place {
-    /// Depth below the root.
+    /// The number of levels below the root; 0 for the root.
     pub depth: u8,
-    /// Prefix, as a number.
+    /// The leading `depth * fan_bits` bits of the positions, as a number.
     pub prefix: u64,
 }
 
@@ -60,13 +64,13 @@ impl fmt::Debug for Place {
 }
 
 impl Place {
-    /// Root: all positions.
+    /// The root, which covers all positions.
     pub const ROOT: Self = Self {
         depth: 0,
         prefix: 0,
     };
 
-    /// True if trees of this shape have this place.
+    /// True if this is a valid place in trees of the given shape.
     pub fn is_in(self, shape: Shape) -> bool {
         let bits = u32::from(self.depth) * u32::from(shape.fan_bits);
         self.depth <= shape.depth_max() && (bits == 64 || self.prefix >> bits == 0)
@@ -82,7 +86,7 @@ impl Place {
         })
     }
 
-    /// First and last position.
+    /// The first and the last position that this place covers.
     fn positions(self, shape: Shape) -> (u64, u64) {
         let bits = u32::from(self.depth) * u32::from(shape.fan_bits);
         let rest = u64::MAX.checked_shr(bits).unwrap_or(0);
@@ -106,7 +110,8 @@ impl Shape {
         1 << self.fan_bits
     }
 
-    /// Greatest depth, where all bits of a position are used. Places there never branch.
+    /// The greatest depth, at which no further bits of a position are left. Places at this depth
+    /// never have children.
     fn depth_max(self) -> u8 {
         64 / self.fan_bits
     }
@@ -114,12 +119,14 @@ impl Shape {
 
 /// Merkle tree over a map, with a digest for each key.
 ///
-/// A place branches if and only if it has more keys than fit a bucket, so the shape follows from the keys
-/// alone. Equal maps thus have equal trees, whatever their history, and trees with equal roots have the same
-/// keys and digests.
+/// A place has children if and only if its keys do not fit in one bucket, so the structure of the
+/// tree depends only on the keys. Equal maps thus have equal trees, whatever their history. The
+/// tree hashes only the digests that it is given, so each digest should cover its key as well as
+/// its value. Then trees with equal roots have the same keys and digests.
 ///
-/// The tree is stored as two sorted maps without pointers: versions share structure, and a walk is a loop of
-/// look-ups. A change recomputes one digest for each branching place above the key, about `log(n)`.
+/// The tree is stored as two sorted, persistent maps without pointers, so clones share structure
+/// and a walk is a series of look-ups. A change recomputes one digest for each inner place above
+/// the key, which is about `log(n)` digests for n keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct KeyedTree<D: Value> {
@@ -192,12 +199,12 @@ impl<D: Value> KeyedTree<D> {
         }
     }
 
-    /// Digest of everything at the place.
+    /// Returns the digest of the subtree at `place`.
     pub fn digest<H: KeyHasher<Digest = D>>(&self, hasher: &H, shape: Shape, place: Place) -> D {
         if let Some(node) = self.nodes.get(&place) {
             return node.digest.clone();
         }
-        // Digests below a bucket are not stored; few keys are there.
+        // Places below a bucket have no stored digest. They hold few keys, so compute it.
         self.of_bucket(hasher, shape, place)
     }
 
@@ -214,14 +221,14 @@ impl<D: Value> KeyedTree<D> {
             .collect()
     }
 
-    /// True if the place has more keys than fit a bucket.
+    /// True if the place has children, because its keys do not fit in one bucket.
     pub fn branches(&self, shape: Shape, place: Place) -> bool {
         let node = self.nodes.get(&place);
         place.depth < shape.depth_max()
             && node.is_some_and(|node| node.count > u64::from(shape.bucket_max))
     }
 
-    /// Keys at the place, by position.
+    /// The keys in the subtree at `place`, in the order of their positions.
     pub fn keys(&self, shape: Shape, place: Place) -> impl Iterator<Item = &String> {
         self.at(shape, place).map(|(key, _)| key)
     }
@@ -253,7 +260,7 @@ impl<D: Value> KeyedTree<D> {
         }
     }
 
-    /// Recomputes the place and everything below it.
+    /// Recomputes the digests of the subtree at `place`.
     fn build<H: KeyHasher<Digest = D>>(&mut self, hasher: &H, shape: Shape, place: Place) {
         let few = usize::try_from(shape.bucket_max).unwrap_or(usize::MAX);
         let keys = self.at(shape, place).take(few.saturating_add(1));
@@ -274,7 +281,8 @@ impl<D: Value> KeyedTree<D> {
         self.nodes.insert(place, Node { count, digest });
     }
 
-    /// Recomputes a branching place from its children, or turns it back into a bucket if few keys are left.
+    /// Recomputes a branching place from its children, or turns it back into a bucket if few keys
+    /// are left.
     fn join<H: KeyHasher<Digest = D>>(&mut self, hasher: &H, shape: Shape, place: Place) {
         let below = place
             .children(shape)
@@ -291,7 +299,8 @@ impl<D: Value> KeyedTree<D> {
     }
 }
 
-/// Folds a list of digests into one: that of the empty tree for none, and the only one for one.
+/// Combines a list of digests into one. An empty list gives the digest of the empty tree, and a
+/// single digest is returned unchanged.
 fn joined<H: Hasher>(hasher: &H, digests: impl IntoIterator<Item = H::Digest>) -> H::Digest {
     let digests = digests.into_iter();
     let joined = digests.reduce(|first, last| hasher.node(&first, &last));

@@ -10,9 +10,10 @@ use quorate_machine::{Seq, Value};
 
 /// Digests of an append-only list of entries. The entries themselves are stored elsewhere.
 ///
-/// The log keeps the digest of every complete subtree, two for each entry. Appending costs two hashes on
-/// average. A root or a proof, for any size that the log ever had, costs at most one hash for each level.
-/// Versions share structure, so a clone is cheap.
+/// The log keeps the digest of every complete subtree, which is about two digests per entry.
+/// Appending costs two hashes on average. A root or a proof, for any size that the log has ever
+/// had, costs at most one hash for each level of the tree. Clones share structure, so cloning is
+/// cheap.
 ///
 /// All calls must use the hasher that the log was built with.
 ///
@@ -35,8 +36,8 @@ use quorate_machine::{Seq, Value};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "", try_from = "Vec<Seq<D>>", into = "Vec<Seq<D>>")]
 pub struct Log<D: Value> {
-    /// Element *i* of level *k* is the root of the entries from *i* 2^*k* up to (*i* + 1) 2^*k*. No level is
-    /// empty.
+    /// Element *i* of level *k* is the root of the entries from *i* 2^*k* up to (*i* + 1) 2^*k*. No
+    /// level is empty.
     levels: Vec<Seq<D>>,
 }
 
@@ -70,7 +71,7 @@ impl<D: Value> Log<D> {
             level.push(root.clone());
             let count = level.len();
             if count % 2 == 1 {
-                return index; // Its right sibling is not there yet.
+                return index; // The new node is a left child, whose sibling does not exist yet.
             }
             let Some(left) = level.get(count - 2) else {
                 return index; // Unreachable: the level has at least two.
@@ -81,7 +82,8 @@ impl<D: Value> Log<D> {
         index
     }
 
-    /// Head of the log when it had `size` entries. `None` if it never had.
+    /// Returns the head that the log had when it held `size` entries, or `None` if the log is
+    /// shorter than `size`.
     pub fn head<H: Hasher<Digest = D>>(&self, hasher: &H, size: u64) -> Option<Head<D>> {
         let root = if size == 0 {
             hasher.empty()
@@ -91,8 +93,8 @@ impl<D: Value> Log<D> {
         Some(Head { size, root })
     }
 
-    /// Proof that an entry is at `index` in the log of `size` entries: `PATH` of RFC 9162 §2.1.3.1. `None` if
-    /// there is no such entry.
+    /// Proof that an entry is at `index` in the log of `size` entries: `PATH` of RFC 9162 §2.1.3.1.
+    /// `None` if there is no such entry.
     pub fn inclusion<H: Hasher<Digest = D>>(
         &self,
         hasher: &H,
@@ -119,9 +121,11 @@ impl<D: Value> Log<D> {
         Some(Inclusion(path))
     }
 
-    /// Proof that the log of `older` entries is a prefix of that of `newer` ones: `PROOF` of RFC 9162
-    /// §2.1.4.1. Empty for equal sizes. `None` if the log never had that many entries, if `older` is the
-    /// larger, or if it is 0, as an empty log needs no proof.
+    /// Returns the proof that the log's first `older` entries are a prefix of its first `newer`
+    /// entries (`PROOF` in RFC 9162 §2.1.4.1). The proof is empty if the sizes are equal.
+    ///
+    /// Returns `None` if `newer` exceeds the log's length, if `older` exceeds `newer`, or if
+    /// `older` is 0, since an empty log needs no proof.
     pub fn consistency<H: Hasher<Digest = D>>(
         &self,
         hasher: &H,
@@ -145,15 +149,17 @@ impl<D: Value> Log<D> {
             }
         }
         if start > 0 {
-            // Otherwise it is the root of the older log, which the verifier has.
+            // With `start == 0`, this subtree is the whole older log, whose root the verifier
+            // already has.
             path.push(self.root(hasher, start, end)?);
         }
         path.reverse();
         Some(Consistency(path))
     }
 
-    /// `MTH(D[start:end])` of RFC 9162 §2.1.1. The range is not empty, and begins at a multiple of the
-    /// smallest power of two that is not smaller than its length, so that all its left subtrees are complete.
+    /// `MTH(D[start:end])` of RFC 9162 §2.1.1. The range is not empty, and begins at a multiple of
+    /// the smallest power of two that is not smaller than its length, so that all its left subtrees
+    /// are complete.
     fn root<H: Hasher<Digest = D>>(&self, hasher: &H, start: u64, end: u64) -> Option<D> {
         let size = end - start;
         if size.is_power_of_two() {
@@ -167,7 +173,7 @@ impl<D: Value> Log<D> {
     }
 }
 
-/// Checks only the number of digests at each level.
+/// Checks only the number of digests at each level. The digests themselves are not verified.
 impl<D: Value> TryFrom<Vec<Seq<D>>> for Log<D> {
     type Error = &'static str;
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Hasher;
 use quorate_machine::Value;
 
-/// Commitment of a log to its entries.
+/// A tree head: the size and the root digest by which a log commits to its entries.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "D: Value")]
 pub struct Head<D> {
@@ -24,18 +24,19 @@ impl<D: fmt::Debug> fmt::Debug for Head<D> {
     }
 }
 
-/// Proof that an entry is at an index of a log: the digests beside the path from the entry up to the root.
-/// The verifier supplies entry, index and head.
+/// A proof that an entry is at a given index of a log. The proof consists of the digests of the
+/// siblings along the path from the entry up to the root. The verifier supplies the entry, the
+/// index and the head.
 ///
-/// In a log of 2^32 entries it has at most 32 digests, which fit a datagram.
+/// For a log of 2^32 entries, a proof has at most 32 digests, which fit in one datagram.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "D: Value")]
 pub struct Inclusion<D>(pub Vec<D>);
 
-/// Proof that a log is an older one with more appended: the digests from which both roots are computed. The
-/// verifier supplies the two heads.
+/// A proof that a newer log extends an older one. The proof consists of the digests from which both
+/// roots can be computed. The verifier supplies the two heads.
 ///
-/// In a log of 2^32 entries it has at most 33 digests, which fit a datagram.
+/// For a log of 2^32 entries, a proof has at most 33 digests, which fit in one datagram.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "D: Value")]
 pub struct Consistency<D>(pub Vec<D>);
@@ -52,14 +53,15 @@ impl<D: fmt::Debug> fmt::Debug for Consistency<D> {
     }
 }
 
-/// Reason why a proof is rejected. The claim may still be true, except after [`Refusal::NoSuchEntry`],
-/// [`Refusal::Shrunk`] and [`Refusal::Forked`].
+/// The reason why a proof is rejected. [`Refusal::NoSuchEntry`], [`Refusal::Shrunk`] and
+/// [`Refusal::Forked`] show that the claim is false. After any other refusal the claim may still be
+/// true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 pub enum Refusal {
     /// The log has no entry at this index.
     #[error("a log of {size} entries has none of index {index}")]
     NoSuchEntry {
-        /// Index.
+        /// The index that was claimed.
         index: u64,
         /// Size of the log.
         size: u64,
@@ -81,45 +83,48 @@ pub enum Refusal {
     /// The proof has too few digests for this index or these sizes.
     #[error("the proof has {found} digests, {expected} are needed")]
     TooShort {
-        /// Number needed.
+        /// The number of digests that the proof should have.
         expected: u64,
-        /// Number found.
+        /// The number of digests that the proof has.
         found: u64,
     },
     /// The proof has too many digests for this index or these sizes.
     #[error("the proof has {found} digests, only {expected} are used")]
     TooLong {
-        /// Number needed.
+        /// The number of digests that the proof should have.
         expected: u64,
-        /// Number found.
+        /// The number of digests that the proof has.
         found: u64,
     },
-    /// The proof leads to another root than the head's: entry, index, head or a digest is wrong.
+    /// The root computed from the proof differs from the head's root. The entry, the index, the
+    /// head or one of the proof's digests is wrong.
     #[error("the proof leads to another root")]
     WrongRoot,
-    /// The proof leads to another root than the older head's.
+    /// The older root computed from the proof differs from the root of the older head.
     #[error("the proof begins with another root than the older")]
     WrongOlderRoot,
-    /// The proof leads to another root than the newer head's.
+    /// The newer root computed from the proof differs from the root of the newer head.
     #[error("the proof leads to another root than the newer")]
     WrongNewerRoot,
 }
 
 /// Number of digests on the path from an entry to the root.
 struct PathLength {
-    /// Levels below the right border of the tree. At these, bit *k* of the index gives the side of the *k*-th
-    /// digest: left for 1.
+    /// The number of levels before the path reaches the right border of the tree. At these levels,
+    /// bit *k* of the index gives the side of the *k*-th digest: 1 means left.
     inner: usize,
-    /// Levels along the right border, where every digest is on the left.
+    /// The number of digests along the right border, all of which are left siblings.
     border: usize,
 }
 
 impl PathLength {
-    /// Path from the entry at `index` to the root of `size` entries.
+    /// Computes the length of the path from the entry at `index` to the root of a tree with `size`
+    /// entries.
     fn of(index: u64, size: u64) -> Self {
         debug_assert!(index < size, "the index is below the size");
-        // Above the highest bit in which the index differs from that of the last entry, both are on the
-        // border. A 0 bit there is a level at which the border has no left sibling, and nothing is hashed.
+        // Above the highest bit in which `index` differs from the last index, the paths of both
+        // entries run along the border. A 0 bit there is a level at which the border has no left
+        // sibling, so nothing is hashed.
         let inner = u64::BITS - (index ^ (size - 1)).leading_zeros();
         let border = index.checked_shr(inner).unwrap_or(0).count_ones();
         Self {
@@ -144,11 +149,13 @@ fn check_length<D>(path: &[D], expected: usize) -> Result<(), Refusal> {
 impl<D: Value> Inclusion<D> {
     /// Verifies that `entry` is at `index` of the log with this head: RFC 9162 §2.1.3.2.
     ///
-    /// `entry` is what was appended, not its digest: otherwise an inner node could pass as an entry.
+    /// `entry` is the data that was appended, not its digest. If a digest were accepted, an inner
+    /// node could pass as an entry.
     ///
     /// # Errors
     ///
-    /// If the proof does not show this.
+    /// Fails if `index` is outside the log, if the proof has the wrong length, or if the proof does
+    /// not lead to the head's root.
     pub fn verify<H: Hasher<Digest = D>>(
         &self,
         hasher: &H,
@@ -184,12 +191,13 @@ impl<D: Value> Inclusion<D> {
 }
 
 impl<D: Value> Consistency<D> {
-    /// Verifies that the newer log is the older one with more appended: RFC 9162 §2.1.4.2. For equal heads
-    /// the proof is empty.
+    /// Verifies that the newer log is the older one with more appended: RFC 9162 §2.1.4.2. For
+    /// equal heads the proof is empty.
     ///
     /// # Errors
     ///
-    /// If the proof does not show this.
+    /// Fails if the older log is empty or larger than the newer one, if the proof has the wrong
+    /// length, or if the proof does not lead to both roots.
     pub fn verify<H: Hasher<Digest = D>>(
         &self,
         hasher: &H,
@@ -211,8 +219,8 @@ impl<D: Value> Consistency<D> {
             }
             return check_length(&self.0, 0);
         }
-        // Both roots contain the largest complete subtree in which the older log ends. On the way up, the
-        // newer root also contains everything to the right of it.
+        // Both roots contain the largest complete subtree in which the older log ends. On the way
+        // up, the newer root also contains everything to the right of it.
         let level = older.size.trailing_zeros();
         let last = older.size - 1;
         let length = PathLength::of(last, newer.size);

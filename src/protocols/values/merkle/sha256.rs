@@ -7,8 +7,8 @@ use sha2::Digest as _;
 
 use super::Hasher;
 
-/// SHA-256 with the prefixes of RFC 6962: 0x00 before an entry, 0x01 before the two digests of an inner node,
-/// so that no node hashes like an entry.
+/// SHA-256 with the prefixes of RFC 6962: 0x00 before an entry, 0x01 before the two digests of an
+/// inner node, so that no node hashes like an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sha256;
 

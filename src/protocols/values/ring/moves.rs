@@ -7,7 +7,7 @@ use super::{
 /// Range of tokens whose replicas change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Move {
-    /// Tokens.
+    /// The tokens whose replicas change.
     pub range: TokenRange,
     /// Replicas in the old ring.
     pub old: NodeSet,
@@ -16,7 +16,7 @@ pub struct Move {
 }
 
 impl Move {
-    /// Replicas that gain the range: its pending replicas.
+    /// The nodes that gain the range. While the range moves, they are its pending replicas.
     pub fn gains(self) -> NodeSet {
         self.new.difference(self.old)
     }
@@ -27,8 +27,8 @@ impl Move {
     }
 }
 
-/// Difference of two rings: exactly the ranges whose replicas change. Adjacent ranges differ in their
-/// replicas.
+/// Returns exactly the token ranges whose replicas differ between two rings. Adjacent ranges with
+/// the same old and new replicas are merged.
 pub fn moves(old: &Ring, new: &Ring) -> Vec<Move> {
     let tokens = old.tokens().chain(new.tokens());
     let tokens: BTreeSet<Token> = tokens.map(|(token, _)| token).collect();
@@ -45,7 +45,8 @@ pub fn moves(old: &Ring, new: &Ring) -> Vec<Move> {
         .collect()
 }
 
-/// Merges adjacent ranges of one kind. They come in the order of the ring, so the last may touch the first.
+/// Merges adjacent ranges that have equal labels `K`. The ranges must be in ring order; the last
+/// one may be merged into the first.
 pub(super) fn merged<K: PartialEq>(
     pieces: impl Iterator<Item = (TokenRange, K)>,
 ) -> Vec<(TokenRange, K)> {

@@ -1,14 +1,17 @@
-//! Hash of Cassandra's partitioner: 128-bit Murmur3 for 64-bit machines, of which the first half is used.
+//! The hash function of Cassandra's partitioner: the 128-bit, x64 variant of Murmur3. A token is
+//! the first half of the hash.
 //!
-//! It differs from Appleby's `MurmurHash3_x64_128`. Cassandra's implementation is in Java, where bytes are
-//! signed: in the tail, the last bytes that fill no block, a byte above 127 is sign-extended. Tokens are
-//! stored, so Cassandra and its drivers have to keep this.
+//! The function differs from Appleby's `MurmurHash3_x64_128`. Cassandra's implementation is in
+//! Java, where bytes are signed, so it sign-extends bytes above 127 in the tail (the last bytes,
+//! which do not fill a block). Tokens determine where data is stored, so Cassandra and its drivers
+//! have to keep this quirk.
 
 const C1: u64 = 0x87c3_7b91_1142_53d5;
 const C2: u64 = 0x4cf5_ad43_2745_937f;
 
-/// Both halves of Cassandra's Murmur3 with seed 0. Anyone who chooses the bytes can produce collisions: use
-/// it for placement and for comparison among trusted nodes.
+/// Returns both halves of Cassandra's Murmur3 hash with seed 0. The hash is not cryptographic:
+/// anyone who chooses the input can produce collisions. Use it only for placement, and for
+/// comparisons among trusted nodes.
 pub fn murmur3(bytes: &[u8]) -> (u64, u64) {
     let (mut h1, mut h2) = (0_u64, 0_u64);
     let (blocks, tail) = bytes.as_chunks::<16>();
@@ -36,13 +39,14 @@ pub fn murmur3(bytes: &[u8]) -> (u64, u64) {
     (h1, h2.wrapping_add(h1))
 }
 
-/// Lower half.
+/// Returns the low 64 bits of `block`.
 fn low(block: u128) -> u64 {
     let [b0, b1, b2, b3, b4, b5, b6, b7, ..] = block.to_le_bytes();
     u64::from_le_bytes([b0, b1, b2, b3, b4, b5, b6, b7])
 }
 
-/// Mixes one word of input before it meets the state. An empty tail gives 0.
+/// Scrambles one word of input before it is XORed into the state. The word 0 gives 0, so an empty
+/// tail has no effect.
 fn mix(word: u64, first: u64, turn: u32, second: u64) -> u64 {
     let word = word.wrapping_mul(first).rotate_left(turn);
     word.wrapping_mul(second)

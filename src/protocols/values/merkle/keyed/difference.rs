@@ -1,4 +1,5 @@
-//! The difference of two trees in one process. Protocols find it by messages instead.
+//! Comparison of two trees within one process. Protocols compare trees on different nodes by
+//! exchanging messages instead.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -7,7 +8,7 @@ use alloc::vec::Vec;
 use super::{KeyHasher, KeyedTree, Place, Shape};
 use quorate_machine::Value;
 
-/// Difference of two trees, and its cost.
+/// The keys in which two trees differ, and the cost of finding them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
     /// Keys that only one tree has, or that have different digests, by position.
@@ -17,8 +18,9 @@ pub struct Difference {
 }
 
 impl<D: Value> KeyedTree<D> {
-    /// Compares with another tree of the same shape. The result is complete, and the cost
-    /// proportional to the difference: places with equal digests are skipped.
+    /// Compares this tree with another tree of the same shape, and finds every key in which they
+    /// differ. Subtrees with equal digests are skipped, so the cost grows with the size of the
+    /// difference.
     pub fn difference<H: KeyHasher<Digest = D>>(
         &self,
         hasher: &H,
@@ -32,7 +34,8 @@ impl<D: Value> KeyedTree<D> {
             if self.digest(hasher, shape, place) == other.digest(hasher, shape, place) {
                 continue;
             }
-            // If only one of them branches, the other has few keys there or none.
+            // If only one tree has children here, the other has few keys here, and computes its
+            // child digests on demand.
             if self.branches(shape, place) || other.branches(shape, place) {
                 let children: Vec<Place> = place.children(shape).collect();
                 places.extend(children.into_iter().rev());
