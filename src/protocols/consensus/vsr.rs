@@ -1,43 +1,52 @@
 //! # Viewstamped Replication
 //!
-//! A replicated key-value store whose log is in memory alone.
+//! A replicated key-value store that keeps its log only in memory.
 //!
-//! Of 2f + 1 replicas, one after the other is the primary of a *view*. It numbers the requests, and executes each
-//! once f backups have it. If it falls silent, the next primary takes the latest of f + 1 logs. A replica that
-//! restarts has forgotten everything, and takes no part until f + 1 others have answered it.
+//! The 2f + 1 replicas take turns as the primary, one for each *view*. The primary numbers the
+//! requests, and executes each request once f backups have it. If the primary falls silent, the
+//! next primary collects f + 1 logs and adopts the most recent one. A replica that restarts has
+//! lost its state, and does not participate until f + 1 others have answered its recovery request.
 //!
-//! **Source.** Liskov and Cowling, *Viewstamped Replication Revisited*, MIT-CSAIL-TR-2012-021, whose names and
-//! section numbers these are. As published it loses committed operations in two ways. Both are corrected here:
+//! **Source.** Liskov and Cowling, *Viewstamped Replication Revisited*, MIT-CSAIL-TR-2012-021. This
+//! module uses that paper's names and section numbers. As published, the protocol loses committed
+//! operations in two ways. Both are corrected here:
 //!
-//! 1. A replica gives up its view once f + 1 know of the next, so that it cannot recover into the old one (§8.2).
-//!    But they may crash and forget in turn: `vsr/recovery-as-published`. The finding is that of Michael, Ports,
-//!    Sharma and Szekeres, *Recovering Shared Objects Without Stable Storage*, DISC 2017, and so is the remedy,
-//!    the [`CrashVector`]. They build virtual disks with it; here it rides on two messages of the paper.
-//! 2. A replica that hears of a later view truncates its log, and then asks for the rest (§5.2). A view change
-//!    in between takes the short log for the latest: `vsr/transfer-as-published`; see Vanlightly, *VR Revisited*,
-//!    part 3, 2022. Here neither log nor view changes before the answer is there.
+//! 1. A replica gives up its view only once f + 1 replicas know of the next view, so that it cannot
+//!    recover into the old one (§8.2). But those replicas may in turn crash and forget the new
+//!    view, as `vsr/recovery-as-published` shows. Michael, Ports, Sharma and Szekeres, *Recovering
+//!    Shared Objects Without Stable Storage*, DISC 2017, found this bug and its remedy, the
+//!    [`CrashVector`]. They use crash vectors to build virtual stable storage; here the vector is
+//!    added to two of the paper's messages.
+//! 2. A replica that learns of a later view truncates its log, and then asks for the rest (§5.2). A
+//!    view change in between may mistake the truncated log for the most recent one, as
+//!    `vsr/transfer-as-published` shows; see Vanlightly, *VR Revisited*, part 3, 2022. Here a
+//!    replica changes neither its log nor its view until the answer has arrived.
 //!
-//! **Guarantees.** However many replicas crash: the store is *linearizable*; *replicas execute the same
-//! operations*; *committed operations survive* into each later view; *a call returns at most once, at its own
-//! node*. While at most f are down or recovering, *calls return and replicas catch up*.
-//! The store also *serves while a cut lasts*: if all replicas run, and one link or one direction is
-//! down or one replica is deaf, mute or cut off, some primary stays and serves the replicas that
-//! are connected to it. The paper's rule for beginning a view change does not achieve that
-//! (`vsr/deaf-primary-stays`, `vsr/lone-backup-changes-view`): see [`ViewChanges`].
+//! **Guarantees.** However many replicas crash: the store is *linearizable*; *replicas execute the
+//! same operations*; *committed operations survive* into each later view; *a call returns at most
+//! once, at its own node*. While at most f are down or recovering, *calls return and replicas catch
+//! up*. The store also *serves while a cut lasts*: if all replicas run, and one link or one
+//! direction is down or one replica cannot receive, cannot send or is isolated, then some primary
+//! remains in office and serves the replicas that are connected to it. The paper's rule for
+//! beginning a view change does not achieve that (`vsr/deaf-primary-stays`,
+//! `vsr/lone-backup-changes-view`): see [`ViewChanges`].
 //!
-//! **Assumes.** The disk keeps one number, the count of boots, and is written once at each boot. The count tells the
-//! first boot, which has nothing to recover, from a restart (`vsr/disk-lost`); it is the nonce of the recovery
-//! (`vsr/nonce-reused`); and it keeps request numbers rising. **If more than f replicas are down or recovering at
-//! once, the store may stop for good**, and not *every call returns* (`vsr/majority-forgets`).
-//! Progress needs a view change to take under a second.
+//! **Assumes.** The disk keeps one number, the count of boots, and is written once at each boot.
+//! The count distinguishes the first boot, which has nothing to recover, from a restart
+//! (`vsr/disk-lost`); it is the nonce of the recovery (`vsr/nonce-reused`); and it keeps request
+//! numbers rising. **If more than f replicas are down or recovering at once, the store may stop
+//! permanently**, which violates *every call returns* (`vsr/majority-forgets`). Progress needs a
+//! view change to take under a second.
 //!
-//! **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log only grows, and
-//! view change and recovery send it in one message, so they fail once it outgrows the 5 MiB that the runtime sends.
+//! **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log
+//! only grows, and view change and recovery send it in one message, so they fail once it outgrows
+//! the 5 MiB that the runtime sends.
 //!
 //! **Limits of the check.** No world has more than two crashes. Five replicas (`vsr/five-replicas`)
-//! are only in a deep world, which `cargo test` runs only with `DEEP=1`, and in the
-//! small `vsr/cuts-five-replicas`. Only the worlds `vsr/cuts*` and `vsr/crash-by-majority` have the
-//! deployed [`ViewChanges`], whose quorum checks run in their recoveries only.
+//! are only in a deep world, which `cargo test` runs only with `DEEP=1`, and in the small
+//! `vsr/cuts-five-replicas`. Only the worlds `vsr/cuts*` and `vsr/crash-by-majority` have the
+//! deployed [`ViewChanges`], and those worlds run its quorum checks only after their faults have
+//! ended.
 //!
 //! # What is stored, and what frees it
 //!
@@ -61,19 +70,25 @@ use quorate_machine::{CallId, Map, NodeId, NodeSet, Seq, state};
 use crate::timeouts::{spread, timeouts};
 use crate::values::kv::{Operation, Reply};
 
-/// The latest known boot of each replica that has restarted. A quorum counts only if none of its members knows that
-/// another has restarted since it spoke: then whoever recovers later meets one that remembers.
+/// The number of the latest known boot of each replica that has restarted.
+///
+/// A replica's message counts towards a quorum only if no other member of that quorum knows that
+/// the sender has restarted since. This ensures that a replica which recovers later hears from at
+/// least one replica that remembers what the quorum agreed.
 pub type CrashVector = BTreeMap<NodeId, u64>;
 
-/// The boot of a client's node, and the count of its earlier requests in that boot.
+/// Orders the requests of one client: the boot count of the client's node, and then the number of
+/// requests that the client made earlier in that boot.
 pub type RequestNumber = (u64, u64);
 
 state! {
-    /// The protocol. Each node is a replica, and a client on behalf of those who call it.
+    /// The protocol's settings. Each node is a replica, and also acts as the paper's client on
+    /// behalf of the local application.
     #[derive(Default)]
     pub struct Vsr {
         pub view_changes: ViewChanges,
-        /// Not encoded, because members must agree on all that is, and their timeouts may differ.
+        /// The timeouts are not serialized: members must agree on all serialized settings, but
+        /// their timeouts may differ.
         #[serde(skip)]
         pub timeouts: Timeouts,
     }
@@ -81,21 +96,26 @@ state! {
     /// The rule by which a replica begins a view change.
     #[derive(Copy, Default)]
     pub enum ViewChanges {
-        /// A backup begins one as soon as its own timer fires, and a primary never does (§4.2).
-        /// A deaf backup then deposes one primary after the other, and a deaf primary stays.
+        /// A backup begins a view change as soon as its own timer fires, and a primary never does
+        /// (§4.2). Under this rule, a backup that cannot receive deposes one primary after another,
+        /// and a primary that cannot receive is never replaced.
         OnTimeout,
-        /// A backup begins one when a majority has timed out, and a primary when no majority
-        /// follows it. These are Raft's pre-votes and quorum checks (Ongaro's thesis, §9.6, §6.2).
+        /// A backup begins a view change when a majority has timed out, and a primary does when no
+        /// majority follows it. These rules are Raft's pre-vote and quorum check (Ongaro's thesis,
+        /// §9.6 and §6.2).
         #[default]
         ByMajority,
     }
 
+    /// A client's operation, with the client's id and request number, which identify duplicates.
     pub struct Request { pub client: NodeId, pub number: RequestNumber, pub operation: Operation }
 
-    /// Requests in their order. The op-number is their count, and the first `commit` are committed.
+    /// The requests in the order in which the primary numbered them. The paper's op-number is the
+    /// length of `requests`, and its commit-number is `commit`: the length of the committed prefix.
     #[derive(Default)]
     pub struct Log { pub requests: Seq<Request>, pub commit: usize }
 
+    /// The messages of the paper's §4 and §5.2, and two more for [`ViewChanges::ByMajority`].
     pub enum Message {
         Request(Request),
         Reply { number: RequestNumber, reply: Reply },
@@ -111,17 +131,21 @@ state! {
         RecoveryResponse { view: u64, nonce: u64, crashes: CrashVector, log: Option<Log> },
         /// The sender has timed out in this view, but has not left it. Not in the paper.
         Suspect { view: u64 },
-        /// The sender is a backup of this view, and hears its primary. Not in the paper.
+        /// The sender is a backup in this view, and is receiving its primary's messages. Not in the
+        /// paper.
         Following { view: u64 },
     }
 
     pub enum Timer {
-        /// Repeats a request, a `Recovery`, or the primary's last message.
+        /// Resends the client's outstanding request, and a recovering replica's `Recovery` or the
+        /// primary's last `Prepare` or `Commit`.
         Resend,
-        /// Gives up on the primary.
+        /// Fires when the primary has been silent for too long, or a view change has taken too
+        /// long.
         Timeout,
     }
 
+    /// The only durable state: the number of times this node has booted.
     #[derive(Default)]
     pub struct Disk { pub boots: u64 }
 
@@ -129,12 +153,15 @@ state! {
     pub enum Status {
         #[default]
         Normal,
-        /// The senders of `StartViewChange`; at the new primary, each sender's last normal view and log.
+        /// A view change is under way. `started` holds the replicas known to have begun it. At the
+        /// new primary, `logs` holds the last normal view and the log from each `DoViewChange`.
         ViewChange { started: NodeSet, logs: BTreeMap<NodeId, (u64, Log)> },
-        /// The view of each replica that has responded, with its log if it is the primary.
+        /// The replica has restarted and is recovering its state. `responses` holds the view of
+        /// each replica that has responded, and that replica's log if it is the primary.
         Recovering { responses: BTreeMap<NodeId, (u64, Option<Log>)> },
     }
 
+    /// The state of a replica, all of which is lost in a crash.
     #[derive(Default)]
     pub struct Memory {
         pub status: Status,
@@ -142,21 +169,25 @@ state! {
         /// The latest view in which the status was normal.
         pub last_normal: u64,
         pub log: Log,
-        /// The op-number of each backup that is beyond the commit-number, at the primary.
+        /// At the primary: the highest op-number that each backup has acknowledged. Entries that
+        /// are no longer above the commit-number are removed.
         pub prepared: BTreeMap<NodeId, usize>,
         /// The last request of each client that was executed, with its reply.
         pub client_table: BTreeMap<NodeId, (RequestNumber, Reply)>,
         pub crashes: CrashVector,
         pub store: Map<String, String>,
-        /// The calls that wait. The first is this client's one outstanding request.
+        /// The local calls that wait for a reply. The first is this client's only outstanding
+        /// request.
         pub calls: VecDeque<(CallId, Operation)>,
-        /// The count of calls that were answered.
+        /// The number of calls answered since this boot, which numbers the outstanding request.
         pub answered: u64,
-        /// This replica and those that have timed out after it. Empty while it hears its primary.
+        /// This replica, once it has timed out, and the replicas whose `Suspect` has arrived since.
+        /// The set is empty while this replica receives its primary's messages.
         pub suspecting: NodeSet,
-        /// At the primary, the backups that have sent `Following` since a majority last did.
+        /// At the primary: the backups that have sent `Following` since the last successful quorum
+        /// check.
         pub following: NodeSet,
-        /// At the primary, the heartbeats since then.
+        /// At the primary: the number of heartbeats sent since the last successful quorum check.
         pub unanswered_heartbeats: u8,
     }
 }
@@ -164,24 +195,27 @@ state! {
 timeouts! {
     /// The timeouts of a replica. Safety depends on none of them.
     pub struct Timeouts {
-        /// The interval at which a primary sends heartbeats, and any node repeats an unanswered
-        /// message; up to a quarter longer, at random. A primary gives up after five heartbeats
-        /// without a majority, so with less than a fifth of a round trip none lasts. More makes
-        /// each lost message cost that much time.
+        /// The interval at which a primary sends heartbeats, and at which any node resends an
+        /// unanswered message, plus up to 25% at random. A primary steps down after five heartbeats
+        /// without answers from a majority, so with a value below a fifth of a round trip no
+        /// primary lasts. A larger value makes each lost message cause a longer delay.
         resend_ms = 200,
-        /// The silence after which a backup gives up on its primary; up to half as long again, at
-        /// random. With less than a few heartbeats, or than a view change takes, healthy primaries
-        /// are deposed. More lengthens the outage after a crash.
+        /// The time without a message from the primary after which a backup suspects it, plus up to
+        /// 50% at random. With a value below a few heartbeat intervals, or below the duration of a
+        /// view change, healthy primaries are deposed. A larger value lengthens the outage after a
+        /// crash.
         view_change_ms = 1_000,
     }
 }
 
-/// The heartbeats without a majority after which a primary gives up: about one timeout of a backup.
+/// The number of heartbeats without answers from a majority after which a primary steps down. With
+/// the default timeouts, this takes about as long as a backup's timeout.
 const UNANSWERED_HEARTBEATS_MAX: u8 = 5;
 
 impl Vsr {
-    /// The paper's view changes, for the checker: they need fewer states, and a backup may begin
-    /// one at any time. Deployed replicas use the default all the same.
+    /// Settings with the paper's rule for view changes, meant for the checker. That rule needs
+    /// fewer states, and lets a backup begin a view change at any time. Deployed replicas use the
+    /// default rule even with these settings.
     pub const ON_TIMEOUT: Self = Self {
         view_changes: ViewChanges::OnTimeout,
         timeouts: Timeouts::DEFAULT,
@@ -203,6 +237,7 @@ impl Protocol for Vsr {
     fn on_start(&self, node: &mut Replica) {
         node.disk.boots = node.disk.boots.saturating_add(1);
         node.set_timer(Timer::Resend);
+        // At the first boot there is nothing to recover, so start in view 0 with an empty log.
         if node.disk.boots == 1 {
             return enter_view(node, 0, Log::default());
         }
@@ -224,6 +259,7 @@ impl Protocol for Vsr {
         match message {
             Message::Reply { number, reply } => on_reply(node, number, reply),
             Message::RecoveryResponse { view, nonce, crashes, log } => on_response(node, from, view, nonce, crashes, log),
+            // §4.3: a recovering replica has forgotten what it promised, so it must not take part.
             _ if node.memory.is_recovering() => {}
             Message::Request(request) => on_request(node, request),
             Message::Prepare { view, op, commit, request } => on_prepare(node, view, op, commit, request),
@@ -296,7 +332,7 @@ fn leads(node: &Replica) -> bool {
 /// Sends a message, or handles it at once if it is for this node.
 fn deliver(node: &mut Replica, to: NodeId, message: Message) {
     if to == node.id {
-        // Only timers depend on the settings.
+        // The settings affect only timers, so the default ones handle a message identically.
         Vsr::default().on_message(node, to, message);
     } else {
         node.send(to, message);
@@ -342,7 +378,8 @@ fn on_reply(node: &mut Replica, number: RequestNumber, reply: Reply) {
 // Normal operation (§4.1).
 
 fn on_request(node: &mut Replica, request: Request) {
-    // Unlike the paper's, the client table holds nothing that a view change can undo: the log has the rest.
+    // Unlike the paper's client table, this one holds only executed requests, which no view change
+    // can undo. Duplicates of uncommitted requests are found in the log instead.
     let log = &node.memory.log;
     let covers = |other: &Request| other.client == request.client && other.number >= request.number;
     if !leads(node) || log.requests.suffix(log.commit).any(covers) {
@@ -356,7 +393,7 @@ fn on_request(node: &mut Replica, request: Request) {
         _ => {
             node.memory.log.requests.push(request);
             send_prepare_or_commit(node);
-            commit_prepared(node); // A single replica waits for nobody.
+            commit_prepared(node); // With a single replica, there is no backup to wait for.
         }
     }
 }
@@ -382,7 +419,8 @@ fn on_prepare(node: &mut Replica, view: u64, op: usize, commit: usize, request: 
     follow(node, view, op, commit);
 }
 
-/// Follows a primary that has these numbers: executes and acknowledges, or asks for what is missing.
+/// Handles a message from the primary of `view`, whose op-number is `op` and whose commit-number is
+/// `commit`. Executes and acknowledges operations, or asks for those that are missing.
 fn follow(node: &mut Replica, view: u64, op: usize, commit: usize) {
     if view < node.memory.view {
         return;
@@ -390,7 +428,8 @@ fn follow(node: &mut Replica, view: u64, op: usize, commit: usize) {
     node.set_timer(Timer::Timeout);
     node.memory.suspecting = NodeSet::EMPTY;
     if node.memory.is_before(view) || node.memory.log.requests.len() < op {
-        let after = node.memory.log.commit; // The paper truncates the log here.
+        // The paper truncates the log here, which can lose committed operations.
+        let after = node.memory.log.commit;
         return node.send(primary(node, view), Message::GetState { view, after });
     }
     execute(node, commit);
@@ -433,9 +472,10 @@ fn execute(node: &mut Replica, commit: usize) {
     }
 }
 
-// Failure detection with `ViewChanges::ByMajority`. It decides when a view change begins.
+// Failure detection for `ViewChanges::ByMajority`, which decides when a view change begins.
 
-/// Tells the others of a timeout. The view stays, since the fault may be this replica's own.
+/// Tells the other replicas that this one has timed out. The replica stays in its view, since the
+/// fault may be its own.
 fn suspect(node: &mut Replica) {
     let view = node.memory.view;
     node.set_timer(Timer::Timeout);
@@ -449,7 +489,7 @@ fn suspect(node: &mut Replica) {
 }
 
 fn on_suspect(node: &mut Replica, from: NodeId, view: u64) {
-    // A replica that hears its primary does not help to depose it.
+    // A replica that still hears from its primary does not help to depose that primary.
     if node.memory.suspecting.is_empty() {
         return;
     }
@@ -465,8 +505,9 @@ fn on_following(node: &mut Replica, from: NodeId, view: u64) {
     }
 }
 
-/// Lets a backup report to its primary, and a primary without a majority give up its view. The
-/// heartbeats of a primary that receives nothing would otherwise keep the backups from timing out.
+/// Runs the periodic quorum check. A backup reports to its primary, and a primary that has no
+/// reports from a majority gives up its view. Otherwise, the heartbeats of a primary that can send
+/// but not receive would keep the backups from ever timing out.
 fn check_quorum(node: &mut Replica) {
     let view = node.memory.view;
     if !leads(node) {
@@ -523,6 +564,7 @@ fn on_do_view_change(node: &mut Replica, from: NodeId, view: u64, last_normal: u
         && let Status::ViewChange { logs, .. } = &mut node.memory.status
     {
         logs.insert(from, (last_normal, log));
+        // §4.2: adopt the log with the latest normal view, and among those the longest.
         let rank = |(last_normal, log): &&(u64, Log)| (*last_normal, log.requests.len());
         if logs.len() >= node.members.majority()
             && logs.contains_key(&node.id)
@@ -538,7 +580,8 @@ fn on_do_view_change(node: &mut Replica, from: NodeId, view: u64, last_normal: u
     }
 }
 
-/// Resumes normal operation with a log of `view`: the end of a view change, a state transfer or a recovery.
+/// Resumes normal operation in `view` with the given log. This ends a view change, a state transfer
+/// or a recovery.
 fn enter_view(node: &mut Replica, view: u64, log: Log) {
     let memory = &mut node.memory;
     (memory.status, memory.view, memory.last_normal) = (Status::Normal, view, view);
@@ -587,7 +630,8 @@ fn on_response(
     {
         let known = responses.entry(from).or_default();
         *known = (view, log).max(known.clone());
-        // The greatest response is of the latest view, and from its primary if that has responded.
+        // Responses are ordered by view, and then by whether they have a log. So the greatest one
+        // is from the primary of the latest view, if that primary has responded.
         if responses.len() >= node.members.majority()
             && let Some((view, Some(log))) = responses.values().max().cloned()
         {
@@ -596,8 +640,9 @@ fn on_response(
     }
 }
 
-/// Learns of restarts, and stops counting what those replicas said before. False if `from` itself has restarted
-/// since it sent `crashes`. The paper lacks this function.
+/// Merges the sender's crash vector, and discards the responses and `StartViewChange` messages of
+/// replicas that have since restarted. Returns false if `from` itself has restarted since it sent
+/// `crashes`. This function is not in the paper.
 fn merge_crashes(memory: &mut Memory, from: NodeId, crashes: CrashVector) -> bool {
     if crashes.get(&from) < memory.crashes.get(&from) {
         return false;
@@ -639,6 +684,7 @@ fn on_new_state(node: &mut Replica, view: u64, after: usize, commit: usize, rest
     requests.truncate(after);
     requests.extend(rest.iter().cloned());
     let is_longer = memory.view == view && requests.len() > memory.log.requests.len();
+    // Only the committed prefix of this replica's log is known to match the sender's log.
     if after <= memory.log.commit && (memory.is_before(view) || is_longer) {
         enter_view(node, view, Log { requests, commit });
     }
