@@ -1,29 +1,33 @@
 //! # Exponential back-off with jitter
 //!
-//! A *server* executes one request at a time, and finds out at the end of a *slot* if there was only one. Of
-//! overlapping requests it executes none, as with optimistic transactions, frames on a shared medium, and
-//! candidates that split a vote. A *client* whose attempt failed waits and tries again. Its longest wait
-//! doubles each time, up to a bound, so that many clients spread out.
+//! A *server* collects the requests that arrive during a time *slot*. If there was exactly one, the
+//! server executes it; if several overlapped, it executes none. This models optimistic
+//! transactions, frames on a shared medium, and candidates that split a vote. A *client* whose
+//! attempt failed waits and tries again. Its longest wait doubles with each attempt, up to a bound,
+//! so that many clients spread out.
 //!
-//! Doubling alone is not enough. Two clients that collided and wait equally long collide again, for ever,
-//! without any crash or lost message: they move in *lockstep*. So each client draws its wait at random, from
-//! zero up to the bound: *full jitter*. No state holds a random number. The wait is a race of timers, of
-//! which the checker tries every outcome, and the runtime draws from [`Machine::delay`].
+//! Doubling alone is not enough. Two clients that collided and wait equally long collide again, for
+//! ever, without any crash or lost message: they move in *lockstep*. So each client draws its wait
+//! at random, from zero up to the current bound, which is called *full jitter*. No state holds a
+//! random number. The wait is a timer: the checker tries every order in which timers can fire, and
+//! the runtime draws the delay from [`Machine::delay`].
 //!
-//! - **Source.** Metcalfe and Boggs, *Ethernet: Distributed Packet Switching for Local Computer Networks*,
-//!   CACM 19(7), 1976 (binary exponential back-off, drawn at random); Brooker, *Exponential Backoff and
-//!   Jitter*, AWS Architecture Blog, 2015 (full jitter).
-//! - **Guarantees.** *one request per slot*: an executed request was the only one in its slot. *executed at
-//!   most once*: no request is executed twice. *waits are bounded*: no client waits longer than the largest
-//!   back-off. *everyone is served*: once faults end, every client is. *overlaps end*: so are clients whose
-//!   requests overlapped. *everyone is served on every fair run*: on every fair run; true of a single client,
-//!   and false of two, because a fair schedule may fire their timers together for ever
+//! - **Source.** Metcalfe and Boggs, *Ethernet: Distributed Packet Switching for Local Computer
+//!   Networks*, CACM 19(7), 1976 (binary exponential back-off, drawn at random); Brooker,
+//!   *Exponential Backoff and Jitter*, AWS Architecture Blog, 2015 (full jitter).
+//! - **Guarantees.** *one request per slot*: an executed request was the only one in its slot.
+//!   *executed at most once*: no request is executed twice. *waits are bounded*: no client waits
+//!   longer than the largest back-off. *everyone is served*: once faults end, every client's
+//!   request is executed. *overlaps end*: this includes clients whose requests overlapped. The
+//!   stronger property *everyone is served on every fair run* holds for a single client but not for
+//!   two, because a fair schedule may fire their timers together for ever
 //!   (`backoff/fair-but-not-random`). A client that reaches the server *serves while a cut lasts*
 //!   elsewhere, although clients that hear no answer repeat their requests for ever.
-//! - **Assumes.** Random waits differ by more than a slot before long: in the checker's recovery phase each
-//!   node draws from another part of its range. The server's disk keeps what it acknowledged.
-//! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::clients::service`] has; more than one
-//!   server.
+//! - **Assumes.** Sooner or later, the random waits of two clients differ by more than a slot. To
+//!   model this once faults have ended, the checker gives each node a different part of the range
+//!   of delays. The server's disk keeps what it acknowledged.
+//! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::clients::service`] has; more
+//!   than one server.
 //!
 //! # What is stored, and what frees it
 //!
@@ -47,11 +51,13 @@ use quorate_machine::{CallId, Machine, NodeId, Outbox, State};
 pub struct Backoff {
     /// This node.
     pub me: NodeId,
-    /// The server.
+    /// The id of the server. Every other node is a client.
     pub server: NodeId,
-    /// The length of a slot, in milliseconds; not 0.
+    /// The length of a slot, in milliseconds. It must not be 0.
     pub slot_ms: u64,
-    /// The most doublings of the first bound, which is two slots. More than 32 count as 32.
+    /// The maximum number of times that the longest wait is doubled, starting from two slots.
+    /// Values above 32 count as 32. A higher limit spreads more clients out, at the cost of longer
+    /// waits.
     pub doublings_max: u32,
 }
 
@@ -67,17 +73,17 @@ pub struct Call {
 pub enum Message {
     /// From a client: a request.
     Try {
-        /// The client's call.
+        /// The id of the call at the client.
         call_id: CallId,
     },
     /// From the server: the request was executed.
     Done {
-        /// The client's call.
+        /// The id of the call at the client.
         call_id: CallId,
     },
     /// From the server: the request overlapped with another one, and neither was executed.
     Overlapped {
-        /// The client's call.
+        /// The id of the call at the client.
         call_id: CallId,
     },
 }
@@ -87,20 +93,21 @@ pub enum Message {
 pub enum Timer {
     /// At the server: ends the slot.
     Slot,
-    /// At a client: tries a call again, after so many doublings.
+    /// At a client: retries a call. The fields are the call's id and the number of doublings so
+    /// far.
     Retry(u64, u32),
-    /// At a client: takes the request or its answer for lost.
+    /// At a client: treats the request with this call id, or its answer, as lost.
     Lost(u64),
 }
 
 /// Events for observers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Event {
-    /// A slot with this request ended.
+    /// A slot ended. The server emits this event once for each request in the slot.
     Tried {
-        /// The client.
+        /// The client that sent the request.
         from: NodeId,
-        /// The client's call.
+        /// The id of the call at the client.
         call_id: CallId,
         /// The number of requests in the slot.
         together: u32,
@@ -109,28 +116,28 @@ pub enum Event {
     },
     /// A client waits before it tries again.
     Waits {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The number of doublings of the longest wait.
         doublings: u32,
     },
     /// The reply to a call: it was executed.
     Returned {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
-    /// The reply to a call that was not tried: this node is the server, or a client with another call in
-    /// progress.
+    /// The reply to a call that was not tried: this node is the server, or a client with another
+    /// call in progress.
     Refused {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
 }
 
-/// State that survives a crash: the server's. Clients have none.
+/// State that survives a crash. Only the server has any.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
-    /// The executed requests.
+    /// The executed requests, each identified by its client and its call id.
     pub done: BTreeSet<(NodeId, u64)>,
 }
 
@@ -163,9 +170,9 @@ pub struct Volatile {
 /// The stage of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Stage {
-    /// The request was sent, after so many doublings.
+    /// The request has been sent. The field is the number of doublings so far.
     Tries(u32),
-    /// The client waits, and then tries again.
+    /// The client waits before it tries again. The field is the number of doublings so far.
     Waits(u32),
 }
 
@@ -256,6 +263,7 @@ impl Backoff {
     }
 
     fn on_try(state: &mut State<Self>, from: NodeId, call_id: CallId, out: &mut Outbox<Self>) {
+        // The request has already been executed, and the answer may have been lost.
         if state.durable.done.contains(&(from, call_id)) {
             return out.send(from, Message::Done { call_id });
         }
@@ -299,7 +307,8 @@ impl Backoff {
         out.emit(Event::Returned { call_id });
     }
 
-    /// Waits after a failed or lost attempt, if that is the one in progress.
+    /// Starts waiting after the call's current attempt has failed or was lost. Does nothing if the
+    /// call is not the one in progress, or is already waiting.
     fn back_off(volatile: &mut Volatile, call_id: CallId, out: &mut Outbox<Self>) {
         let Some((under_way, Stage::Tries(doublings))) = volatile.call else {
             return;

@@ -1,37 +1,41 @@
 //! # Batching
 //!
-//! A message, a round trip and a disk flush cost about as much for one item as for a hundred. So a *batcher*
-//! collects its application's items and sends them to a *server* in batches. It sends a full batch at once,
-//! and another after a short linger. While one batch is in flight the next one collects.
+//! A message, a round trip and a disk flush cost about as much for one item as for a hundred. So a
+//! *batcher* collects its application's items and sends them to a *server* in batches. It sends a
+//! full batch at once, and a partial batch after a short wait (the *linger* time). While one batch
+//! is in flight, new items collect for the next.
 //!
-//! A batch is not a transaction. The server appends its items in order, and may have no capacity for the last
-//! ones. It then answers for the first ones only, and the batcher sends the rest again. A permanent refusal
-//! of an item is a result like any other, and does not stop the batch.
+//! A batch is not a transaction. The server appends its items in order, and may have no capacity
+//! for the last ones. It then answers for the first ones only, and the batcher sends the rest
+//! again. A permanent refusal of an item is a result like any other, and does not stop the batch.
 //!
 //! The log is read at the server, in pages.
 //!
-//! - **Source.** The idempotent producer of Apache Kafka (KIP-98, *Exactly Once Delivery and Transactional
-//!   Messaging*): producer, epoch and sequence number, here node, incarnation and serial; its settings
-//!   `linger.ms`, `batch.size` and `max.in.flight.requests.per.connection=1`. Nagle, *Congestion Control in
-//!   IP/TCP Internetworks*, RFC 896, 1984: data that arrives while a packet is in flight is sent together.
-//! - **Guarantees.** *executed at most once*: no item is appended twice, whatever is sent again and whichever node
-//!   crashes. *order is kept*: the items of one batcher are appended in the order of its calls. *answered
-//!   once*: no call returns twice. *each item gets its own outcome*: the index in a reply is that of the
-//!   call's own item, and only an item that is too long is refused as such. *bounds are kept*: no batch
-//!   exceeds its limits of items and bytes. *reads return appended items*: at its index, without gaps, and
-//!   for ever. *calls return*: once faults end, every call at a live batcher does.
-//!   *pages are full*: a page has as many items as the log, the call and the limits allow.
-//!   *refusals have their reason*: a call is refused exactly as [`Refusal`] says. *full batches do
-//!   not linger* while the server has capacity. *nothing is left over*: a node has only the timers
-//!   that its work needs, and the server keeps the outcomes of one batch for each batcher. A
-//!   batcher that reaches the server *serves while a cut lasts* elsewhere.
-//! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its incarnation. A
-//!   batcher that crashes forgets its calls, whose outcome is then unknown. An application that repeats such
-//!   a call needs request ids ([`crate::clients::service::Sessions`]).
-//! - **Leaves out.** Several batches in flight, for which the server has to refuse those out of order; giving
-//!   up, after which a batcher needs a new incarnation; forgetting batchers that are gone. Compression is a
-//!   matter of the transport.
-//! - **Limits of the check.** The `served-*` worlds have the settings of [`Batch::new`], with
+//! - **Source.** The idempotent producer of Apache Kafka (KIP-98, *Exactly Once Delivery and
+//!   Transactional Messaging*): its producer, epoch and sequence number are called node,
+//!   incarnation and serial here. See also its settings `linger.ms`, `batch.size` and
+//!   `max.in.flight.requests.per.connection=1`. Nagle, *Congestion Control in IP/TCP
+//!   Internetworks*, RFC 896, 1984: data that arrives while a packet is in flight is sent together.
+//! - **Guarantees.** *executed at most once*: no item is appended twice, whatever is sent again and
+//!   whichever node crashes. *order is kept*: the items of one batcher are appended in the order of
+//!   its calls. *answered once*: no call returns twice. *each item gets its own outcome*: the index
+//!   in a reply is that of the call's own item, and only an item that is too long is refused as
+//!   such. *bounds are kept*: no batch exceeds its limits of items and bytes. *reads return
+//!   appended items*: a read returns each item at its index and without gaps, and an item never
+//!   changes. *calls return*: once faults end, every call at a live batcher returns. *pages are
+//!   full*: a page has as many items as the log, the call and the limits allow. *refusals have
+//!   their reason*: a call is refused exactly as [`Refusal`] says. *full batches do not linger*
+//!   while the server has capacity. *nothing is left over*: a node has only the timers that its
+//!   work needs, and the server keeps the outcomes of one batch for each batcher. A batcher that
+//!   reaches the server *serves while a cut lasts* elsewhere.
+//! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its
+//!   incarnation. A batcher that crashes forgets its calls, whose outcome is then unknown. An
+//!   application that repeats such a call needs request ids
+//!   ([`crate::clients::service::Sessions`]).
+//! - **Leaves out.** Several batches in flight, for which the server has to refuse those out of
+//!   order; giving up, after which a batcher needs a new incarnation; forgetting batchers that are
+//!   gone. Compression is a matter of the transport.
+//! - **Limits of the check.** The `served-*` worlds have the settings of [`Batch::new`], but with
 //!   batches, queues and pages of two or three items of a few bytes. No world has more than five
 //!   items.
 //!
@@ -55,11 +59,12 @@ use serde::{Deserialize, Serialize};
 use crate::timeouts::{Timeout, spread, timeouts};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
 
-/// The deployed number of items in a full batch.
+/// The default maximum number of items in a batch.
 pub const ITEMS_MAX: u32 = 64;
-/// The deployed size of a full batch's items, in bytes: with their lengths they fit a datagram.
+/// The default maximum total size of a batch's items, in bytes. The items and their length prefixes
+/// then fit in one datagram.
 pub const BYTES_MAX: u32 = 960;
-/// The deployed size of the longest item, in bytes.
+/// The default maximum size of one item, in bytes.
 pub const ITEM_BYTES_MAX: u32 = 768;
 
 /// One node: the server, or a batcher.
@@ -67,25 +72,29 @@ pub const ITEM_BYTES_MAX: u32 = 768;
 pub struct Batch {
     /// This node.
     pub me: NodeId,
-    /// The server, which appends.
+    /// The server, which keeps the log and appends items to it.
     pub server: NodeId,
-    /// The batchers.
+    /// The nodes from which the server accepts batches.
     pub batchers: NodeSet,
-    /// The most items of a batch; not 0.
+    /// The maximum number of items in a batch. It must not be 0.
     pub items_max: u32,
-    /// The most bytes of a batch.
+    /// The maximum total size of the items in a batch, in bytes.
     pub bytes_max: u32,
     /// The longest item that the server appends, in bytes.
     pub item_bytes_max: u32,
-    /// The server's capacity: the most items that it appends until it has drained; not 0.
+    /// The server's capacity: the maximum number of items that it appends before its drain timer
+    /// fires. It must not be 0. Further items are left for the batchers to send again
+    /// (backpressure).
     pub room: u32,
     /// The time that a batch waits for more items, in milliseconds.
     pub linger_ms: u32,
-    /// The most items that wait at a batcher. Further ones are refused and not appended.
+    /// The maximum number of unanswered items at a batcher. Further items are refused and not
+    /// appended.
     pub queue_max: usize,
-    /// The most items of one page.
+    /// The maximum number of items that one read returns.
     pub page_items_max: usize,
-    /// The most bytes of one page, unless its first item alone has more.
+    /// The maximum size of the items that one read returns, in bytes. The first item is returned
+    /// even if it is larger.
     pub page_bytes_max: usize,
     /// Delays of the timers, except for the wait for more items.
     pub timeouts: Timeouts,
@@ -94,13 +103,14 @@ pub struct Batch {
 timeouts! {
     /// The timeouts of a node. Safety depends on none of them.
     pub struct Timeouts {
-        /// The wait before a batcher resends an unanswered batch; up to twice as long, at random.
-        /// Less than a round trip and a flush sends needless copies. More makes each lost message
-        /// stall the batcher for that long.
+        /// The time that a batcher waits before it resends an unanswered batch. Each wait is drawn
+        /// at random between this value and twice this value. A value below one round trip plus one
+        /// disk flush causes needless retransmissions. With a larger value, each lost message
+        /// stalls the batcher for longer.
         retry_ms = 100,
-        /// The time after an append at which the server has its full capacity again; up to twice as
-        /// long, at random. Less weakens the backpressure on batchers. More lowers the rate at
-        /// which items are appended.
+        /// The time after an append at which the server regains its full capacity. Each wait is
+        /// drawn at random between this value and twice this value. A smaller value weakens the
+        /// backpressure on batchers. A larger value lowers the rate at which items are appended.
         drain_ms = 5,
     }
 }
@@ -110,18 +120,18 @@ timeouts! {
 pub enum Call {
     /// At a batcher: appends an item.
     Append {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The item.
+        /// The item to append.
         value: String,
     },
     /// At the server: reads a page of the log.
     Read {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The index of the first item.
         first: u64,
-        /// The most items to read; no more than [`Batch::page_items_max`] are.
+        /// The maximum number of items to read. It is capped at [`Batch::page_items_max`].
         count: u32,
     },
 }
@@ -133,9 +143,10 @@ pub enum Message {
     Items {
         /// The batcher's incarnation.
         incarnation: u64,
-        /// The serial of the first item; the others follow. All items before it are answered.
+        /// The serial (sequence number) of the first item; the others are numbered consecutively.
+        /// This also acknowledges the outcomes of all earlier items.
         first: u64,
-        /// The items.
+        /// The items, in order.
         values: Vec<String>,
     },
     /// From the server: the outcomes of the items that it handled.
@@ -174,7 +185,7 @@ pub enum Timer {
 pub enum Event {
     /// A batcher queued an item, behind all earlier ones.
     Queued {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
     /// A batcher sent a batch.
@@ -188,34 +199,34 @@ pub enum Event {
     },
     /// The server appended an item.
     Appended {
-        /// The batcher.
+        /// The batcher that sent the item.
         from: NodeId,
-        /// The item.
+        /// The item that was appended.
         value: String,
-        /// Its index.
+        /// The item's index in the log.
         place: u64,
     },
     /// The reply to [`Call::Read`].
     Read {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The index of the first item.
         first: u64,
-        /// The items.
+        /// The items, in order.
         values: Vec<String>,
     },
     /// The reply to [`Call::Append`].
     Returned {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The outcome.
+        /// The item's index in the log, or the reason why the item was not appended.
         outcome: Outcome,
     },
     /// The reply to a call that was not executed.
     Refused {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The reason.
+        /// The reason why the call was refused.
         refusal: Refusal,
     },
 }
@@ -225,22 +236,23 @@ pub enum Event {
 pub enum Refusal {
     /// The item has more bytes than a batch may have.
     TooLong,
-    /// [`Batch::queue_max`] items wait.
+    /// The batcher's queue already holds [`Batch::queue_max`] items.
     Full,
-    /// This node is the server, which appends for batchers only.
+    /// An append was called at the server, which accepts items only from batchers.
     NoBatcher,
-    /// This node is a batcher, which has no log.
+    /// A read was called at a batcher, which has no log.
     NotHere,
 }
 
-/// State that survives a crash: the server's, and a batcher's incarnation.
+/// State that survives a crash: the server's log and records, and a batcher's incarnation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
     /// A batcher's number of boots.
     pub incarnation: u64,
     /// The appended items.
     pub log: Seq<String>,
-    /// The server's records of the batchers. One change covers them and the log.
+    /// The server's record of each batcher. A record changes in the same step as the log, so a
+    /// crash keeps both changes or neither.
     pub batchers: Map<NodeId, Batcher>,
 }
 
@@ -260,7 +272,7 @@ pub struct Batcher {
 /// One change of the durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// A batcher booted, in this incarnation.
+    /// A batcher booted, and this is its new incarnation number.
     Booted(u64),
     /// The server appended an item.
     Appended(String),
@@ -299,7 +311,7 @@ impl quorate_machine::Durable for Durable {
 pub struct Volatile {
     /// At a batcher: the serial of the first item in the queue.
     pub first: u64,
-    /// At a batcher: the unanswered items, each with its call.
+    /// At a batcher: the unanswered items, each with the id of its call.
     pub queue: Seq<(u64, String)>,
     /// At a batcher: the number of items in flight, from the front of the queue.
     pub in_flight: u32,
@@ -355,7 +367,8 @@ impl Machine for Batch {
         if self.is_full(&state.volatile) {
             self.send(state, out);
         } else if state.volatile.queue.len() == 1 {
-            // Set once, for the first item: if each item restarted the delay, a batch could linger for ever.
+            // Set the timer only for the first item. If each item restarted it, a batch could
+            // linger forever.
             out.set_timer(Timer::Linger);
         }
     }
@@ -495,7 +508,8 @@ impl Batch {
         });
     }
 
-    /// The number of items at the front of the queue that make the next batch, and their bytes.
+    /// Returns how many items at the front of the queue fit in the next batch, and their size in
+    /// bytes.
     fn measure(&self, volatile: &Volatile) -> (u32, u64) {
         let (mut items, mut total) = (0, 0);
         for (_, value) in volatile.queue.iter().take(count(self.items_max)) {
@@ -517,7 +531,7 @@ impl Batch {
             || count(items) < volatile.queue.len()
     }
 
-    /// Sends the batch in flight again, or else the next one.
+    /// Resends the batch in flight if there is one, and otherwise sends the next batch.
     fn send(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let volatile = &mut state.volatile;
         if volatile.queue.is_empty() {
@@ -547,7 +561,8 @@ impl Batch {
         out.set_timer(Timer::Retry);
     }
 
-    /// KIP-98: appends new items in order, and answers a repeated one with its recorded outcome.
+    /// Handles a batch at the server, as in KIP-98: appends new items in order, and answers a
+    /// repeated item with its recorded outcome.
     fn on_items(
         &self,
         state: &mut State<Self>,
@@ -562,6 +577,7 @@ impl Batch {
         }
         let known = durable.batchers.get(&from).cloned();
         let mut batcher = known.unwrap_or_default();
+        // A restarted batcher numbers its items from 1 again, so its old record is dropped.
         if incarnation > batcher.incarnation {
             batcher = Batcher {
                 incarnation,
@@ -570,7 +586,7 @@ impl Batch {
         }
         let is_old = incarnation < batcher.incarnation || first < batcher.first;
         if is_old || first > batcher.next {
-            return; // Answered long ago, or after a gap.
+            return; // The batch is outdated, or would leave a gap in the batcher's items.
         }
         batcher.first = first;
         batcher.outcomes.retain(|serial, _| *serial >= first);
@@ -579,7 +595,7 @@ impl Batch {
             let outcome = match batcher.outcomes.get(&serial) {
                 Some(outcome) => *outcome,
                 None if bytes(&value) > u64::from(self.item_bytes_max) => Outcome::TooLong,
-                // Later items wait too, to keep the order.
+                // The server is at capacity. Later items must wait too, to keep the order.
                 None if volatile.taken >= self.room => break,
                 None => {
                     let place = u64::try_from(durable.log.len()).unwrap_or(u64::MAX);
@@ -613,7 +629,7 @@ impl Batch {
         let volatile = &mut state.volatile;
         let is_present = (incarnation, first) == (state.durable.incarnation, volatile.first);
         if !is_present || volatile.in_flight == 0 || outcomes.is_empty() {
-            return; // Of an earlier batch, or without any outcome: the retry timer sends again.
+            return; // The answer is stale or empty. The retry timer resends any current batch.
         }
         let sent = count(volatile.in_flight);
         for outcome in outcomes.iter().take(sent) {
@@ -625,7 +641,8 @@ impl Batch {
         }
         volatile.in_flight = 0;
         out.cancel_timer(Timer::Retry);
-        // A complete batch is followed at once, a partial one after a delay.
+        // If the server took the whole batch, send the next at once. Otherwise the server is at
+        // capacity, so wait before sending the rest.
         if outcomes.len() >= sent {
             self.send(state, out);
         } else {

@@ -1,40 +1,43 @@
 //! # A read-through cache, and graceful degradation
 //!
-//! A *cache* stands in front of a *store* and answers from memory within declared bounds. A cached value was
-//! current at some moment in its *lifetime*, which is counted in ticks of the cache's timer, from before the
-//! request for the value. A put makes the store *invalidate* the key at every cache, and its reply says if
-//! all caches have done so. A cache drops the answer to a fetch that was sent before an invalidation. This is
-//! the *lease* of memcache, without which an old value could be cached after a newer one was put, and stay.
+//! A *cache* sits in front of a *store*, and answers from memory within declared bounds on
+//! staleness. The cache serves a value for a limited *lifetime*, which is counted in ticks of the
+//! cache's timer, starting when the cache requested the value. A put makes the store *invalidate*
+//! the key at every cache, and the put's reply says whether all caches have confirmed that. A cache
+//! discards the answer to a fetch that it sent before an invalidation. This rule is the *lease* of
+//! memcache. Without it, an old value could enter the cache after a newer one was put, and remain
+//! there.
 //!
-//! If the store does not answer, a get fails or, *only if the caller allows it*, returns an older value.
-//! Every answer carries its *age*, a bound on its staleness.
+//! If the store does not answer, a get fails or, *only if the caller allows it*, returns an older
+//! value. Every answer carries its *age*, a bound on its staleness.
 //!
-//! - **Source.** Nishtala et al., *Scaling Memcache at Facebook*, NSDI 2013, §3.2.1 (leases: stale sets, and
-//!   one fetch for many readers); Gray and Cheriton, *Leases*, SOSP 1989 (the term is counted from before the
-//!   request); Nottingham, *HTTP Cache-Control Extensions for Stale Content*, RFC 5861, 2010
-//!   (`stale-if-error`).
-//! - **Guarantees.** *reported age is an upper bound*: a value with age `a` was the store's less than `a + 1`
-//!   ticks ago. *bounded staleness*: no get returns a value older than the lifetime, or than the larger bound
-//!   that its caller allowed. *current reads are not stale*: an answer marked current is at least as new as
-//!   the store's value at the time of the call. *acknowledged invalidation is complete*: once a put is
-//!   reported to be everywhere, no later get returns anything older. *a cache never goes back*: no get at a
-//!   cache returns an older value than an earlier get there. *gets return written values*: a value is the one
-//!   that was put under its version. *puts are executed at most once*. *calls return*.
-//!   *answers fit their calls*: a call is answered at most once, a put succeeds only if it was
-//!   stored, and a call is refused exactly if its node is no cache or has too many in progress.
-//!   *hits do not wait*: no get waits for the store while a value within its lifetime would serve
-//!   it. *timers match the work*: a cache counts ticks while it holds anything, and no timer or
-//!   fetch outlasts the calls that need it. *ticks are not postponed* by calls, however many miss.
-//!   A cache that reaches the store *serves while a cut lasts* elsewhere. One that does not still
-//!   ends its calls, and *cached values are freed*.
-//! - **Assumes.** The store's disk keeps what it acknowledged, and a cache's disk its incarnation. Ticks are
-//!   counted on the cache's clock alone, so clocks need not agree.
-//! - **Leaves out.** Eviction: a dropped value is fetched again, which is always correct. Retries of puts and
-//!   gets (see [`crate::clients::service`]). A store of several nodes.
+//! - **Source.** Nishtala et al., *Scaling Memcache at Facebook*, NSDI 2013, §3.2.1 (leases: stale
+//!   sets, and one fetch for many readers); Gray and Cheriton, *Leases*, SOSP 1989 (the term is
+//!   counted from before the request); Nottingham, *HTTP Cache-Control Extensions for Stale
+//!   Content*, RFC 5861, 2010 (`stale-if-error`).
+//! - **Guarantees.** *reported age is an upper bound*: a value with age `a` was the store's current
+//!   value less than `a + 1` ticks ago. *bounded staleness*: no get returns a value older than the
+//!   lifetime, or than the larger bound that its caller allowed. *current reads are not stale*: an
+//!   answer marked current is at least as new as the store's value at the time of the call.
+//!   *acknowledged invalidation is complete*: once a put is reported to be everywhere, no later get
+//!   returns anything older. *a cache never goes back*: no get at a cache returns an older value
+//!   than an earlier get there. *gets return written values*: a value is the one that was put under
+//!   its version. *puts are executed at most once*. *calls return*. *answers fit their calls*: a
+//!   call is answered at most once, a put succeeds only if it was stored, and a call is refused
+//!   exactly if its node is not a cache or has too many calls in progress. *hits do not wait*: no
+//!   get waits for the store while a value within its lifetime would serve it. *timers match the
+//!   work*: a cache counts ticks while it holds anything, and no timer or fetch outlasts the calls
+//!   that need it. *ticks are not postponed* by calls, however many of them miss the cache. A cache
+//!   that reaches the store *serves while a cut lasts* elsewhere. A cache that does not reach the
+//!   store still ends its calls, and *cached values are freed*.
+//! - **Assumes.** The store's disk keeps what it acknowledged, and a cache's disk its incarnation.
+//!   Ticks are counted on the cache's clock alone, so clocks need not agree.
+//! - **Leaves out.** Eviction: a dropped value is fetched again, which is always correct. Retries
+//!   of puts and gets (see [`crate::clients::service`]). A store of several nodes.
 //! - **Limits of the check.** The `served-*` worlds have the settings of [`Cache::new`], with a
 //!   lifetime of one tick, values kept for two, and at most two calls in progress. Only one key is
 //!   ever put, and no call has the id of one in progress. No property counts fetches, so a needless
-//!   one goes unnoticed.
+//!   fetch goes unnoticed.
 //!
 //! # What is stored, and what frees it
 //!
@@ -77,17 +80,19 @@ pub const KEPT_TICKS: u32 = 240;
 pub struct Cache {
     /// This node.
     pub me: NodeId,
-    /// The store.
+    /// The id of the store, which holds the authoritative values.
     pub store: NodeId,
-    /// The caches.
+    /// The nodes that cache values. The store invalidates keys at all of them.
     pub caches: NodeSet,
-    /// The largest age of a value that is returned by default, in ticks.
+    /// The greatest age, in ticks, at which a cached value is served without asking the store. A
+    /// longer lifetime saves fetches, and serves staler values after a lost invalidation.
     pub lifetime_ticks: u32,
-    /// The largest age of a value that is kept as a fallback, in ticks; not less than the lifetime.
+    /// The greatest age, in ticks, at which a value is still kept as a fallback for when the store
+    /// does not answer. It must not be less than the lifetime.
     pub kept_ticks: u32,
     /// The length of a tick, in milliseconds.
     pub tick_ms: u32,
-    /// The most calls in progress at a cache. Further ones are refused.
+    /// The maximum number of calls in progress at a cache. Further calls are refused.
     pub waiting_max: usize,
     /// Delays of the timers, except for the tick.
     pub timeouts: Timeouts,
@@ -96,19 +101,21 @@ pub struct Cache {
 timeouts! {
     /// The timeouts of calls. Safety depends on none of them.
     pub struct Timeouts {
-        /// The time for which a cache waits for the store; up to half as long again, at random.
-        /// Nothing is resent. With less than a round trip every miss fails, and a put also needs a
-        /// flush and its invalidations. More delays the fallback to a stale value.
+        /// The time for which a cache waits for the store, plus up to 50% at random. Nothing is
+        /// resent within that time. With a value below one round trip, every cache miss fails; a
+        /// put also needs time for a disk flush and for its invalidations. A larger value delays
+        /// the fallback to a stale value.
         call_ms = 200,
-        /// The time for which the store waits until all caches have confirmed an invalidation; up
-        /// to half as long again, at random. With less than a round trip, no put is reported to be
-        /// everywhere. More slows every put while a cache is down.
+        /// The time for which the store waits for all caches to confirm an invalidation, plus up to
+        /// 50% at random. With a value below one round trip, no put is reported to have reached
+        /// every cache. A larger value slows every put while a cache is down.
         settle_ms = 100,
     }
 }
 
 impl Cache {
-    /// A node with the settings of a deployment: the first member stores, and the others cache.
+    /// Creates a node with the settings of a deployment. The member with the lowest id is the
+    /// store, and the others are caches.
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         let store = members.iter().next().unwrap_or(me);
         let mut caches = members;
@@ -125,7 +132,7 @@ impl Cache {
         }
     }
 
-    /// All timeouts by name, to list or to change them.
+    /// Returns every timeout with its name, so that a caller can list or change the timeouts.
     pub fn timeouts_by_name(&mut self) -> Vec<Timeout<'_>> {
         let mut all = self.timeouts.by_name();
         all.push(Timeout {
@@ -138,7 +145,8 @@ impl Cache {
         all
     }
 
-    /// The reason why the timeouts do not work together, if there is one.
+    /// Returns an explanation if the timeouts are inconsistent with each other, and otherwise
+    /// `None`.
     pub fn conflict(&self) -> Option<&'static str> {
         if self.tick_ms < 100 {
             return Some(
@@ -156,7 +164,8 @@ impl Cache {
     }
 }
 
-/// The version of a key's value at the store. Later values have larger ones; 0 means that there is none.
+/// The version of a key's value at the store. Later values have larger versions. Version 0 means
+/// that the key has never been put.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version(pub u64);
 
@@ -178,7 +187,7 @@ pub enum Need {
 /// The staleness that a get accepts if the store does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Fallback {
-    /// None: the get fails.
+    /// No stale value is acceptable, so the get fails.
     Never,
     /// A value of at most this age, in ticks.
     Within(u32),
@@ -189,9 +198,9 @@ pub enum Fallback {
 pub enum Call {
     /// Reads a key.
     Get {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The key.
+        /// The key that is read or written.
         key: String,
         /// The required freshness.
         need: Need,
@@ -200,11 +209,11 @@ pub enum Call {
     },
     /// Writes a key.
     Put {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The key.
+        /// The key that is read or written.
         key: String,
-        /// The value.
+        /// The key's new value.
         value: String,
     },
 }
@@ -214,16 +223,16 @@ pub enum Call {
 pub enum Message {
     /// To the store: a request for a key's value.
     Fetch {
-        /// The request.
+        /// The id of the cache's request.
         request: RequestId,
-        /// The key.
+        /// The key that is read or written.
         key: String,
     },
     /// From the store: the answer to a fetch.
     Fetched {
-        /// The request.
+        /// The id of the cache's request.
         request: RequestId,
-        /// The key.
+        /// The key that is read or written.
         key: String,
         /// The version of the value.
         version: Version,
@@ -232,42 +241,43 @@ pub enum Message {
     },
     /// To the store: a put.
     Write {
-        /// The request.
+        /// The id of the cache's request.
         request: RequestId,
-        /// The key.
+        /// The key that is read or written.
         key: String,
-        /// The value.
+        /// The key's new value.
         value: String,
     },
     /// From the store: the answer to a put.
     Written {
-        /// The request.
+        /// The id of the cache's request.
         request: RequestId,
-        /// The reach of the put.
+        /// Whether all caches have confirmed the put's invalidation.
         reach: Reach,
     },
     /// From the store: a request to drop older values.
     Invalidate {
-        /// The key.
+        /// The key whose older values must be dropped.
         key: String,
         /// The lowest version to keep.
         version: Version,
     },
-    /// To the store: the cache has no older value.
+    /// To the store: confirms that the cache holds no older value of the key.
     Invalidated {
-        /// The key.
+        /// The key that was invalidated.
         key: String,
         /// The lowest version kept.
         version: Version,
     },
 }
 
-/// The reach of a put.
+/// The extent to which a put is known to be visible when it returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Reach {
-    /// No cache has an older value.
+    /// Every cache has confirmed that it holds no older value.
     Everywhere,
-    /// The store has the value. Caches may answer with older ones within their bounds.
+    /// The store has the value, but some caches may still serve older values within their bounds on
+    /// staleness.
     Store,
 }
 
@@ -276,7 +286,7 @@ pub enum Reach {
 pub enum Timer {
     /// At a cache: ages every value by one tick.
     Tick,
-    /// At a cache: ends a call without an answer.
+    /// At a cache: ends the call with this id, because the store has not answered.
     Timeout(u64),
     /// At the store: stops waiting for the caches to invalidate older versions.
     Settle(String, Version),
@@ -291,18 +301,18 @@ pub enum Event {
     Stored {
         /// The cache that sent the put.
         from: NodeId,
-        /// The request.
+        /// The id of the cache's request.
         request: RequestId,
-        /// The key.
+        /// The key that is read or written.
         key: String,
         /// The new version.
         version: Version,
-        /// The value.
+        /// The key's new value.
         value: String,
     },
     /// The reply to [`Call::Get`].
     Got {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The version of the value.
         version: Version,
@@ -311,26 +321,28 @@ pub enum Event {
         /// The bound on its staleness.
         age: Age,
     },
-    /// The reply to a get that failed: no answer from the store, and no fallback.
+    /// The reply to a get that failed: the store did not answer, and no cached value was acceptable
+    /// as a fallback.
     Unanswered {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
     /// The reply to [`Call::Put`].
     Put {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The reach of the put.
+        /// Whether all caches have confirmed the put's invalidation.
         reach: Reach,
     },
     /// The reply to a put with an unknown outcome. It may take effect later.
     Unknown {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
-    /// The reply to a call that was not executed: too many are in progress, or this node is no cache.
+    /// The reply to a call that was not executed, because too many calls are in progress, a call
+    /// with this id is in progress, or this node is not a cache.
     Refused {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
 }
@@ -340,25 +352,26 @@ pub enum Event {
 pub enum Age {
     /// The store answered a request that was sent after the call.
     Current,
-    /// The request for the value was sent so many ticks ago: the store had it less than one tick before that.
+    /// The value was requested this many ticks ago. With `Ticks(n)`, it was the store's current
+    /// value less than n + 1 ticks ago.
     Ticks(u32),
 }
 
-/// State that survives a crash: the store's, and a cache's incarnation.
+/// State that survives a crash: the store's data, and a cache's incarnation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
     /// A cache's number of boots. Answers to earlier incarnations are ignored.
     pub incarnation: u64,
     /// The store's values, by key.
     pub values: Map<String, (Version, String)>,
-    /// The last put of each cache that the store executed.
+    /// The id of each cache's last executed put, by which the store recognizes duplicates.
     pub latest: Map<NodeId, RequestId>,
 }
 
 /// One change of the durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// A cache booted, in this incarnation.
+    /// A cache booted, and this is its new incarnation number.
     Booted(u64),
     /// The store has a new value.
     Value(String, Version, String),
@@ -482,7 +495,7 @@ impl Machine for Cache {
             Message::Invalidate { key, version } if is_cache => {
                 self.on_invalidate(state, key, version, out);
             }
-            // Addressed to the other kind of node, or from one that does not play the sender's part.
+            // The message is meant for the other kind of node, or its sender has the wrong role.
             Message::Fetch { .. }
             | Message::Fetched { .. }
             | Message::Write { .. }

@@ -1,36 +1,42 @@
 //! # A service and its callers
 //!
-//! Exactly-once execution at a server, and retries, a circuit breaker and a bulkhead at its callers. Each
-//! part is a value of its own; [`Service`] is the machine that composes them.
+//! Exactly-once execution at a server, and retries, a circuit breaker and a bulkhead at its
+//! callers. Each part is a separate type that can be used alone; [`Service`] is the machine that
+//! composes them.
 //!
 //! | part | decides | where |
 //! |---|---|---|
-//! | [`Sessions`] | if a request was executed before | at the server, in one durable value with the effects |
-//! | [`Budget`] | if a call may be retried | at the caller |
-//! | [`Breaker`] | if the server is worth trying | at the caller |
-//! | [`Bulkhead`] | if a tenant may have one more call in progress | at the caller |
+//! | [`Sessions`] | whether a request was executed before | at the server, in one durable value with the effects |
+//! | [`Budget`] | whether a call may be retried | at the caller |
+//! | [`Breaker`] | whether the server is worth trying | at the caller |
+//! | [`Bulkhead`] | whether a tenant may have one more call in progress | at the caller |
 //!
-//! - **Source.** Lee, Park, Kejriwal, Matsushita, Ousterhout, *Implementing Linearizability at Large Scale
-//!   and Low Latency* (RIFL), SOSP 2015, for sessions; Nygard, *Release It!*, 2007, for breaker and bulkhead;
-//!   Brooker, *Exponential Backoff and Jitter*, 2015, and Finagle's `RetryBudget` for retries.
-//! - **Guarantees.** *executed at most once*: no request is executed twice, however often it is sent, through
-//!   whichever caller, and whichever node crashes. *one result*: every answer to a request has the result of
-//!   that one execution. *one request per id*: a different request with the same id is refused and not
-//!   executed. *declined requests are not executed*, then or later: a refusal by the service is a result, and
-//!   is kept like any other. *open means no attempt*. *probes are bounded*: while the breaker is half open, a
-//!   bounded number of attempts of one generation is in progress. *closed by its own generation*: only a
-//!   probe of the present generation closes the breaker. *shares are kept*, and *tenants are isolated*: a
-//!   tenant is refused only when its own share is used up. *retries are paid for*, including those made by
-//!   calling again, and once faults end *the budget fills*. *calls return*, *no permit leaks*: once faults
-//!   end every call ends, the bulkhead is empty and the breaker closes. A caller that reaches the
-//!   server *serves while a cut lasts* elsewhere, and the calls of all others end.
-//! - **Assumes.** The server's disk keeps what it acknowledged. A caller that crashes forgets its calls; its
-//!   application then tries again with the same request id, through any caller.
-//! - **Leaves out.** Several servers: a cluster counts as one server here, and the runtime chooses the member
-//!   that answers. A replicated server needs records with a bound that are part of the replicated state:
-//!   [`crate::values::kv::Records`], used by Raft, PBFT, and each key of the strong store, the consistent CAP
-//!   store and the database. Randomness: the runtime draws delays from [`Machine::delay`], and the checker
-//!   tries every order of timers ([`crate::clients::backoff`] shows why delays must be random).
+//! - **Source.** Lee, Park, Kejriwal, Matsushita, Ousterhout, *Implementing Linearizability at
+//!   Large Scale and Low Latency* (RIFL), SOSP 2015, for sessions; Nygard, *Release It!*, 2007, for
+//!   breaker and bulkhead; Brooker, *Exponential Backoff and Jitter*, 2015, and Finagle's
+//!   `RetryBudget` for retries.
+//! - **Guarantees.** *executed at most once*: no request is executed twice, however often it is
+//!   sent, through whichever caller, and whichever node crashes. *one result*: every answer to a
+//!   request has the result of that one execution. *one request per id*: a different request with
+//!   the same id is refused and not executed. *declined requests are not executed*, then or later:
+//!   a refusal by the service is a result, and is kept like any other. *open means no attempt*: an
+//!   open breaker lets nothing through. *probes are bounded*: while the breaker is half open, a
+//!   bounded number of attempts of one generation is in progress. *closed by its own generation*:
+//!   only a probe of the present generation closes the breaker. *shares are kept*: no tenant
+//!   exceeds its share of the bulkhead. *tenants are isolated*: a tenant is refused only when its
+//!   own share is used up. *retries are paid for* from the budget, including those that the
+//!   application makes by calling again, and once faults end *the budget fills*. *calls return*,
+//!   *no permit leaks*: once faults end every call ends, the bulkhead is empty and the breaker
+//!   closes. A caller that reaches the server *serves while a cut lasts* elsewhere, and the calls
+//!   at all other callers end.
+//! - **Assumes.** The server's disk keeps what it acknowledged. A caller that crashes forgets its
+//!   calls; its application then tries again with the same request id, through any caller.
+//! - **Leaves out.** Several servers: a cluster counts as one server here, and the runtime chooses
+//!   the member that answers. A replicated server needs bounded records that are part of the
+//!   replicated state: [`crate::values::kv::Records`], used by Raft, PBFT, and each key of the
+//!   strong store, the consistent CAP store and the database. Randomness: the runtime draws delays
+//!   from [`Machine::delay`], and the checker tries every order of timers
+//!   ([`crate::clients::backoff`] shows why delays must be random).
 //!
 //! # What is stored, and what frees it
 //!
@@ -54,10 +60,11 @@
 //! | breaker: a late result | carries the generation of its admission, and changes nothing | | counts as a present one: a late success closes (`service/stale-reply-closes`) | counts in the present state |
 //! | bulkhead | a share for each tenant; calls beyond it are refused at once | `ConcurrencyLimit`: one limit, later calls wait; with `LoadShed` they are refused at once | none | one limit for each instance, bounded wait (0 by default) |
 //!
-//! Sources: for tower the documentation of `tower::retry`, `tower::limit` and `tower::load_shed`, and
-//! `tower/src/retry/backoff.rs` at fb33e23; for failsafe its documentation, and `src/state_machine.rs` at
-//! 005fce7; for resilience4j its documentation of retry, bulkhead and circuit breaker, issue 903, and
-//! `CircuitBreakerStateMachine.java` at 1a4a716. An empty field means not applicable.
+//! Sources: for tower the documentation of `tower::retry`, `tower::limit` and `tower::load_shed`,
+//! and `tower/src/retry/backoff.rs` at fb33e23; for failsafe its documentation, and
+//! `src/state_machine.rs` at 005fce7; for resilience4j its documentation of retry, bulkhead and
+//! circuit breaker, issue 903, and `CircuitBreakerStateMachine.java` at 1a4a716. An empty field
+//! means not applicable.
 
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
@@ -87,13 +94,14 @@ pub struct Service<W = Counting> {
     pub work: W,
     /// This node.
     pub me: NodeId,
-    /// The server.
+    /// The id of the server. Every other node is a caller.
     pub server: NodeId,
     /// The limits of retries.
     pub retry: RetryLimits,
     /// The limits of the circuit breaker.
     pub breaker: BreakerLimits,
-    /// The most calls of one tenant in progress at one caller.
+    /// The bulkhead's limit: the maximum number of calls that one tenant may have in progress at
+    /// one caller. Further calls are refused at once.
     pub share: u32,
     /// The delay of the timer of the retry budget.
     pub timeouts: Timeouts,
@@ -103,8 +111,9 @@ timeouts! {
     /// The timeouts of a caller, besides those of its retries and its breaker. Safety depends on
     /// none of them.
     pub struct Timeouts {
-        /// The interval between two grants to the retry budget. Less allows more retries against a
-        /// failing server. More leaves a caller with few calls without retries for longer.
+        /// The interval at which the retry budget is topped up. A shorter interval allows more
+        /// retries against a failing server. A longer one leaves a caller with little traffic
+        /// unable to retry for longer.
         grant_ms = 1_000,
     }
 }
@@ -118,12 +127,13 @@ pub trait Work: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// The state that operations change.
     type State: Value + Default;
 
-    /// Executes an operation. Returns `None`, and changes nothing, if the operation is not possible.
+    /// Executes an operation. Returns `None`, and changes nothing, if the operation is not
+    /// possible.
     fn execute(&self, state: &mut Self::State, operation: &Self::Operation)
     -> Option<Self::Result>;
 }
 
-/// The service of the models: a sum, in which a second execution shows.
+/// The service that the models use: a running sum, in which a duplicate execution is visible.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Counting;
 
@@ -141,11 +151,11 @@ impl Work for Counting {
 /// An operation of [`Counting`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Add {
-    /// The summand.
+    /// The amount to add to the sum.
     pub by: i64,
 }
 
-/// One phrase, for traces.
+/// Prints a short phrase, which keeps traces readable.
 impl Debug for Add {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "add {}", self.by)
@@ -161,7 +171,8 @@ pub struct Call<O = Add> {
     pub tenant: Tenant,
     /// The request to execute.
     pub request: Request<O>,
-    /// True if the request was called before, with unknown outcome. The call then costs a retry.
+    /// True if the application has called this request before, and the outcome was unknown. The
+    /// call then costs one retry from the budget.
     pub again: bool,
 }
 
@@ -170,13 +181,14 @@ pub struct Call<O = Add> {
 pub struct Request<O = Add> {
     /// The request's id.
     pub request_id: RequestId,
-    /// The client has the results of all requests with lower serials, and needs them no more.
+    /// The client has received the results of all its requests with serials below this number, so
+    /// the server may discard them.
     pub acknowledged: u64,
-    /// The operation.
+    /// The operation that the request asks for.
     pub operation: O,
 }
 
-/// One phrase, for traces.
+/// Prints a short phrase, which keeps traces readable.
 impl<O: Debug> Debug for Request<O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}: {:?}", self.request_id, self.operation)?;
@@ -192,16 +204,16 @@ impl<O: Debug> Debug for Request<O> {
 pub enum Message<O = Add, R = i64> {
     /// From a caller: an attempt.
     Try {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The number of the attempt, from 1.
         attempt: u32,
-        /// The request.
+        /// The request to execute.
         request: Request<O>,
     },
     /// From the server: the answer to an attempt.
     Tried {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The number of the attempt.
         attempt: u32,
@@ -217,22 +229,23 @@ pub enum Outcome<R = i64> {
     Done(R),
     /// Not executed: a different request has this id.
     Conflict,
-    /// Perhaps executed: the result is no longer kept.
+    /// The request may have been executed, but the server has discarded its result.
     Collected,
     /// Not executed, now or later: the operation is not possible.
     Declined,
-    /// Not executed yet: too many results of this client are kept. A later copy may still be executed.
+    /// The request was not executed, because the server already keeps [`RECORDS_MAX`] results for
+    /// this client. A later copy of the request may still be executed.
     Full,
 }
 
 /// Timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    /// Ends an attempt without an answer, by call and number.
+    /// Times out an attempt. The fields are the call's id and the attempt's number.
     Attempt(u64, u32),
-    /// Half opens the breaker.
+    /// Moves the open breaker to the half-open state.
     Cool,
-    /// Grants the budget its regular income.
+    /// Adds the periodic grant to the retry budget.
     Grant,
 }
 
@@ -241,7 +254,7 @@ pub enum Timer {
 pub enum Event<O = Add, R = i64> {
     /// A caller sent an attempt.
     Attempted {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The number of the attempt, from 1.
         attempt: u32,
@@ -250,51 +263,52 @@ pub enum Event<O = Add, R = i64> {
         /// True for a retry, of this call or of an earlier one.
         again: bool,
     },
-    /// The budget was granted its regular income.
+    /// The periodic grant was added to the retry budget.
     Granted,
     /// The success of an attempt closed the breaker.
     Closed {
         /// The generation that admitted the attempt.
         by: u64,
-        /// The new generation.
+        /// The breaker's generation after this transition.
         generation: u64,
     },
     /// The breaker opened.
     Opened {
-        /// The new generation.
+        /// The breaker's generation after this transition.
         generation: u64,
     },
     /// The breaker is half open.
     Cooled {
-        /// The new generation.
+        /// The breaker's generation after this transition.
         generation: u64,
     },
     /// The server executed a request.
     Executed {
         /// The request's id.
         request_id: RequestId,
-        /// The operation.
+        /// The operation that the request asks for.
         operation: O,
-        /// The result.
+        /// The result of the operation.
         result: R,
     },
     /// The reply to a call: the outcome of its request.
     Returned {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The outcome.
+        /// The outcome, as the server reported it.
         outcome: Outcome<R>,
     },
-    /// The reply to a call with an unknown outcome. The request may have been executed, or be executed later.
+    /// The reply to a call with an unknown outcome. The request may have been executed, or be
+    /// executed later.
     Unknown {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
     /// The reply to a call that was not tried.
     Refused {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The reason.
+        /// The reason why the call was refused.
         refusal: Refusal,
     },
 }
@@ -312,13 +326,14 @@ pub enum Refusal {
     NoCaller,
 }
 
-/// State that survives a crash: the server's. Callers have none.
+/// State that survives a crash. Only the server has any.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable<S = i64, O: Element + Ord = Add, R: Element + Ord = i64> {
     /// The state of the service.
     pub state: S,
-    /// The executed requests and their results; `None` for an operation that was not possible. It must be
-    /// kept too: a delayed copy could otherwise be executed after the client had the refusal.
+    /// The executed requests and their results. The result is `None` for a declined operation. That
+    /// too must be recorded, or a delayed copy could be executed after the client had been told
+    /// that it was declined.
     pub sessions: Sessions<O, Option<R>>,
 }
 
@@ -354,7 +369,7 @@ impl<S: Value + Default, O: Value, R: Value> quorate_machine::Durable for Durabl
     }
 }
 
-/// State lost in a crash: a caller's.
+/// State lost in a crash. Only callers use it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile<O: Element + Ord = Add> {
     /// The calls in progress, by id.
@@ -380,7 +395,7 @@ pub struct Pending<O = Add> {
     pub permit: Permit,
 }
 
-/// The types of a service.
+/// Shorthands for the generic types, instantiated for a service `W`.
 type CallOf<W> = Call<<W as Work>::Operation>;
 type RequestOf<W> = Request<<W as Work>::Operation>;
 type PendingOf<W> = Pending<<W as Work>::Operation>;
@@ -504,8 +519,8 @@ impl<W: Work> Machine for Service<W> {
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         match timer {
-            // The delay doubles with each attempt, to relieve an overloaded server. It is random up to twice
-            // as long, so that callers that failed together do not retry together.
+            // The delay doubles with each attempt, to relieve an overloaded server. It is random up
+            // to twice as long, so that callers that failed together do not retry together.
             Timer::Attempt(_, attempt) => {
                 let doublings = attempt.saturating_sub(1).min(31);
                 let wait_ms = self.retry.wait_ms.saturating_mul(1 << doublings);
@@ -596,13 +611,15 @@ impl<W: Work> Service<W> {
                 }
             }
         };
-        // RIFL §3.3: never the request's own result, which the client does not have yet.
+        // RIFL §3.3: discard acknowledged results, but never this request's own result, which the
+        // client does not have yet.
         let before = acknowledged.min(request_id.serial);
         durable.sessions.collect(request_id.client, before);
         outcome
     }
 
-    /// Pays for a retry, if the budget allows, and sets the timer of the next grant.
+    /// Pays for a retry if the budget allows, and returns whether it did. Also starts the timer of
+    /// the next grant if necessary.
     fn spend(&self, volatile: &mut VolatileOf<W>, out: &mut Outbox<Self>) -> bool {
         let is_paid = volatile.budget.spend();
         if volatile.budget.waits(self.retry) {
@@ -639,8 +656,8 @@ impl<W: Work> Service<W> {
             return;
         };
         let permit = pending.permit;
-        // An answer to an earlier attempt ends the call too, but says nothing about the server's present
-        // state.
+        // An answer to an earlier attempt ends the call too, but says nothing about the server's
+        // present state.
         if attempt != pending.attempt {
             volatile.breaker.abandoned(permit);
         } else if volatile.breaker.succeeded(permit) {

@@ -12,7 +12,7 @@ use quorate_machine::{NodeId, NodeSet, Outbox, State};
 pub struct Invalidation {
     /// The cache that sent the put.
     pub from: NodeId,
-    /// The request.
+    /// The id of the cache's request.
     pub request: RequestId,
     /// The caches that have not confirmed the invalidation.
     pub missing: NodeSet,
@@ -64,7 +64,8 @@ impl Cache {
             version,
             value,
         });
-        // After the write: a cache that invalidated before it could fetch the old value again.
+        // Invalidate only after the write. Otherwise a cache could fetch the old value again in
+        // between.
         let invalidate = Message::Invalidate {
             key: key.clone(),
             version,
@@ -90,7 +91,7 @@ impl Cache {
     ) {
         let invalidations = &mut state.volatile.invalidations;
         let Some(invalidation) = invalidations.get_mut(&put) else {
-            return; // Ended.
+            return; // The invalidation has already completed or timed out.
         };
         invalidation.missing.remove(from);
         if invalidation.missing.is_empty() {
@@ -99,7 +100,8 @@ impl Cache {
         }
     }
 
-    /// Stops waiting. Caches that have not confirmed may serve older values until those reach their bound.
+    /// Answers a put without waiting any longer for confirmations. A cache that has not confirmed
+    /// may serve an older value until that value reaches its bound on staleness.
     pub(super) fn on_settle(
         state: &mut State<Self>,
         put: (String, Version),

@@ -26,7 +26,8 @@ pub struct Fetch {
     pub number: u64,
     /// The number of ticks since the request.
     pub ticks: u32,
-    /// The version of the last invalidation before the request.
+    /// The version of the latest invalidation known to precede this request, or 0. An invalidation
+    /// with a higher version replaces the fetch.
     pub floor: Version,
 }
 
@@ -35,11 +36,12 @@ pub struct Fetch {
 pub enum Waiting {
     /// A get.
     Get {
-        /// The key.
+        /// The key that is read or written.
         key: String,
-        /// The lowest number of a request whose answer serves the call.
+        /// The lowest request number whose answer is recent enough for this call.
         since: u64,
-        /// [`Need::Current`] if that request was sent after the call, so that its answer is current.
+        /// [`Need::Current`] if that request was sent after the call, so that its answer is
+        /// current.
         need: Need,
         /// The accepted staleness if the store does not answer.
         fallback: Fallback,
@@ -71,7 +73,8 @@ impl Cache {
         let (since, need) = match (need, fetch) {
             // Several gets share one request.
             (Need::Cached, Some(fetch)) => (fetch.number, Need::Cached),
-            // A request that was sent before the call may have been answered before it.
+            // The store may have answered the running fetch before this call began, so wait for a
+            // later fetch.
             (Need::Current, Some(_)) => (volatile.requests + 1, Need::Current),
             (Need::Cached | Need::Current, None) => {
                 let number = self.send_fetch(state, &key, Version::default(), out);
@@ -120,7 +123,8 @@ impl Cache {
         }
     }
 
-    /// Sends a fetch. An answer to an earlier one for the key is ignored from then on.
+    /// Sends a fetch and returns its request number. Answers to earlier fetches of the key are
+    /// ignored from then on.
     fn send_fetch(
         &self,
         state: &mut State<Self>,
@@ -130,15 +134,17 @@ impl Cache {
     ) -> u64 {
         let request = Self::new_request(state);
         let number = request.number;
-        // The age counts from the request: the store may answer at once, and the answer arrive late.
+        // The age counts from the request: the store may answer at once, and the answer arrive
+        // late.
         let fetch = Fetch {
             number,
             ticks: 0,
             floor,
         };
         let volatile = &mut state.volatile;
-        // Otherwise the timer is set. Setting it again would start its delay anew, so that under
-        // steady misses no value would age or be dropped.
+        // Set the tick timer only if the cache was idle. Otherwise the timer is already set, and
+        // setting it again would restart its delay, so that under steady misses no value would ever
+        // age or be dropped.
         let is_idle = volatile.entries.is_empty() && volatile.fetches.is_empty();
         volatile.fetches.insert(key.into(), fetch);
         let key = key.into();
@@ -163,7 +169,7 @@ impl Cache {
         };
         let present = (state.durable.incarnation, fetch.number);
         if (request.incarnation, request.number) != present {
-            return; // Replaced by a later request, after an invalidation for example.
+            return; // A later fetch has replaced this one, for example after an invalidation.
         }
         let entry = Entry {
             version,
@@ -185,7 +191,7 @@ impl Cache {
             let age = match need {
                 Need::Current => Age::Current,
                 Need::Cached if entry.ticks <= self.lifetime_ticks => Age::Ticks(entry.ticks),
-                // Too old on arrival, so fetched again.
+                // The answer is already too old for this call, so the key is fetched again below.
                 Need::Cached => continue,
             };
             volatile.waiting.remove(&call_id);
@@ -224,8 +230,8 @@ impl Cache {
         state.volatile.waiting = waiting;
     }
 
-    /// Drops an older value. Replaces a fetch that was sent before the invalidation, because its answer may
-    /// be older too.
+    /// Handles an invalidation: drops the cached value if it is older than `version`. Also replaces
+    /// a fetch that was sent before the invalidation, because its answer may be older too.
     pub(super) fn on_invalidate(
         &self,
         state: &mut State<Self>,
@@ -268,7 +274,8 @@ impl Cache {
         out.emit(Event::Put { call_id, reach });
     }
 
-    /// Ages all values and fetches by one tick, and drops values that are too old for every fallback.
+    /// Ages all values and fetches by one tick, and drops values that are too old for every
+    /// fallback.
     pub(super) fn on_tick(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let volatile = &mut state.volatile;
         let kept = self.kept_ticks;
@@ -296,7 +303,8 @@ impl Cache {
         }
     }
 
-    /// Ends a call without an answer: with a cached value, if its fallback allows one.
+    /// Ends a call that the store has not answered in time. A get returns a cached value if its
+    /// fallback allows one, and otherwise fails. A put's outcome is unknown.
     pub(super) fn on_timeout(
         &self,
         state: &mut State<Self>,
@@ -321,7 +329,8 @@ impl Cache {
             Some(entry) => out.emit(got(call_id, entry, Age::Ticks(entry.ticks))),
             None => out.emit(Event::Unanswered { call_id }),
         }
-        // The fetch may be lost, so it is sent again for the other calls, or dropped if there are none.
+        // The fetch may be lost, so it is sent again for the other calls, or dropped if there are
+        // none.
         let fetch = volatile.fetches.get(&key);
         let floor = fetch.map_or_else(Version::default, |fetch| fetch.floor);
         self.fetch_again(state, &key, floor, out);

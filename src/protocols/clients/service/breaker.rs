@@ -5,23 +5,23 @@ use serde::{Deserialize, Serialize};
 /// The limits of a breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BreakerLimits {
-    /// The number of consecutive failures that opens the breaker; not 0.
+    /// The number of consecutive failures that opens the breaker. It must not be 0.
     pub failures_max: u32,
-    /// The most attempts in progress while the breaker is half open; not 0.
+    /// The maximum number of attempts in progress while the breaker is half open. It must not be 0.
     pub probes_max: u32,
-    /// The shortest time that the breaker stays open, in milliseconds. The time is random, up to twice as
-    /// long.
+    /// The shortest time for which the breaker stays open, in milliseconds. The actual time is
+    /// drawn at random between this value and twice this value.
     pub cool_ms: u64,
 }
 
 /// A circuit breaker (Nygard, *Release It!*, 2007).
 ///
-/// Each transition begins a new *generation*. An attempt carries the generation that admitted it, and its
-/// result counts in that one alone: the result of an attempt from before a transition says nothing about the
-/// time since.
+/// Each state transition begins a new *generation*. An attempt carries the generation that admitted
+/// it, and its result counts only during that generation. A result from before a transition says
+/// nothing about the server's health since then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Breaker {
-    /// The number of transitions.
+    /// The number of state transitions so far.
     pub generation: u64,
     /// The present state.
     pub stage: Stage,
@@ -44,8 +44,9 @@ pub enum Stage {
     },
 }
 
-/// The admission of an attempt. Its owner reports the result once: [`Breaker::succeeded`],
-/// [`Breaker::failed`], or [`Breaker::abandoned`] if there will be no result.
+/// The breaker's permission for one attempt. The permit's owner must report the result exactly
+/// once, with [`Breaker::succeeded`] or [`Breaker::failed`], or with [`Breaker::abandoned`] if
+/// there will be no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Permit {
     /// The generation that admitted the attempt.
@@ -62,7 +63,8 @@ impl Default for Breaker {
 }
 
 impl Breaker {
-    /// Admits an attempt, if the state allows one.
+    /// Returns a permit for an attempt, or `None` if the breaker is open or has too many probes in
+    /// progress.
     pub fn admit(&mut self, limits: BreakerLimits) -> Option<Permit> {
         match &mut self.stage {
             Stage::Closed { .. } => {}
@@ -115,8 +117,8 @@ impl Breaker {
         }
     }
 
-    /// Ends an attempt without a result. The place of a probe is free again: a lost probe must not keep the
-    /// breaker half open for ever.
+    /// Ends an attempt that has no result. If the attempt was a probe, another probe may take its
+    /// place, so that a lost probe cannot keep the breaker half open forever.
     pub fn abandoned(&mut self, permit: Permit) {
         if permit.generation != self.generation {
             return;
@@ -127,7 +129,8 @@ impl Breaker {
         }
     }
 
-    /// Half opens an open breaker, after its delay. True if it was open.
+    /// Moves an open breaker to the half-open state, after its cooling time. Returns false, and
+    /// changes nothing, if the breaker was not open.
     pub fn cooled(&mut self) -> bool {
         match self.stage {
             Stage::Open => {

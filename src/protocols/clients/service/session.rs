@@ -6,29 +6,32 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::{Element, Map};
 
-/// The most results that are kept for one client. Further requests are refused and not executed.
+/// The maximum number of results that are kept for one client. Further requests are refused and not
+/// executed.
 pub const RECORDS_MAX: usize = 1024;
 
 /// Identifies a client's request. Every copy has the same id, through whichever caller it is sent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {
-    /// The client.
+    /// The id of the client that made the request.
     pub client: u64,
-    /// A count of the client's requests.
+    /// The request's sequence number among the requests of that client.
     pub serial: u64,
 }
 
-/// One phrase, for traces.
+/// Prints a short phrase, which keeps traces readable.
 impl fmt::Debug for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "request {} of client {}", self.serial, self.client)
     }
 }
 
-/// The executed requests and their results, by client (RIFL's completion records: Lee et al., *Implementing
-/// Linearizability at Large Scale and Low Latency*, SOSP 2015, §3; Ongaro's thesis, §6.3).
+/// The executed requests and their results, by client (RIFL's completion records: Lee et al.,
+/// *Implementing Linearizability at Large Scale and Low Latency*, SOSP 2015, §3; Ongaro's thesis,
+/// §6.3).
 ///
-/// They belong to one durable value with the effects, so that a crash keeps both or neither.
+/// Store the sessions in the same durable value as the effects of the requests, so that a crash
+/// keeps both or neither.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Sessions<O: Element + Ord, R: Element + Ord> {
     clients: Map<u64, Records<O, R>>,
@@ -41,7 +44,7 @@ struct Records<O: Element + Ord, R: Element + Ord> {
     done: Map<u64, (O, R)>,
 }
 
-/// The answer of a lookup.
+/// The result of looking up a request in [`Sessions`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Seen<R> {
     /// Not executed yet.
@@ -50,8 +53,8 @@ pub enum Seen<R> {
     Done(R),
     /// A different request has this id.
     Conflict,
-    /// The client no longer needs results of this age. Nothing shows if the request was executed, so it must
-    /// not be.
+    /// The request is older than those whose results are kept. There is no way to tell whether it
+    /// was executed, so it must not be executed now.
     Collected,
     /// Too many results of this client are kept to execute another request.
     Full,
@@ -66,7 +69,8 @@ impl<O: Element + Ord, R: Element + Ord> Default for Sessions<O, R> {
 }
 
 impl<O: Element + Ord, R: Element + Ord> Sessions<O, R> {
-    /// Looks a request up.
+    /// Returns what is known about a request. The operation is compared with the recorded one, to
+    /// detect an id that is reused for a different request.
     pub fn look(&self, request_id: RequestId, operation: &O) -> Seen<R> {
         let Some(records) = self.clients.get(&request_id.client) else {
             return Seen::Fresh;
@@ -86,7 +90,8 @@ impl<O: Element + Ord, R: Element + Ord> Sessions<O, R> {
         records.done.insert(request_id.serial, (operation, result));
     }
 
-    /// Drops the results of the client's requests below `before`. True if the bound is new.
+    /// Discards the results of the client's requests with serials below `before`. Returns true if
+    /// this raised the client's bound.
     pub fn collect(&mut self, client: u64, before: u64) -> bool {
         let known = self
             .clients
@@ -101,7 +106,7 @@ impl<O: Element + Ord, R: Element + Ord> Sessions<O, R> {
         true
     }
 
-    /// The recorded operation and result.
+    /// The operation and result that are recorded for a request, if any.
     pub fn recorded(&self, request_id: RequestId) -> Option<&(O, R)> {
         self.clients
             .get(&request_id.client)?
@@ -109,7 +114,7 @@ impl<O: Element + Ord, R: Element + Ord> Sessions<O, R> {
             .get(&request_id.serial)
     }
 
-    /// True if the request was executed, or is too old to be.
+    /// True if the request has been executed, or is too old to be executed.
     pub fn knows(&self, request_id: RequestId) -> bool {
         self.clients.get(&request_id.client).is_some_and(|records| {
             request_id.serial < records.collected || records.done.contains_key(&request_id.serial)
