@@ -1,70 +1,75 @@
 //! # The CAP store
 //!
-//! A key-value store, fully replicated at every node, that its configuration makes either consistent or
-//! available. During a partition no configuration is both: that is the CAP theorem, and the model checker
-//! shows it.
+//! A key-value store, fully replicated at every node, that can be configured to be either
+//! consistent (CP) or available (AP). During a partition no configuration is both. That is the CAP
+//! theorem, and the model checker demonstrates it.
 //!
-//! **CP** ([`Setting::Leader`]). A node that is asked to do something leads, or first claims a new *epoch*,
-//! later than any it has seen. A member that joins an epoch rejects leaders of earlier ones, and persists the
-//! epoch before it answers. Once a majority has joined, the leader writes by storing at a majority. It reads
-//! a key that it wrote in its epoch by storing the same version at a majority again, which confirms that it
-//! still leads. A version from an earlier epoch it first queries at a majority and then rewrites in its own.
-//! A node that cannot reach a majority refuses after a timeout, and says whether the call may still take
-//! effect.
+//! **CP** ([`Setting::Leader`]). A node that receives a call must be the leader. If it is not, it
+//! first claims a new *epoch* (a Paxos ballot) that is later than any it has seen. A member that
+//! joins an epoch rejects the leaders of earlier epochs, and persists the epoch before it answers.
+//! Once a majority has joined, the leader writes by storing at a majority. To read a key that it
+//! wrote in its own epoch, the leader stores the same version at a majority again, which confirms
+//! that it still leads. To read a version from an earlier epoch, it first queries a majority, and
+//! then rewrites the version in its own epoch. A node that cannot reach a majority refuses the call
+//! after a timeout, and says whether the call may still take effect.
 //!
-//! A command with a request id ([`Call::Command`]) takes effect once, however often it is retried and whoever
-//! leads: its reply is part of the key's version ([`crate::values::kv::Records`]), and later writes carry it
-//! along. So a key can be a counter. A leader queries a key before each write, which also tells it
-//! in time whether it has been deposed.
+//! A command with a request id ([`Call::Command`]) takes effect at most once, however often it is
+//! retried and whichever node leads. Its reply is stored in the key's version as a *completion
+//! record* ([`crate::values::kv::Records`]), and later writes carry that record along. So a key can
+//! safely be a counter. A leader queries a key before each write, so that it finds out whether it
+//! has been deposed before it has stored anything.
 //!
-//! **AP** ([`Setting::AP`]). Every node answers at once from its own copy. Anti-entropy later sends the copy
-//! to the other nodes, a batch at a time. Of two versions of a key the later wins, by Lamport time and then
-//! by node.
+//! **AP** ([`Setting::AP`]). Every node answers at once from its own copy. Anti-entropy later sends
+//! the copy to the other nodes, a batch at a time. Of two versions of a key the later wins, by
+//! Lamport time and then by node.
 //!
-//! **In between**, [`Setting::Leaderless`] sets how many nodes a get and a put must reach: one, a majority or
-//! all. Local gets with local puts are AP. The CAP matrix of the models checks all nine combinations.
+//! **In between**, [`Setting::Leaderless`] sets how many nodes a get and a put must reach: one, a
+//! majority or all. Local gets with local puts are AP. The CAP matrix of the models checks all nine
+//! combinations.
 //!
-//! - **Source.** Gilbert and Lynch, *Brewer's Conjecture and the Feasibility of Consistent, Available,
-//!   Partition-Tolerant Web Services*, SIGACT News 33(2), 2002. Epochs are the ballots of Lamport, *The
-//!   Part-Time Parliament*, TOCS 16(2), 1998, with one sequence for all keys. The levels generalize Attiya,
-//!   Bar-Noy, Dolev, *Sharing Memory Robustly in Message-Passing Systems*, JACM 42(1), 1995. The order of AP
-//!   is that of Lamport, *Time, Clocks, and the Ordering of Events in a Distributed System*, CACM 21(7),
-//!   1978.
-//! - **Guarantees.** Of CP: *linearizable*: each operation takes effect at one moment between call and
-//!   return, and each command at most once. *a minority never acknowledges*: an acknowledged version, or a
-//!   later one, is on the disks of a majority. *failed calls have no effect*. *an epoch begins
-//!   once*: no two elections share an epoch. *a majority serves*: a node connected to a live majority answers
-//!   in spite of cuts and crashes, if calls come one at a time. *calls return*: once faults have ended, every
-//!   call at a live node is answered or refused. Of AP: *answers locally*: a live node answers every call in
-//!   the step that receives it. *acknowledged writes stay*: an acknowledged version, or a later one, is on
-//!   the disk of its node. *answers do not go back*: a node never answers with an earlier version than
-//!   before. *effects are later*: a write has a later tag than everything its node had answered.
-//!   *convergence*: once all nodes are up and faults have ended, all copies become equal. Of both: *a tag
-//!   names one value*; *calls return at most once*.
-//!   [`Setting::CP`] *serves while a cut lasts*: if one node is deaf, mute or cut off, or one link
-//!   is down in one or both directions, every node that is connected to a majority serves, and the
-//!   epochs come to rest. In AP, *versions spread while a cut lasts*, by any path.
-//!   *pending operations are freed*.
-//!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
-//!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: those of
-//!   nodes that are no members, those beyond a limit, and replies that nothing waits for.
-//!   *timers match the pending work*. *a healthy cluster needs no timer* to serve a get in CP.
-//!   In AP, *anti-entropy sends everything in bounded batches*.
-//! - **Assumes.** Fixed members, and every node is one. Disks keep what they acknowledged. Members crash and
-//!   restart, and are not Byzantine. No assumption on the network or on time.
-//! - **Leaves out.** CP is not *available*: a node in a minority does not answer (`cap/cp-in-a-minority`). AP
-//!   is not linearizable (`cap/ap-is-not-linearizable`). A client that moves between AP nodes has neither
-//!   *read your writes* (`cap/ap-moving-writer`) nor *reads of a client do not go back*
-//!   (`cap/ap-moving-reader`). Neither is *linearizable and available* during a cut. Also left out: a stable
-//!   leader, so clients should use one node; leases; removing tombstones, and digests instead of whole
-//!   versions, for which see [`crate::storage::gossip`].
-//! - **Limits of the check.** The worlds `cap/served-*` have [`Setting::CP`] and [`Setting::AP`] as
-//!   they are, with up to three nodes and one crash, or five nodes and one put. Two nodes compete
-//!   for all eight claims only in a cluster of two. In CP, the worlds of lasting cuts begin with a
-//!   put under way; cuts that heal, and the expiry of request ids, are checked with smaller limits.
-//!   Worlds with commands judge the replies, and not the tags. Limits and invalid messages are
-//!   tried on a copy of each state of a node in the served worlds: the run does not continue after
-//!   them.
+//! - **Source.** Gilbert and Lynch, *Brewer's Conjecture and the Feasibility of Consistent,
+//!   Available, Partition-Tolerant Web Services*, SIGACT News 33(2), 2002. Epochs are the ballots
+//!   of Lamport, *The Part-Time Parliament*, TOCS 16(2), 1998, with one sequence for all keys. The
+//!   levels generalize Attiya, Bar-Noy, Dolev, *Sharing Memory Robustly in Message-Passing
+//!   Systems*, JACM 42(1), 1995. AP orders versions as in Lamport, *Time, Clocks, and the Ordering
+//!   of Events in a Distributed System*, CACM 21(7), 1978.
+//! - **Guarantees.** In CP: *linearizable*: each operation takes effect at one moment between call
+//!   and return, and each command at most once. *a minority never acknowledges*: an acknowledged
+//!   version, or a later one, is on the disks of a majority. *failed calls have no effect*. *an
+//!   epoch begins once*: no two elections share an epoch. *a majority serves*: a node connected to
+//!   a live majority answers in spite of cuts and crashes, if calls come one at a time. *calls
+//!   return*: once faults have ended, every call at a live node is answered or refused. In AP:
+//!   *answers locally*: a live node answers every call in the step that receives it. *acknowledged
+//!   writes stay*: an acknowledged version, or a later one, is on the disk of its node. *answers do
+//!   not go back*: a node never answers with an earlier version than before. *effects are later*: a
+//!   write has a later tag than everything its node had answered. *convergence*: once all nodes are
+//!   up and faults have ended, all copies become equal. In both: *a tag names one value*; *calls
+//!   return at most once*. [`Setting::CP`] *serves while a cut lasts*: if one node cannot receive,
+//!   cannot send or is isolated, or one link is down in one or both directions, every node that is
+//!   connected to a majority serves, and the epoch stops changing. In AP, *versions spread while a
+//!   cut lasts*, by any path. *pending operations are freed*. *refusals are exact*: a call is
+//!   refused for a limit if and only if it breaks that limit, and then has no effect. *only a full
+//!   node is busy*. *invalid messages are ignored*: these are messages from non-members, messages
+//!   that exceed a limit, and replies that no operation waits for. *timers match the pending work*.
+//!   *a healthy cluster needs no timer* to serve a get in CP. In AP, *anti-entropy sends everything
+//!   in bounded batches*.
+//! - **Assumes.** The set of members is fixed, and every node is a member. Disks keep what they
+//!   acknowledged. Members crash and restart, and are not Byzantine. Nothing is assumed about the
+//!   network or about time.
+//! - **Leaves out.** CP is not *available*: a node in a minority does not answer
+//!   (`cap/cp-in-a-minority`). AP is not linearizable (`cap/ap-is-not-linearizable`). A client that
+//!   moves between AP nodes has neither *read your writes* (`cap/ap-moving-writer`) nor *reads of a
+//!   client do not go back* (`cap/ap-moving-reader`). Neither setting is *linearizable and
+//!   available* during a cut. Also left out: a stable leader (so clients should all use the same
+//!   node); leases; removing tombstones, and digests instead of whole versions, for which see
+//!   [`crate::storage::gossip`].
+//! - **Limits of the check.** The worlds `cap/served-*` use [`Setting::CP`] and [`Setting::AP`]
+//!   unchanged, with up to three nodes and one crash, or five nodes and one put. Only in a cluster
+//!   of two do competing nodes use up all eight claims of a call. In CP, the worlds of lasting cuts
+//!   begin with a put under way; cuts that heal, and the expiry of request ids, are checked with
+//!   smaller limits. Worlds with commands check the replies, but not the tags. In the served
+//!   worlds, oversized calls and invalid messages are applied to a copy of each node state, so the
+//!   search does not explore what follows them.
 //!
 //! # What is stored, and what frees it
 //!
@@ -95,9 +100,11 @@ mod store;
 pub use operation::Role;
 pub use store::{Change, Durable, Epoch, Tag, Version};
 
-/// Limit on the versions in one anti-entropy message, in bytes. A single version may exceed it.
+/// The maximum estimated size of the versions in one anti-entropy message, in bytes. A message with
+/// a single version may exceed it.
 pub const SPREAD_BYTES_MAX: usize = 900;
-/// Limit on the pending operations of one node.
+/// The maximum number of pending operations at one node. Further calls are refused with
+/// [`Refusal::Busy`].
 pub const PENDING_MAX: usize = 1024;
 
 /// One node of the store.
@@ -107,7 +114,7 @@ pub struct Cap {
     pub me: NodeId,
     /// All nodes.
     pub members: NodeSet,
-    /// Consistency or availability.
+    /// Whether the store stays consistent or available during a partition.
     pub setting: Setting,
     /// Delays of the timers.
     pub timeouts: Timeouts,
@@ -116,25 +123,28 @@ pub struct Cap {
 timeouts! {
     /// The timeouts of a node. Safety depends on none of them.
     pub struct Timeouts {
-        /// The wait before an operation resends unanswered requests, or begins again because its
-        /// node has been deposed; up to twice as long, at random. Less than a round trip and a
-        /// flush sends needless copies. More makes each lost message cost that much time. AP does
-        /// not use it.
+        /// The time that an operation waits before it resends unanswered requests, or restarts
+        /// because its node has been deposed. Each wait is drawn at random between this value and
+        /// twice this value. A value below one round trip plus one disk flush causes needless
+        /// retransmissions. A larger value makes each lost message cause a longer delay. AP does
+        /// not use this timeout.
         retry_ms = 100,
-        /// The time after which an operation without a majority is refused; up to a fifth longer,
-        /// at random. A write in CP takes two round trips, each with up to two flushes. If they
-        /// take longer than this, every write fails. More keeps the clients of a minority waiting.
-        /// AP does not use it.
+        /// The time after which an operation that has not reached a majority is refused, plus up to
+        /// 20% at random. A write in CP takes two round trips, each with up to two disk flushes; if
+        /// they take longer than this, every write fails. A larger value keeps the clients of a
+        /// minority waiting for longer. AP does not use this timeout.
         give_up_ms = 1_000,
-        /// In AP, the interval between two batches of anti-entropy to one peer; up to four times as
-        /// long, at random. Less costs traffic even in an idle cluster. More leaves the copies
-        /// different for longer.
+        /// In AP, the interval between two batches of anti-entropy to one peer. Each interval is
+        /// drawn at random between this value and four times this value. A shorter interval costs
+        /// more traffic, even in an idle cluster. A longer one leaves the copies different for
+        /// longer.
         spread_ms = 500,
     }
 }
 
 impl Timeouts {
-    /// The reason why these timeouts do not work together, if there is one.
+    /// Returns an explanation if the timeouts are inconsistent with each other, and otherwise
+    /// `None`.
     pub fn conflict(&self) -> Option<&'static str> {
         if self.give_up_ms <= self.retry_ms.saturating_mul(2) {
             return Some(
@@ -151,17 +161,20 @@ impl Timeouts {
 pub enum Setting {
     /// CP: one leader at a time, and operations need a majority.
     Leader {
-        /// Number of epochs that one call may claim, at least one, before competing leaders cause a refusal.
+        /// The maximum number of epochs that one call may claim, at least 1. If competing leaders
+        /// depose the node more often than that, the call is refused with [`Refusal::Deposed`].
         claims_max: u32,
-        /// Number of clients with a completion record per key. With 0, commands are refused, and a
-        /// leader puts without a query. If it has been deposed unawares, that put times out.
+        /// The maximum number of clients for which each key keeps a completion record. With 0,
+        /// commands are refused and a leader puts without a query; if that leader has been deposed
+        /// without knowing it, the put times out.
         clients_max: u32,
     },
     /// Each operation needs a fixed number of replies, and there is no leader.
     Leaderless {
-        /// Nodes that a get must reach.
+        /// The number of nodes that a get must reach.
         reads: Level,
-        /// Nodes that a put must reach. With [`Level::Local`], anti-entropy runs.
+        /// The number of nodes that a put must reach. With [`Level::Local`], anti-entropy spreads
+        /// the writes later.
         writes: Level,
     },
 }
@@ -169,7 +182,7 @@ pub enum Setting {
 /// Number of nodes that must answer each phase of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Level {
-    /// The node itself.
+    /// Only the node that received the call.
     Local,
     /// A majority of the members, including the node itself.
     Quorum,
@@ -197,31 +210,32 @@ pub enum Call {
     Put {
         /// Identifies the call.
         call_id: CallId,
-        /// The key, at most [`KEY_BYTES_MAX`] long.
+        /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
-        /// The value, at most [`VALUE_BYTES_MAX`] long.
+        /// The value, at most [`VALUE_BYTES_MAX`] bytes long.
         value: String,
     },
     /// Deletes the key.
     Delete {
         /// Identifies the call.
         call_id: CallId,
-        /// The key, at most [`KEY_BYTES_MAX`] long.
+        /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
     },
     /// Reads the value.
     Get {
         /// Identifies the call.
         call_id: CallId,
-        /// The key, at most [`KEY_BYTES_MAX`] long.
+        /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
     },
-    /// Executes a command at most once. Only CP has commands. A get is answered as [`Call::Get`] is.
+    /// Executes a command at most once. Only CP supports commands that write. A command that is a
+    /// get is answered like a [`Call::Get`].
     Command {
         /// Identifies the call.
         call_id: CallId,
-        /// Request id, which retries repeat. Its `since` is the Lamport time of the key's version that the
-        /// client knew when it chose the id.
+        /// The request id, which is the same in every retry. Its field `since` is the Lamport time
+        /// of the key's version that the client knew when it chose the id.
         request_id: RequestId,
         /// The operation, with the same limits on key and values.
         operation: kv::Operation,
@@ -231,41 +245,42 @@ pub enum Call {
 /// Messages between members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
-    /// Asks for the version of a key and, with a leader, to join its epoch.
+    /// Asks for the receiver's version of a key. In CP, it also asks the receiver to join the
+    /// sender's epoch.
     Query {
         /// Identifies the operation at its coordinator.
         operation: Operation,
         /// Epoch of the sender; the default if there are no leaders.
         epoch: Epoch,
-        /// The key.
+        /// The key that is read or written.
         key: String,
     },
     /// Answers a query. The sender has joined the epoch.
     Answer {
-        /// The operation of the request.
+        /// The operation id, copied from the request.
         operation: Operation,
-        /// Version at the sender.
+        /// The sender's current version of the key.
         version: Version,
     },
     /// Asks to store a version, unless a later one is present.
     Store {
         /// Identifies the operation at its coordinator.
         operation: Operation,
-        /// The key.
+        /// The key that is read or written.
         key: String,
         /// The version to store. Its tag has the epoch of the sender.
         version: Version,
     },
     /// Acknowledges a store: this version or a later one is on disk.
     Stored {
-        /// The operation of the request.
+        /// The operation id, copied from the request.
         operation: Operation,
     },
     /// Rejects a request: the sender has joined a later epoch.
     Behind {
-        /// The operation of the request.
+        /// The operation id, copied from the request.
         operation: Operation,
-        /// The epoch.
+        /// The later epoch that the sender has joined.
         epoch: Epoch,
     },
     /// Anti-entropy: a batch of the sender's versions.
@@ -280,7 +295,7 @@ pub enum Message {
 pub enum Timer {
     /// Resends the requests of a pending operation.
     Retry(u64),
-    /// Refuses a pending operation.
+    /// Refuses the pending operation with this number, because it has taken too long.
     GiveUp(u64),
     /// Sends the next batch of anti-entropy to a peer.
     Spread(NodeId),
@@ -291,7 +306,7 @@ pub enum Timer {
 pub enum Event {
     /// A majority has joined this node's epoch.
     Elected {
-        /// The epoch.
+        /// The epoch that this node now leads.
         epoch: Epoch,
     },
     /// The put or the delete took effect.
@@ -316,16 +331,16 @@ pub enum Event {
         call_id: CallId,
         /// Tag of the version that records the reply.
         tag: Tag,
-        /// The reply.
+        /// The result of the command.
         reply: Reply,
     },
     /// The call was refused.
     Refused {
         /// Identifies the call.
         call_id: CallId,
-        /// Reason.
+        /// The reason why the call was refused.
         refusal: Refusal,
-        /// Possible effect of the refused call.
+        /// Whether the refused call may still take effect.
         effect: Effect,
     },
 }
@@ -341,7 +356,7 @@ pub enum Refusal {
     Unavailable,
     /// Other nodes kept claiming later epochs. A retry may succeed.
     Deposed,
-    /// This setting keeps no completion records.
+    /// The call is a command, but the setting keeps no completion records.
     CommandsUnsupported,
 }
 
@@ -372,17 +387,18 @@ pub struct Volatile {
 pub struct Pending {
     /// Identifies the call.
     pub call_id: CallId,
-    /// The key.
+    /// The key that is read or written.
     pub key: String,
-    /// Kind of the operation.
+    /// Whether the operation is a get, a put or a command.
     pub goal: Goal,
-    /// Number of further epochs that it may claim.
+    /// The number of further epochs that the operation may claim.
     pub claims_left: u32,
-    /// Epoch of its requests.
+    /// The epoch in which the operation sends its requests.
     pub epoch: Epoch,
     /// Current phase.
     pub phase: Phase,
-    /// In the query phase, the latest version received so far; in the store phase, the version being stored.
+    /// In the query phase, the latest version received so far; in the store phase, the version
+    /// being stored.
     pub version: Version,
 }
 
@@ -391,13 +407,13 @@ pub struct Pending {
 pub enum Goal {
     /// Writes this value, or a tombstone if `None`.
     Put(Option<String>),
-    /// Reads.
+    /// Reads the key's value.
     Get,
     /// Executes a command at most once.
     Once {
         /// Request id of the command.
         request_id: RequestId,
-        /// The command.
+        /// The command to execute.
         operation: kv::Operation,
     },
 }
@@ -538,7 +554,7 @@ impl Machine for Cap {
 }
 
 impl Cap {
-    /// Checks the invariant, with `looked_at` for the versions.
+    /// Checks the invariant. Of the stored versions, only those in `looked_at` are examined.
     fn is_sound<'a>(
         &self,
         state: &State<Self>,

@@ -1,60 +1,66 @@
 //! # The causal store
 //!
-//! A store, fully replicated, that every node reads and writes locally, and in which no effect is visible
-//! before its cause. A put makes an *update*. Its node applies the update at once and broadcasts it with a
-//! vector clock, which counts the updates of each node that it had delivered. A receiver *delivers* an update
-//! once it has delivered all that the clock counts, and holds it back until then. Concurrent updates may be
-//! delivered in any order. If they write one key, all nodes keep the same one, by a total order that respects
-//! causality.
+//! A causally consistent, fully replicated store, which every node reads and writes locally: no
+//! effect is visible before its cause. A put creates an *update*. The node that made the update
+//! (its *origin*) applies it at once, and broadcasts it with a vector clock that counts the updates
+//! of each node that the origin had delivered. A receiver *delivers* (applies) an update once it
+//! has delivered everything that the clock counts, and holds the update back until then. Concurrent
+//! updates may be delivered in any order. If they write the same key, all nodes keep the same
+//! winner, which is chosen by a total order that respects causality.
 //!
-//! A delivered update stays in a log until every member is known to have it, and every node resends its log
-//! to the members that may lack it. So neither message loss nor the death of the origin stops an update that
-//! any live node has. An acknowledgement is the vector of all that its sender has delivered; the clock of an
-//! update tells the same of its origin. If a log stops shrinking, its node *inquires* of all
-//! members what they know of those that lag, so that acknowledgements also travel around a cut
-//! link. That costs one message to each member twice a second, and an answer for each lagging
-//! member of which the receiver knows more than is stable.
+//! A delivered update stays in a log until it is *stable*: until every member is known to have it.
+//! Every node resends its log to the members that may lack it, so an update that any live node has
+//! is stopped neither by message loss nor by the death of its origin. An acknowledgement is the
+//! vector of everything that its sender has delivered; an update's clock gives the same information
+//! about its origin. If a node's log stops shrinking, the node *inquires*: it asks all members what
+//! they know about the members that lag, so that acknowledgements also travel around a broken link.
+//! With the default timeouts this costs one message to each member twice a second, plus one answer
+//! for each lagging member about which the receiver knows more than what is stable.
 //!
-//! A client may move between nodes. It carries a *token*, the vector of what it has seen: each answer returns
-//! it, the next call sends it, and a node that has delivered less makes the call wait.
+//! A client may move between nodes. The client carries a session *token*, which is the vector of
+//! the updates that it has seen. Each answer returns the token, the next call sends it, and a node
+//! that has delivered less makes the call wait.
 //!
-//! - **Source.** Birman, Schiper, Stephenson, *Lightweight Causal and Atomic Group Multicast*, ACM TOCS 9(3),
-//!   1991, §5.1 (the delay) and §5.3 (stability); Lloyd, Freedman, Kaminsky, Andersen, *Don't Settle for
-//!   Eventual: Scalable Causal Consistency for Wide-Area Storage with COPS*, SOSP 2011 (causal+); Terry,
-//!   Demers, Petersen, Spreitzer, Theimer, Welch, *Session Guarantees for Weakly Consistent Replicated Data*,
-//!   PDIS 1994; Bouajjani, Enea, Guerraoui, Hamza, *On Verifying Causal Consistency*, POPL 2017.
-//! - **Guarantees.** *no duplication*: no node delivers an update twice. *no creation*: a delivered update
-//!   was sent, and no two updates share an id. *FIFO order*: each node delivers the updates of one origin in
-//!   sequence. *causal delivery*: no update is delivered before its causes. *clock order iff happens-before*:
-//!   two stamps are ordered if and only if their updates are. *bounded hold-back queue*: it never exceeds its
-//!   limit, and contains no delivered update. *no needless delay*: no node holds back an update whose causes
-//!   it has delivered. *only stable updates are truncated*: a log drops exactly what all members have
-//!   delivered. *convergence*: nodes that have delivered the same updates store the same. *everything is
-//!   delivered everywhere*, and then dropped from the logs, once faults have ended. *survivors deliver the
-//!   same updates*: nodes that stay up deliver whatever one of them has delivered. *read your writes*,
-//!   *monotonic reads*, *monotonic writes* and *writes follow reads*, for a client that carries its token.
-//!   *causal convergence*: the histories of such clients are causally consistent, with one order of
-//!   concurrent puts. *calls return*, once faults have ended.
+//! - **Source.** Birman, Schiper, Stephenson, *Lightweight Causal and Atomic Group Multicast*, ACM
+//!   TOCS 9(3), 1991, §5.1 (the delay) and §5.3 (stability); Lloyd, Freedman, Kaminsky, Andersen,
+//!   *Don't Settle for Eventual: Scalable Causal Consistency for Wide-Area Storage with COPS*, SOSP
+//!   2011 (causal+); Terry, Demers, Petersen, Spreitzer, Theimer, Welch, *Session Guarantees for
+//!   Weakly Consistent Replicated Data*, PDIS 1994; Bouajjani, Enea, Guerraoui, Hamza, *On
+//!   Verifying Causal Consistency*, POPL 2017.
+//! - **Guarantees.** *no duplication*: no node delivers an update twice. *no creation*: a delivered
+//!   update was sent, and no two updates share an id. *FIFO order*: each node delivers the updates
+//!   of one origin in sequence. *causal delivery*: no update is delivered before its causes. *clock
+//!   order iff happens-before*: two stamps are ordered if and only if their updates are. *bounded
+//!   hold-back queue*: the queue never exceeds its limit, and contains no delivered update. *no
+//!   needless delay*: no node holds back an update whose causes it has delivered. *only stable
+//!   updates are truncated*: a log drops exactly what all members have delivered. *convergence*:
+//!   nodes that have delivered the same updates store the same values. *everything is delivered
+//!   everywhere*, and then dropped from the logs, once faults have ended. *survivors deliver the
+//!   same updates*: nodes that stay up deliver whatever one of them has delivered. *read your
+//!   writes*, *monotonic reads*, *monotonic writes* and *writes follow reads*, for a client that
+//!   carries its token. *causal convergence*: the histories of such clients are causally
+//!   consistent, with one order of concurrent puts. *calls return*, once faults have ended.
 //!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
-//!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: those of
-//!   nodes that are no members, those beyond a limit, and stamps that no member can have made.
-//!   *timers match the pending work*. *a healthy cluster needs no timer* to deliver an update
+//!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: these are
+//!   messages from non-members, messages that exceed a limit, and stamps that no member can have
+//!   made. *timers match the pending work*. *a healthy cluster needs no timer* to deliver an update
 //!   everywhere. The store *serves while a cut lasts*: members that are joined by a path of links
 //!   that work in both directions deliver each other's updates. If such paths join all members,
 //!   *logs are freed*, too.
-//! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not Byzantine;
-//!   clients do not forge tokens. No assumption on the network or on time.
-//! - **Leaves out.** Changing the members: one that never returns, cannot send or cannot receive
-//!   keeps every log from shrinking. Keeping
-//!   both of two concurrent versions, as [`Siblings`](crate::values::clock::Siblings) do; deletes, other than
-//!   by an empty value; exactly-once puts under client retries; transactions.
+//! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not
+//!   Byzantine; clients do not forge tokens. Nothing is assumed about the network or about time.
+//! - **Leaves out.** Changing the members: a member that never returns, cannot send or cannot
+//!   receive keeps every log from shrinking. Keeping both of two concurrent versions, as
+//!   [`Siblings`](crate::values::clock::Siblings) do; deletes, other than by an empty value;
+//!   exactly-once puts under client retries; transactions.
 //! - **Limits of the check.** No world has more than three nodes or three updates, so none resends
 //!   more than [`PUSHED_MAX`]. The worlds `causal/served-*` run [`Causal::new`] with one crash; a
-//!   full hold-back queue is checked with a limit of one. Limits and invalid messages are tried on
-//!   a copy of each state of a node in the served worlds: the run does not continue after them.
-//!   The largest worlds with three updates, such as `causal/series-and-answers`, are deep.
-//!   Inquiries race with updates and a crash only in `causal/served-inquiries`. Under the lasting
-//!   cuts of the worlds no path needs more than two hops.
+//!   full hold-back queue is checked with a limit of one. In the served worlds, oversized calls and
+//!   invalid messages are applied to a copy of each node state, so the search does not explore what
+//!   follows them. The largest worlds with three updates, such as `causal/series-and-answers`, are
+//!   checked only with `DEEP=1`. Inquiries race with updates and a crash only in
+//!   `causal/served-inquiries`. Under the lasting cuts of the worlds no path needs more than two
+//!   hops.
 //!
 //! # What is stored, and what frees it
 //!
@@ -86,11 +92,12 @@ use durable::dots;
 pub use durable::{Change, Durable};
 pub use update::{COUNT_MAX, KEY_BYTES_MAX, Update, VALUE_BYTES_MAX, Version};
 
-/// Limit on the waiting calls of one node.
+/// The maximum number of calls that wait at one node. While that many wait, further calls are
+/// refused with [`Refusal::Busy`].
 pub const WAITING_MAX: usize = 1024;
-/// Limit on the updates resent to one member at a time.
+/// The maximum number of updates that are resent to one member each time the push timer fires.
 pub const PUSHED_MAX: usize = 32;
-/// Limit on the updates that wait for their causes, in a deployment.
+/// The default for [`Causal::held_max`].
 pub const HELD_MAX: usize = 1024;
 
 /// One node of the store.
@@ -100,10 +107,11 @@ pub struct Causal {
     pub me: NodeId,
     /// All nodes.
     pub members: NodeSet,
-    /// Limit on the hold-back queue. Updates beyond it are dropped, and resent later.
+    /// The maximum number of updates that wait for their causes in the hold-back queue. Further
+    /// updates are dropped, and their senders resend them later.
     pub held_max: usize,
-    /// True if a node inquires when its log stops shrinking. Without inquiries, the logs at both
-    /// ends of a cut link grow until it heals.
+    /// True if a node asks other members for acknowledgements when its log stops shrinking. Without
+    /// such inquiries, the logs at both ends of a broken link grow until the link heals.
     pub has_inquiries: bool,
     /// Delays of the timers.
     pub timeouts: Timeouts,
@@ -112,23 +120,26 @@ pub struct Causal {
 timeouts! {
     /// The timeouts of a node. Safety depends on none of them.
     pub struct Timeouts {
-        /// The interval at which a node resends the updates that some member may lack; up to twice
-        /// as long, at random. Less than a round trip and a flush sends needless copies. More
-        /// delays a lost update, and all updates that depend on it.
+        /// The interval at which a node resends the updates that some member may lack. Each
+        /// interval is drawn at random between this value and twice this value. A value below one
+        /// round trip plus one disk flush causes needless retransmissions. A larger value delays a
+        /// lost update, and all updates that depend on it.
         push_ms = 100,
-        /// The time for which the log may fail to shrink before a node asks all members about those
-        /// that lag; up to a fifth longer, at random. It should outlast several pushes, or a
-        /// healthy cluster inquires. More lets the logs grow longer while a link is down.
+        /// The time for which the log may fail to shrink before a node asks all members about the
+        /// members that lag, plus up to 20% at random. It should cover several resends, or a
+        /// healthy cluster sends needless inquiries. A larger value lets the logs grow longer while
+        /// a link is down.
         inquire_ms = 500,
-        /// The time for which a call waits until its node has all that the client's session has
-        /// seen; up to a fifth longer, at random. Too little refuses clients that have just moved
-        /// from another member. More keeps clients waiting during a partition.
+        /// The time for which a call waits until its node has everything that the client's session
+        /// has seen, plus up to 20% at random. Too short a time refuses clients that have just
+        /// moved from another member. A longer one keeps clients waiting during a partition.
         give_up_ms = 2_000,
     }
 }
 
 impl Timeouts {
-    /// The reason why these timeouts do not work together, if there is one.
+    /// Returns an explanation if the timeouts are inconsistent with each other, and otherwise
+    /// `None`.
     pub fn conflict(&self) -> Option<&'static str> {
         if self.inquire_ms <= self.push_ms.saturating_mul(2) {
             return Some(
@@ -146,28 +157,29 @@ impl Timeouts {
     }
 }
 
-/// An operation of the local application. The event that answers repeats its `call_id`. The token is that of
-/// the client's last answer, and empty at first.
+/// An operation that the local application requests. The event that answers the call carries the
+/// same `call_id`. Pass the token from the client's last answer, or an empty vector for its first
+/// call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Call {
     /// Writes a value.
     Put {
         /// Identifies the call.
         call_id: CallId,
-        /// Updates that the client has seen.
+        /// The client's session token: the updates that the client has seen.
         token: Vector,
-        /// The key, at most [`KEY_BYTES_MAX`] long.
+        /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
-        /// The value, at most [`VALUE_BYTES_MAX`] long.
+        /// The value, at most [`VALUE_BYTES_MAX`] bytes long.
         value: String,
     },
     /// Reads the value.
     Get {
         /// Identifies the call.
         call_id: CallId,
-        /// Updates that the client has seen.
+        /// The client's session token: the updates that the client has seen.
         token: Vector,
-        /// The key.
+        /// The key that is read or written.
         key: String,
     },
 }
@@ -179,7 +191,7 @@ pub enum Message {
     Update(Update),
     /// Counts the updates of other nodes that the sender has delivered and persisted.
     Acknowledge(Vector),
-    /// Asks what the receiver knows of some members.
+    /// Asks which updates the receiver knows the `lagging` members to have delivered.
     Inquire {
         /// The members for whose acknowledgements the sender's log waits.
         lagging: NodeSet,
@@ -188,9 +200,9 @@ pub enum Message {
     },
     /// Answers an inquiry about one member.
     Relay {
-        /// The member.
+        /// The member that the answer is about.
         member: NodeId,
-        /// The updates that it is known to have delivered.
+        /// The updates that this member is known to have delivered.
         delivered: Vector,
     },
 }
@@ -202,7 +214,7 @@ pub enum Timer {
     Push,
     /// Refuses a call that has waited too long.
     GiveUp(u64),
-    /// Inquires, because the log has updates and none has become stable for a while.
+    /// Sends an inquiry, because the log has updates and none has become stable for a while.
     Inquire,
 }
 
@@ -217,7 +229,7 @@ pub enum Event {
     Done {
         /// Identifies the call.
         call_id: CallId,
-        /// Updates that the client has seen now.
+        /// The client's new session token, to be sent with its next call.
         token: Vector,
     },
     /// The get returned.
@@ -226,14 +238,14 @@ pub enum Event {
         call_id: CallId,
         /// The value; `None` if nobody has written the key.
         value: Option<String>,
-        /// Updates that the client has seen now.
+        /// The client's new session token, to be sent with its next call.
         token: Vector,
     },
-    /// The call has no effect and never will.
+    /// The call was refused. It has no effect, now or later.
     Refused {
         /// Identifies the call.
         call_id: CallId,
-        /// Reason.
+        /// The reason why the call was refused.
         refusal: Refusal,
     },
 }
@@ -247,7 +259,8 @@ pub enum Refusal {
     UnknownMember,
     /// [`WAITING_MAX`] calls wait at this node.
     Busy,
-    /// The node has not delivered in time what the client has seen. Another node may have.
+    /// The node did not catch up in time with the updates that the client has seen. Another node
+    /// may be able to serve the call.
     Behind,
     /// The node has made [`COUNT_MAX`] updates.
     Exhausted,
@@ -256,7 +269,8 @@ pub enum Refusal {
 /// State lost in a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
-    /// The hold-back queue: updates with missing causes, sorted so that causes precede their effects.
+    /// The hold-back queue: updates with missing causes, sorted so that causes precede their
+    /// effects.
     pub held: Map<Stamp, Update>,
     /// Calls whose clients have seen more than this node has delivered.
     pub waiting: Seq<Call>,
@@ -269,7 +283,7 @@ impl Call {
         *call_id
     }
 
-    /// Updates that the client has seen.
+    /// The client's session token: the updates that the client has seen.
     pub fn token(&self) -> &Vector {
         let (Self::Put { token, .. } | Self::Get { token, .. }) = self;
         token
@@ -402,7 +416,7 @@ impl Causal {
         }
     }
 
-    /// Checks the invariant, with `looked_at` for the updates in the log.
+    /// Checks the invariant. Of the updates in the log, only those in `looked_at` are examined.
     fn is_sound<'a>(
         &self,
         state: &State<Self>,
@@ -450,16 +464,18 @@ impl Causal {
         }
         let Durable { clock, .. } = &state.durable;
         if clock.covers(update.version.dot()) {
-            // A duplicate: the last acknowledgement may be lost. The sender has the update, too.
+            // A duplicate, so the last acknowledgement may have been lost: send another. The
+            // message also shows that its sender has the update.
             out.send(from, self.acknowledgement(clock));
             self.learn(&mut state.durable, from, &update.version.stamp);
             return;
         }
         if clock.get(self.me) < update.version.stamp.get(self.me) {
-            return; // Invalid: no stamp counts more updates of this node than its own disk.
+            return; // Invalid: the stamp counts updates of this node that it never made.
         }
         if !update.version.is_next(clock) {
-            // §5.1: delayed. There is no acknowledgement, as the queue does not survive a crash.
+            // Birman et al., §5.1: hold the update back. It is not acknowledged, because the queue
+            // does not survive a crash.
             let held = &mut state.volatile.held;
             if held.len() < self.held_max {
                 held.insert(update.version.rank(), update);
@@ -483,12 +499,12 @@ impl Causal {
         let Version { origin, stamp, .. } = update.version.clone();
         let durable = &mut state.durable;
         durable.take(update);
-        durable.learn(origin, &stamp); // The origin had delivered these.
+        durable.learn(origin, &stamp); // The origin had delivered everything in the stamp.
         self.truncate_log(durable);
     }
 
-    /// Delivers held updates whose causes have arrived. Causes precede their effects in the queue, so one
-    /// pass is enough, except for forged stamps.
+    /// Delivers held updates whose causes have arrived. Causes precede their effects in the queue,
+    /// so one pass is enough, except for forged stamps.
     fn deliver_held(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let mut delivered = true;
         while delivered {
@@ -521,7 +537,7 @@ impl Causal {
         }
     }
 
-    /// Executes a call whose client has seen nothing but what was delivered here.
+    /// Executes a call. This node must have delivered every update that the call's token counts.
     fn answer(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
         let durable = &mut state.durable;
         match call {
@@ -548,7 +564,8 @@ impl Causal {
                 ..
             } => {
                 let mut stamp = durable.clock.clone();
-                // §5.1: counted before it is sent, so that the stamp includes the update itself.
+                // Birman et al., §5.1: tick before sending, so that the stamp counts the update
+                // itself.
                 if !matches!(stamp.tick(self.me), Ok(count) if count <= COUNT_MAX) {
                     let refusal = Refusal::Exhausted;
                     out.emit(Event::Refused { call_id, refusal });

@@ -1,84 +1,95 @@
 //! # Database
 //!
-//! A key-value store in the manner of Dynamo and Cassandra. Each key has as many replicas as the replication
-//! factor says. Any node coordinates a call: it gives a write one stamp and sends it to all replicas of its
-//! keys, or asks all replicas for a read. The call returns once as many replicas have answered as its
-//! consistency [`Level`] asks, counted from the replication factor and never from the nodes that are up.
+//! A key-value store in the style of Dynamo and Cassandra. Each key has as many replicas as the
+//! replication factor says, and each replica stores a *cell* for the key: its value or tombstone,
+//! with version information. Any node can coordinate a call. For a write, the coordinator assigns
+//! one *stamp* (timestamp) and sends the write to all replicas of its keys. For a read, it asks all
+//! replicas. The call returns once as many replicas have answered as its consistency [`Level`]
+//! requires. That number is computed from the replication factor, never from the nodes that are up.
 //!
-//! Replicas converge by *read repair* (a read returns once enough replicas have its result), by *hints* (a
-//! coordinator keeps a write for the replicas that have not acknowledged it) and by *anti-entropy* (replicas
-//! compare Merkle trees). Tombstones go once all replicas of their keys are fenced and equal.
+//! Replicas converge by *read repair* (a read returns once enough replicas have its result), by
+//! *hints* (a coordinator keeps a write for the replicas that have not acknowledged it) and by
+//! *anti-entropy* (replicas compare Merkle trees). A tombstone is *collected* (removed) once all
+//! replicas of its key have the same data and have raised a [`Fence`], which rejects older writes.
 //!
-//! Two concurrent writes are resolved by the larger stamp, or both stay as siblings. Neither is agreement.
-//! *Transactions* agree: compare-and-set on one key, by Paxos among its replicas, with the ballot as the
-//! stamp. A command with a request id, such as INCR, takes effect once however often it is sent.
+//! Of two concurrent writes, either the one with the larger stamp wins, or both stay as siblings.
+//! Neither rule provides consensus. *Transactions* do: a transaction is a compare-and-set on one
+//! key, decided by Paxos among the key's replicas, with the ballot as its stamp. A command with a
+//! request id, such as INCR, takes effect at most once, however often it is sent.
 //!
-//! - **Source.** DeCandia et al., *Dynamo: Amazon's Highly Available Key-value Store*, SOSP 2007, §4.5 to
-//!   §4.7 and §5; Lakshman and Malik, *Cassandra: A Decentralized Structured Storage System*, 2010; Apache
-//!   Cassandra's documentation of read repair, hints, tombstones and lightweight transactions; Lamport,
-//!   *Paxos Made Simple*, 2001; Rystsov, *Replicated State Machines without Logs*, 2018, for agreement on one
-//!   register by ballots alone; Terry et al., *Session Guarantees for Weakly Consistent Replicated Data*,
-//!   PDIS 1994; Kulkarni et al., *Logical Physical Clocks*, OPODIS 2014, for stamps; RIFL
-//!   ([`crate::values::kv::Records`]) for request ids.
-//! - **Guarantees.** *regular*: if reads and writes together ask more replicas than there are, a read returns
-//!   nothing older, by stamp, than any write that returned before the read began. *reads do not go back*: nor
-//!   anything older than an earlier read returned, with blocking read repair. *acknowledged writes are
-//!   visible*: any replicas that suffice for a read include one with the write or a newer one. *a write is
-//!   one version*: it has one stamp at all replicas. *only replicas have a key*. *calls return*, at most
-//!   once. Once faults end: *replicas converge*, by anti-entropy alone; *begun writes arrive* at all
-//!   replicas, unless their hint expired; *batches are whole in the end*: all of a batch is at its replicas,
-//!   or nothing. *concurrent writes are kept*, as siblings. *deleted keys stay deleted*; *no resurrection at
-//!   a replica*.
-//! - **Of progress.** *calls return on every fair run*, unless coordinators compete for a key. Once faults end
-//!   *new calls are served*, without a minority of the replicas, and however far a clock was ahead.
-//! - **Of sessions**, with a [`Token`]: *sessions read their writes*; *reads of a session do not go back*;
-//!   *writes of a session are in order*; *writes of a session follow its reads*.
-//! - **Of transactions.** *linearizable*, plain reads at QUORUM included, if only transactions write the key.
-//!   *strictly linearizable*: a transaction that timed out is seen by every transaction that begins
-//!   later, or never takes effect. *collected proposals are not resumed*: no transaction finishes a proposal that
-//!   a collected tombstone superseded. With request ids, whatever else is written: *a command has one
-//!   result*; *a command takes effect at one moment*, or is reported as forgotten; *fresh request ids do not
-//!   expire*, if its request id is fresh.
-//! - **While a cut lasts.** With one link or one direction down, or one node deaf, mute or cut off,
-//!   the database *serves while a cut lasts*: reads, writes and transactions at QUORUM succeed at
-//!   every node that exchanges messages with a majority of the replicas. Coordinators do not relay.
-//! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not Byzantine. Nothing
-//!   of the network or the failure detector: a wrong suspicion only refuses calls. Nothing of clocks, except
-//!   that a write by a slow clock may get an older stamp than a write that returned before it.
-//! - **Leaves out.** Ring changes (see [`crate::storage::rebalance`]); digest reads; speculative retry. A
-//!   bound on clock drift, and with it *later writes win* (`database/slow-clock`); a session token restores
-//!   it. With siblings, only a replica coordinates writes, tombstones stay, and there are no transactions.
+//! - **Source.** DeCandia et al., *Dynamo: Amazon's Highly Available Key-value Store*, SOSP 2007,
+//!   §4.5 to §4.7 and §5; Lakshman and Malik, *Cassandra: A Decentralized Structured Storage
+//!   System*, 2010; Apache Cassandra's documentation of read repair, hints, tombstones and
+//!   lightweight transactions; Lamport, *Paxos Made Simple*, 2001; Rystsov, *Replicated State
+//!   Machines without Logs*, 2018, for agreement on one register by ballots alone; Terry et al.,
+//!   *Session Guarantees for Weakly Consistent Replicated Data*, PDIS 1994; Kulkarni et al.,
+//!   *Logical Physical Clocks*, OPODIS 2014, for stamps; RIFL ([`crate::values::kv::Records`]) for
+//!   request ids.
+//! - **Guarantees.** *regular*: if the read level and the write level together require more
+//!   replicas than a key has (R + W > N), a read returns nothing older, by stamp, than any write
+//!   that returned before the read began. *reads do not go back*: with blocking read repair, a read
+//!   also returns nothing older than an earlier read returned. *acknowledged writes are visible*:
+//!   any replicas that suffice for a read include one with the write or a newer one. *a write is
+//!   one version*: a write has the same stamp at all replicas. *only replicas have a key*. *calls
+//!   return*, at most once. Once faults end: *replicas converge*, by anti-entropy alone; *begun
+//!   writes arrive* at all replicas, unless their hint expired; *batches are whole in the end*: all
+//!   of a batch is at its replicas, or nothing. *concurrent writes are kept*, as siblings. *deleted
+//!   keys stay deleted*; *no resurrection at a replica*.
+//! - **Of progress.** *calls return on every fair run*, unless coordinators compete for a key. Once
+//!   faults end *new calls are served*, even if a minority of the replicas stays down, and however
+//!   far a clock was ahead.
+//! - **Of sessions**, with a [`Token`]: *sessions read their writes*; *reads of a session do not go
+//!   back*; *writes of a session are in order*; *writes of a session follow its reads*.
+//! - **Of transactions.** *linearizable*, plain reads at QUORUM included, if only transactions
+//!   write the key. *strictly linearizable*: a transaction that timed out is seen by every
+//!   transaction that begins later, or never takes effect. *collected proposals are not resumed*:
+//!   no transaction finishes a proposal that a collected tombstone superseded. With request ids,
+//!   whatever else is written: *a command has one result*; *a command takes effect at one moment*,
+//!   or is reported as forgotten; *fresh request ids do not expire*: a command whose request id is
+//!   used for the first time is not reported as forgotten.
+//! - **While a cut lasts.** With one link or one direction down, or with one node that cannot
+//!   receive, cannot send or is isolated, the database *serves while a cut lasts*: reads, writes
+//!   and transactions at QUORUM succeed at every node that exchanges messages with a majority of
+//!   the replicas. Coordinators do not relay.
+//! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not
+//!   Byzantine. Nothing is assumed about the network or the failure detector: a wrong suspicion
+//!   only causes calls to be refused. Nothing is assumed about clocks either, but a write at a node
+//!   with a slow clock may get an older stamp than a write that returned before it.
+//! - **Leaves out.** Ring changes (see [`crate::storage::rebalance`]); digest reads; speculative
+//!   retry. A bound on clock drift, and with it *later writes win* (`database/slow-clock`); a
+//!   session token restores that property for one client. With siblings, only a replica coordinates
+//!   writes, tombstones stay, and there are no transactions.
 //! - **Limits of the check.** The worlds of `database` turn on one or two kinds of repair at a
-//!   time. The deployed settings, with hints, anti-entropy, collection and a ring together, are
-//!   in the worlds `rebalance/served-*`: see [`crate::storage::rebalance`]. The limits of siblings
-//!   are in no world. A batch is not shown to stay whole if a fence rejects part of it; a deployed
-//!   cluster takes no batches. A retry that competes with another client at two coordinators is
-//!   only in the deep world `database/retry-two-coordinators`, which `cargo test` runs only with
-//!   `DEEP=1`.
+//!   time. The deployed settings, with hints, anti-entropy, collection and a ring together, are in
+//!   the worlds `rebalance/served-*`: see [`crate::storage::rebalance`]. No world checks the size
+//!   limits on siblings. A batch is not shown to stay whole if a fence rejects part of it; a
+//!   deployed cluster accepts no batches. A retry that competes with another client at two
+//!   coordinators is only in the deep world `database/retry-two-coordinators`, which `cargo test`
+//!   runs only with `DEEP=1`.
 //!
 //! # What is stored, and what frees it
 //!
-//! The properties in this table are asked of the deployed settings, in `rebalance/served-*`.
+//! The properties in this table are checked for the deployed settings, in `rebalance/served-*`.
 //!
 //! | item | what frees or bounds it |
 //! |---|---|
 //! | tombstones | A collection: *tombstones are freed*. Without collection, one for each key. |
 //! | open proposals | Their coordinator, or else a replica: *orphaned proposals are finished*. |
-//! | stamps of displaced proposals | At most one for each key. They go as open proposals do. |
+//! | stamps of displaced proposals | At most one for each key. They are freed in the same way as open proposals. |
 //! | promises of keys without a value | A collection, which they cause: *promises are freed*. |
 //! | promises of keys with a value | One for each key, until a collection passes its ballot. |
-//! | completion records | At most `clients_max` in a version. They go with the version. |
+//! | completion records | At most `clients_max` in a version. They are freed with the version. |
 //! | hints | Acknowledgements, or the replica's removal: *hints are freed*. See also [`Hints`]. |
 //! | operations under way | Their answer or their last retry. At most [`Limits::pending_max`]. |
 //! | fences, collections under way | One of each for a replica set. |
 //! | Merkle trees | One leaf for each cell and other replica. |
 //!
 //! A collection needs one replica that exchanges messages with all other replicas of the key. It
-//! therefore goes on while one link among three replicas is down, and waits while a replica is
-//! down, deaf or mute, because that replica may have a value that only the tombstone deletes.
-//! A hint travels only on the direct link. While that link is down the hint stays, although
-//! anti-entropy carries its write around the cut. Hints of single writes expire
-//! [`Timeouts::expire_hints_ms`] after their coordinator kept its latest one.
+//! therefore continues while one link among three replicas is down, and waits while a replica is
+//! down, cannot receive or cannot send, because that replica may have a value that only the
+//! tombstone deletes. A hint travels only on the direct link. While that link is down the hint
+//! stays, although anti-entropy carries its write around the cut. Hints of single writes expire
+//! [`Timeouts::expire_hints_ms`] after their coordinator stored its latest such hint.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -128,16 +139,16 @@ pub type Key = String;
 pub const KEY_BYTES_MAX: usize = 128;
 /// Longest value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 768;
-/// Most bytes of keys and values in one write, and of the siblings of one key, so that a message fits one
-/// datagram.
+/// The maximum total size of the keys and values in one write, and of the siblings of one key, in
+/// bytes. The limit lets a message fit in one datagram.
 pub const WRITE_BYTES_MAX: usize = 896;
-/// Most keys in one write.
+/// The maximum number of keys in one write.
 pub const WRITE_KEYS_MAX: usize = 16;
 
 /// One node of the database.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Database {
-    /// This node. It coordinates any call and need not be a replica.
+    /// This node. It can coordinate any call, and need not be a replica.
     pub me: NodeId,
     /// Placement of keys on nodes.
     pub placement: Placement,
@@ -151,15 +162,17 @@ pub struct Database {
     pub hints: Hints,
     /// Strict or sloppy quorums for writes.
     pub quorum_mode: QuorumMode,
-    /// Shape of the trees that replicas compare, the same at all of them. `None` turns anti-entropy off.
+    /// The shape of the Merkle trees that replicas compare, which must be the same at all replicas.
+    /// `None` turns anti-entropy off.
     pub anti_entropy: Option<Shape>,
-    /// Collection of tombstones.
+    /// Whether tombstones are kept forever or collected.
     pub tombstones: Tombstones,
-    /// Cleaning up of the Paxos state that transactions leave at replicas.
+    /// Whether replicas clean up the Paxos state that transactions leave behind.
     pub promises: Promises,
-    /// Retries before a call fails. `None` retries for ever.
+    /// The number of retries after which a call fails. With `None`, a call is retried forever.
     pub retries_max: Option<u32>,
-    /// Clients whose last command each key remembers. With 0, calls with a request id are refused.
+    /// The maximum number of clients whose last command each key remembers, to recognize retries.
+    /// With 0, commands that write are refused.
     pub clients_max: u32,
     /// Bounds on the work of this node.
     pub limits: Limits,
@@ -169,33 +182,37 @@ pub struct Database {
 
 timeouts! {
     /// The timeouts of a node. Safety depends on none of them. In particular, tombstones have no
-    /// grace period: they go once all replicas are fenced and equal, however long that takes.
+    /// grace period: they are removed once all replicas are fenced and equal, however long that
+    /// takes.
     pub struct Timeouts {
-        /// The wait before a coordinator resends unanswered requests, or begins a new ballot after
-        /// a preempted one; up to twice as long, at random. A call has a fixed number of retries,
-        /// so this also sets the time after which it fails. Too little fails calls on a slow
-        /// network. More makes each lost message cost that much time.
+        /// The time that a coordinator waits before it resends unanswered requests, or begins a new
+        /// ballot after being preempted. Each wait is drawn at random between this value and twice
+        /// this value. A call has a fixed number of retries, so this value also determines when a
+        /// call fails. Too small a value fails calls on a slow network. A larger value makes each
+        /// lost message cause a longer delay.
         retry_ms = 100,
-        /// The interval at which a coordinator resends its hints; up to twice as long, at random.
-        /// Less costs traffic to a replica that is down. More leaves a replica stale for longer
-        /// after it returns.
+        /// The interval at which a coordinator resends its hints. Each interval is drawn at random
+        /// between this value and twice this value. A shorter interval sends more traffic to a
+        /// replica that is down. A longer one leaves a replica stale for longer after it returns.
         deliver_hints_ms = 500,
-        /// The time from a coordinator's latest hint until its hints of single writes expire; up to
-        /// 1/180 longer, at random. The default is three hours, as Cassandra's `max_hint_window`.
-        /// Less leaves more writes to anti-entropy and read repair. More keeps hints for a dead
-        /// replica on the disk.
+        /// The time from a coordinator's latest hint until its hints of single-key writes expire,
+        /// plus up to 1/180 at random. The default is three hours, like Cassandra's
+        /// `max_hint_window`. A smaller value leaves more writes to anti-entropy and read repair. A
+        /// larger one keeps hints for a dead replica on disk for longer.
         expire_hints_ms = 10_800_000,
-        /// The interval between two comparisons of Merkle trees with one replica; up to twice as
-        /// long, at random. Less costs traffic even in an idle cluster. More leaves replicas
-        /// different for longer, which also delays the collection of tombstones.
+        /// The interval between two comparisons of Merkle trees with one replica. Each interval is
+        /// drawn at random between this value and twice this value. A shorter interval costs more
+        /// traffic, even in an idle cluster. A longer one leaves replicas different for longer,
+        /// which also delays the collection of tombstones.
         compare_ms = 1_000,
-        /// The interval between two attempts to collect tombstones; up to twice as long, at random.
-        /// Less raises fences more often, and a fence rejects delayed writes. More keeps tombstones
-        /// for longer.
+        /// The interval between two attempts to collect tombstones. Each interval is drawn at
+        /// random between this value and twice this value. A shorter interval raises fences sooner,
+        /// and a fence rejects delayed writes. A longer one keeps tombstones for longer.
         collect_ms = 10_000,
-        /// The time for which a proposal stays open before a replica takes its coordinator for dead
-        /// and finishes it; up to four times as long, at random. Less than a coordinator retries
-        /// would preempt live transactions. More delays the collection of tombstones after a crash.
+        /// The shortest time for which a proposal stays open before a replica presumes its
+        /// coordinator dead and finishes it. The actual time is random, up to four times this
+        /// value. A value shorter than a coordinator's retries would preempt live transactions. A
+        /// larger one delays the collection of tombstones after a crash.
         finish_ms = 5_000,
     }
 }
@@ -203,16 +220,17 @@ timeouts! {
 /// Bounds on the memory of one node, and on the work of one step. Nodes need not agree on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limits {
-    /// Most operations that the node coordinates at once, at least 2. It refuses more as
-    /// [`Refusal::Busy`]. With as many hints it refuses batches, and with half as many it waits
-    /// before it hands over more cells.
+    /// The maximum number of operations that the node coordinates at once, at least 2. Further
+    /// calls are refused with [`Refusal::Busy`]. The same number limits hints: with this many hints
+    /// the node refuses batches, and with half as many it pauses handing over cells.
     pub pending_max: usize,
-    /// Most hints sent to one replica at a time, at least 1, so that a replica that was away for
-    /// long is not overloaded.
+    /// The maximum number of hints sent to one replica in one round of delivery, at least 1. The
+    /// limit avoids overloading a replica that returns after a long outage.
     pub delivered_max: usize,
-    /// Most keys that one step examines for cells to hand over after a ring change, at least 1.
+    /// The maximum number of keys that one step examines when it looks for cells to hand over after
+    /// a ring change, at least 1.
     pub handover_keys_max: usize,
-    /// Most keys that the node examines for one chunk of a stream, at least 1.
+    /// The maximum number of keys that the node examines for one chunk of a stream, at least 1.
     pub chunk_keys_max: usize,
 }
 
@@ -233,8 +251,8 @@ impl Default for Limits {
 pub enum Placement {
     /// Full replication: these nodes have all keys.
     Full(NodeSet),
-    /// Placement by the ring. During a ring change the old and the new replicas are written, and acknowledge
-    /// by this rule.
+    /// Placement by consistent hashing. During a ring change, writes go to both the old and the new
+    /// replicas, and the [`WriteQuorum`] decides when they are acknowledged.
     Ring(View, WriteQuorum),
 }
 
@@ -245,7 +263,8 @@ impl From<Ring> for Placement {
 }
 
 impl Placement {
-    /// Nodes that get writes of the key: its replicas and, during a ring change, its pending replicas.
+    /// Nodes that get writes of the key: its replicas and, during a ring change, its pending
+    /// replicas.
     pub fn replicas(&self, key: &str) -> NodeSet {
         self.writers(key).all()
     }
@@ -269,8 +288,8 @@ impl Placement {
         }
     }
 
-    /// True if `stored` suffices to acknowledge a write of the key at this level. `nearby` is the
-    /// coordinator's data centre.
+    /// True if a write of the key may be acknowledged at this level once the nodes in `stored` have
+    /// it. `nearby` holds the nodes of the coordinator's data centre.
     pub fn is_written(&self, key: &str, level: Level, stored: NodeSet, nearby: NodeSet) -> bool {
         let write_quorum = match self {
             Self::Full(_) => WriteQuorum::BothRings,
@@ -284,13 +303,14 @@ impl Placement {
         level.is_met(answered, self.readers(key), nearby)
     }
 
-    /// True if these are a majority of the key's replicas by the old ring and by the new one.
+    /// True if `nodes` include a majority of the key's replicas in the old ring and a majority in
+    /// the new ring.
     pub fn is_agreed(&self, key: &str, nodes: NodeSet) -> bool {
         let (both, level) = (WriteQuorum::BothRings, Level::Quorum);
         (self.writers(key)).is_enough(both, level, nodes, NodeSet::EMPTY)
     }
 
-    /// True if this is exactly the replica set of some keys, and no ring change is under way.
+    /// True if `group` is exactly the replica set of some keys, and no ring change is under way.
     pub fn is_group(&self, group: NodeSet) -> bool {
         match self {
             Self::Full(members) => *members == group,
@@ -315,14 +335,14 @@ impl Placement {
 pub enum Conflicts {
     /// The write with the larger stamp wins.
     LastWriterWins,
-    /// Both stay as siblings, unless the client of one had read the other (Dynamo, §4.4).
+    /// Both writes stay as siblings, unless the client of one had read the other (Dynamo, §4.4).
     Siblings,
 }
 
 /// Repair of stale replicas by reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ReadRepair {
-    /// A read returns once as many replicas as its level asks have the returned cell.
+    /// A read returns only once its result is stored at as many replicas as its level requires.
     Blocking,
     /// Reads repair nothing.
     Off,
@@ -333,21 +353,22 @@ pub enum ReadRepair {
 pub enum Hints {
     /// Only batches are kept as hints.
     Off,
-    /// Every write is kept from before it is sent until all replicas acknowledged it or it expires. Batches
-    /// are kept in any case and never expire.
+    /// Every write is kept from before it is sent until all replicas acknowledged it or it expires.
+    /// Batches are kept in any case and never expire.
     Kept {
         /// Most hints that one node keeps.
         max: u32,
     },
 }
 
-/// Quorums of Dynamo, §4.6.
+/// The choice between strict and sloppy quorums for writes (Dynamo, §4.6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum QuorumMode {
-    /// Only replicas count.
+    /// Only the acknowledgements of the key's replicas count.
     Strict,
-    /// A sloppy quorum: after the first timeout a hint at a coordinator that is no replica counts as one
-    /// acknowledgement.
+    /// After the first timeout, a hint at a coordinator that is not a replica counts as one
+    /// acknowledgement. Writes are more available, but a read quorum may then miss an acknowledged
+    /// write.
     Sloppy,
 }
 
@@ -356,18 +377,18 @@ pub enum QuorumMode {
 pub enum Tombstones {
     /// Tombstones stay for ever.
     Kept,
-    /// Tombstones go once all replicas of their keys are fenced and equal.
+    /// Tombstones are removed once all replicas of their keys are fenced and equal.
     Collected,
 }
 
 /// Cleaning up of the Paxos state that transactions leave at replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Promises {
-    /// Promises stay for ever. Only a client's next transaction on a key finishes a proposal whose
-    /// coordinator has died, and until then no later tombstone of its replicas is collected.
+    /// Promises are kept forever. A proposal whose coordinator has died is finished only by a
+    /// client's next transaction on that key. Until then, its replicas collect no later tombstone.
     Kept,
-    /// Replicas finish such proposals themselves. A promise goes when a collection of tombstones
-    /// has passed its ballot, or when a ring change takes its key away.
+    /// Replicas finish the proposals of dead coordinators themselves. A promise is removed when a
+    /// collection of tombstones has passed its ballot, or when a ring change moves its key away.
     Freed,
 }
 
@@ -384,10 +405,11 @@ pub struct Durable {
     pub hints: Map<OperationId, Hint>,
     /// Paxos acceptor state, by key.
     pub promises: Map<Key, Promise>,
-    /// Fences, by replica set.
+    /// The fence of each replica set that this node belongs to, for collecting tombstones.
     pub fences: Map<NodeSet, Fence>,
-    /// Oldest stamp, by key, of the open versions that later proposals have replaced here. Such a
-    /// version may have been chosen, so no fence passes it. Empty unless tombstones are collected.
+    /// For each key, the oldest stamp of any undecided version that this replica accepted and a
+    /// later proposal replaced. Such a version may still have been chosen, so the replica must not
+    /// raise its fence past it. The map is empty unless tombstones are collected.
     pub displaced: Map<Key, Stamp>,
 }
 
@@ -496,25 +518,29 @@ pub struct Volatile {
     pub next: u64,
     /// Operations under way, by number.
     pub pending: Map<u64, Pending>,
-    /// Keys whose transaction ended during this step, so that the next one in their queue may begin. Empty
-    /// between steps.
+    /// Keys whose transaction ended during this step, so that the next one in their queue may
+    /// begin. Empty between steps.
     pub finished_keys: Vec<Key>,
     /// Nodes that the failure detector suspects.
     pub suspects: NodeSet,
     /// Collections of tombstones that this node has begun, by replica set.
     pub sweeps: Map<NodeSet, Sweep>,
-    /// Newest stamp to collect in each replica set when [`Timer::Collect`] last fired. Collection
-    /// waits for the next firing, so that the fence does not reject a delete that is under way.
+    /// For each replica set, the newest stamp that was ready for collection when [`Timer::Collect`]
+    /// last fired. Collection waits for the next firing, so that the fence does not reject a delete
+    /// that is still in progress.
     pub aged: Map<NodeSet, Stamp>,
-    /// Ballots of some proposals that were open or displaced when [`Timer::Finish`] last fired, by
-    /// key. A proposal that is still so at the next firing counts as orphaned.
+    /// By key, the ballots of proposals that were open or displaced when [`Timer::Finish`] last
+    /// fired, up to a limit. A proposal that is still in that state at the next firing counts as
+    /// orphaned.
     pub undecided: Map<Key, Stamp>,
-    /// Merkle trees of the cells shared with each other replica, if replicas compare.
+    /// For each other replica, the Merkle tree of the cells shared with it. Empty without
+    /// anti-entropy.
     pub trees: Map<NodeId, KeyedTree<u64>>,
 }
 
 impl Volatile {
-    /// True if the operations under way respect their bound and have issued numbers.
+    /// True if the pending operations are within their limit and have valid numbers, and no
+    /// finished key is left over from a step.
     pub(crate) fn is_sound(&self, limits: Limits) -> bool {
         let Self {
             next,
@@ -533,7 +559,7 @@ impl Volatile {
 pub struct Pending {
     /// Call that this operation answers. Unused by [`Request::Finish`], which answers none.
     pub call_id: CallId,
-    /// Consistency level.
+    /// The number of replicas that must answer.
     pub level: Level,
     /// Retries so far, if they are limited.
     pub retries: u32,
@@ -556,7 +582,8 @@ pub enum Task {
     Write {
         /// Cells by key.
         writes: Vec<(Key, Cell)>,
-        /// Nodes that have them. Includes this node, though no replica, if its hint counts.
+        /// The nodes that have stored the write. With a sloppy quorum, this includes the
+        /// coordinator once its hint counts, even if it is not a replica.
         stored: NodeSet,
     },
     /// A read waits for answers.
@@ -567,9 +594,9 @@ pub enum Task {
         seen: Seen,
         /// Replicas that answered.
         answered: NodeSet,
-        /// Replicas whose answer covers `cell`.
+        /// The replicas whose answer already includes everything in `cell`, and so need no repair.
         holders: NodeSet,
-        /// Merge of the answers.
+        /// The merge of all answers so far.
         cell: Cell,
         /// Latest stamp up to which an answering replica collected tombstones.
         swept: Option<Stamp>,
@@ -677,7 +704,7 @@ impl Machine for Database {
     ) {
         let before = self.tracked_cells(state);
         match message {
-            // These answer an operation from before a restart.
+            // Ignore answers to an operation from before a restart.
             Message::Data { operation, .. }
             | Message::Promised { operation, .. }
             | Message::Accepted { operation, .. }
@@ -803,7 +830,8 @@ impl Machine for Database {
 }
 
 impl Database {
-    /// The reason why the timeouts do not work together, if there is one.
+    /// Returns an explanation if the timeouts are inconsistent with each other, and otherwise
+    /// `None`.
     pub fn conflict(&self) -> Option<&'static str> {
         let timeouts = &self.timeouts;
         // A call fails one wait after its last retry, and each wait may be twice `retry_ms`.
@@ -825,7 +853,8 @@ impl Database {
         None
     }
 
-    /// Adapts to a new placement: redirects hints to the new replicas and restarts every operation under way.
+    /// Adapts to a new placement: redirects hints to the new replicas and restarts every operation
+    /// under way.
     pub(crate) fn on_placement_change(
         &self,
         before: &Placement,
@@ -840,7 +869,7 @@ impl Database {
         state.volatile.trees = self.trees(&state.durable.table.cells);
     }
 
-    /// Merges what an old replica has of a key into this pending replica.
+    /// Merges an old replica's cell and acceptor state for a key into this pending replica.
     pub(crate) fn merge_streamed(
         state: &mut State<Self>,
         key: &str,

@@ -1,26 +1,32 @@
 //! # Gossip
 //!
-//! An eventually consistent key-value store, fully replicated. A node answers each call at once from its own
-//! copy, and propagates writes later. A write travels at once along a spanning tree rooted at its origin
-//! (*eager push*). A node bypasses a child that does not acknowledge, and fetches the writes that a push has
-//! skipped (*lazy repair*). Twice a second it compares digests with one peer, each in turn, and either fetches
-//! what it still lacks (*anti-entropy*). [`Gossip::new`] states the costs.
+//! An eventually consistent, fully replicated key-value store. A node answers each call at once
+//! from its own copy, and propagates writes afterwards. A write is sent at once along a spanning
+//! tree that is rooted at the node that made it, its *origin* (*eager push*). A node bypasses a
+//! child that does not acknowledge, and a node that notices a gap in the pushes fetches the missing
+//! writes (*lazy repair*). Twice a second, a node also compares digests with one peer, taking the
+//! peers in turn, and both fetch what they still lack (*anti-entropy*). [`Gossip::new`] states the
+//! costs.
 //!
-//! In a large group a node has a *partial view* of O(log N) members: its children in all trees. It compares
-//! digests with those alone, and bypasses only a few. Every four seconds it also *visits* one of all members,
-//! each in turn, so that survivors meet even if their views have died. O(N) remain the list of members, the
-//! digest, which has an entry for each member that has written, and the bytes of its hashes, N / 4.
+//! In a large group, a node has a *partial view* of O(log N) members: its children in all the
+//! trees. The node compares digests mostly with those members, and bypasses only a few of them.
+//! About every four seconds it also *visits* (compares digests with) one member of the whole group,
+//! taking them in turn, so that survivors meet even if all members of their views have died. Three
+//! things still grow as O(N): the list of members; the digest, which has an entry for each member
+//! that has written; and the digest's hashes, which take N / 4 bytes.
 //!
-//! Each write has a time, later than all that its node had seen. So the writes of one node are ordered by
-//! time, one vector of times tells which writes a node has seen, and this vector is the digest. Of two writes
-//! of a key either the later wins, by time and then by node, or both stay as siblings, unless the client of
-//! one had read the other.
+//! Each write has a logical time that is later than every time its node had seen. So the writes of
+//! one node are ordered by time, and a vector with one time per node tells which writes a node has
+//! seen. This vector is the digest. When two writes of a key conflict, the setting [`Conflicts`]
+//! decides: either the later write wins, by time and then by node, or both stay as siblings, unless
+//! the client of one had read the other.
 //!
-//! A delete writes a *tombstone*, so that no older value returns from a node that missed the delete. A
-//! tombstone is removed once every member is known to have seen all writes up to its time. From then on
-//! nothing that it deleted is new to any node, and a late copy is recognized by its time.
-//! *Sweeps* gather that knowledge over one spanning tree. If they make no progress, as when a link
-//! of the tree is cut, *polls* gather it along the paths of anti-entropy.
+//! A delete writes a *tombstone*, so that no older value returns from a node that missed the
+//! delete. A tombstone is removed once every member is known to have seen all writes up to its
+//! time. That time is then called *stable*. From then on, no write that the tombstone deleted is
+//! new to any node, and a late copy of such a write is recognized by its time. *Sweeps* gather that
+//! knowledge over one spanning tree. If they make no progress, as when a link of the tree is cut,
+//! *polls* gather it along the paths of anti-entropy.
 //!
 //! - **Source.** Demers et al., *Epidemic Algorithms for Replicated Database Maintenance*, PODC
 //!   1987: §1.3 anti-entropy, §2 death certificates; El-Ansary et al., *Efficient Broadcast in
@@ -29,45 +35,47 @@
 //!   deltas by origin and time; Golding, *Weak-Consistency Group Communication and Membership*,
 //!   1992, §5: summary vectors of times, and acknowledgement; Shapiro, Preguiça, Baquero, Zawirski,
 //!   *Conflict-free Replicated Data Types*, SSS 2011: strong eventual consistency.
-//! - **Guarantees.** *same writes, same state*: the state of a node is a function of the set of writes that
-//!   it has received. *nothing is lost*: each of them is visible unless superseded, and a write is stored at
-//!   its node before it is acknowledged. *no resurrection*: nothing superseded or deleted becomes visible
-//!   again. *effects win*: a write supersedes whatever its client had read or written at its node. *answers
-//!   do not go back*: a node never answers with an older value than before, not even after a restart.
-//!   *answers at once*: no call waits. *recovery*: once every node is up and faults have ended, all have seen
-//!   and store the same, and no tombstone is left. *the tree repairs itself*: even without anti-entropy, a
-//!   write after the last fault reaches every running node, with the earlier ones of its origin if they fit a
-//!   batch. With partial views, only while no node has to bypass more than [`Gossip::bypassed_max`]:
+//! - **Guarantees.** *same writes, same state*: the state of a node is a function of the set of
+//!   writes that it has received. *nothing is lost*: each received write is visible unless
+//!   superseded, and a write is stored at its node before it is acknowledged. *no resurrection*:
+//!   nothing superseded or deleted becomes visible again. *effects win*: a write supersedes
+//!   whatever its client had read or written at its node. *answers do not go back*: a node never
+//!   answers with an older value than before, not even after a restart. *answers at once*: no call
+//!   waits. *recovery*: once every node is up and faults have ended, all nodes have seen the same
+//!   writes and store the same values, and no tombstone is left. *the tree repairs itself*: even
+//!   without anti-entropy, a write after the last fault reaches every running node, with the
+//!   earlier ones of its origin if they fit a batch. With partial views, this holds only while no
+//!   node has to bypass more than [`Gossip::bypassed_max`] children, a limit which ensures that
 //!   *views are bounded*. The store *serves while a cut lasts*: members that are joined by a path
 //!   of links that work in both directions get each other's writes. If such paths join all members,
 //!   *tombstones are freed*, too.
 //!
-//!   Of each mechanism, with siblings: *answers are truthful*: a call is refused exactly for the
-//!   reasons of [`Refusal`], and then has no effect. *invalid messages are ignored*. *timers match
-//!   the state*: a timer is set exactly while a node waits, and exchanges take all peers in turn.
-//!   *pushes follow the tree*, and without a loss *a write takes one push for each member* other
-//!   than its origin. *repairs fetch what is missing*: in bounded batches, from one peer at a time.
-//!   *one exchange suffices* for two nodes to have seen the same, unless one is in the middle of a
-//!   repair. *sweeps carry only news*. *stable times are true*: every member has seen all writes
-//!   up to the time at which any node removes tombstones.
-//! - **Assumes.** The members are known, a [`Group`] of up to 1,000. Different blocks of digests
-//!   have different 64-bit hashes. The siblings of a key fit one message, which in the runtime has
-//!   5 MiB. Disks keep what they acknowledged. Members crash and restart, and are not Byzantine.
-//!   Clients return only contexts that they were given. No assumption on the network or on time;
-//!   but no tombstone is removed while a member is away, or cannot send, or cannot receive.
-//!   Different tallies have different 64-bit hashes.
+//! Further properties constrain each mechanism, and are checked with siblings. *answers are
+//! truthful*: a call is refused exactly for the reasons of [`Refusal`], and then has no effect.
+//! *invalid messages are ignored*. *timers match the state*: a timer is set exactly while a node
+//! waits, and exchanges take all peers in turn. *pushes follow the tree*, and without a loss *a
+//! write takes one push for each member* other than its origin. *repairs fetch what is missing*: in
+//! bounded batches, from one peer at a time. *one exchange suffices* for two nodes to have seen the
+//! same writes, unless one is in the middle of a repair. *sweeps carry only news*. *stable times
+//! are true*: every member has seen all writes up to the time at which any node removes tombstones.
+//! - **Assumes.** The members are known, a [`Group`] of up to 1,000. Different blocks of a digest
+//!   have different 64-bit hashes, and so do different tallies (see [`Tally`]). The siblings of a
+//!   key fit one message, which the runtime limits to 5 MiB. Disks keep what they acknowledged.
+//!   Members crash and restart, and are not Byzantine. Clients return only contexts that they were
+//!   given. Safety assumes nothing about the network or about time, but no tombstone is removed
+//!   while a member is down, cannot send or cannot receive.
 //! - **Leaves out.** *reads of a client do not go back*: a client that moves between nodes may read
 //!   an older value than before (`gossip/moving-client`); see [`crate::storage::causal`] for what
-//!   that takes. Also left out: changing the members; sampling of unknown members, as by
-//!   `HyParView` (Leitão et al., DSN 2007), whose active view has log N + c members, too. This is
-//!   not Plumtree (Leitão, Pereira, Rodrigues, *Epidemic Broadcast Trees*, SRDS 2007): there are no
-//!   IHAVE, GRAFT or PRUNE messages, and the trees do not adapt to latency. A node notices a
+//!   preventing that requires. Also left out: changing the members; sampling of unknown members, as
+//!   by `HyParView` (Leitão et al., DSN 2007), whose active view has log N + c members, too. This
+//!   is not Plumtree (Leitão, Pereira, Rodrigues, *Epidemic Broadcast Trees*, SRDS 2007): there are
+//!   no IHAVE, GRAFT or PRUNE messages, and the trees do not adapt to latency. A node notices a
 //!   missing write only by a later push of the same origin, or by anti-entropy.
 //! - **Limits of the check.** The worlds `gossip/served-*` have the settings of [`Gossip::new`],
 //!   with smaller batches, blocks, trees and numbers of retries. Only with two or three members do
 //!   exchanges race with writes; in the other worlds they begin once faults have ended. Partial
-//!   views meet siblings and deletes among four members. With more members, as in
-//!   `gossip/served-forty-three`, messages arrive only in the order of sending. Clusters of more
+//!   views are checked together with siblings and deletes among four members. With more members, as
+//!   in `gossip/served-forty-three`, messages arrive only in the order of sending. Clusters of more
 //!   than 64 members are only simulated. Polls race with writes and crashes only in the worlds
 //!   `gossip/served-polls*`. Under the lasting cuts of the worlds no path needs more than two hops.
 //!
@@ -110,7 +118,7 @@ pub use store::{
 };
 pub use sweep::{Side, Sweep};
 
-/// A key.
+/// A key of the store, at most [`KEY_BYTES_MAX`] bytes long.
 pub type Key = String;
 /// A value, or `None` for a tombstone.
 pub type Value = Option<String>;
@@ -124,24 +132,31 @@ pub struct Gossip {
     pub members: Group,
     /// Resolution of conflicting writes of a key.
     pub conflicts: Conflicts,
-    /// Direction of anti-entropy. Without it, the last write of an origin may miss a node.
+    /// The direction of anti-entropy, or `None` to disable it. Without anti-entropy, a node that
+    /// misses an origin's last write may never get it.
     pub exchange: Option<Exchange>,
-    /// Limit on the keys in one message, besides [`BATCH_BYTES_MAX`].
+    /// The maximum number of keys in one batch of a repair. [`BATCH_BYTES_MAX`] also limits a
+    /// batch.
     pub batch_max: usize,
-    /// Number of members in one block of a digest. The same at all members.
+    /// The number of members whose entries form one block of the digest. Nodes compare a hash of
+    /// each block, and send only the blocks that differ. All members must use the same value.
     pub block_size: usize,
-    /// Radix of the [trees](Group::children). The same at all members.
+    /// The radix of the [broadcast trees](Group::children). A larger radix gives fewer hops, but
+    /// more children per node. All members must use the same value.
     pub radix: u8,
-    /// True if writes are pushed along the trees.
+    /// True if writes are pushed along the trees. Otherwise they spread only by anti-entropy.
     pub is_eager: bool,
-    /// Number of timeouts in a row that a [`Repair`] outlasts.
+    /// The number of consecutive timeouts that a [`Repair`] survives. At the next timeout the node
+    /// gives up on that peer.
     pub retries_max: u8,
-    /// True if most exchanges are with the [view](Self::view).
+    /// True if the node has a partial [view](Self::view): it exchanges digests mostly with the
+    /// members in that view, and only occasionally with the others.
     pub is_partial: bool,
-    /// Limit on the children that are bypassed at a time. Anti-entropy serves the subtrees of further ones.
+    /// The maximum number of children that are bypassed at a time. The subtrees of further
+    /// unresponsive children get their writes by anti-entropy.
     pub bypassed_max: usize,
-    /// True if a node polls its peers when its sweep is overdue. Without polls, one cut link of the
-    /// tree of the sweeps keeps all tombstones.
+    /// True if a node polls its peers when its sweep is overdue. Without polls, one broken link in
+    /// the tree of the sweeps prevents the removal of all tombstones.
     pub has_polls: bool,
     /// Delays of the timers.
     pub timeouts: Timeouts,
@@ -151,37 +166,42 @@ timeouts! {
     /// The timeouts of a node. Safety depends on none of them. In particular, tombstones have no
     /// grace period: a sweep frees them, and no timer does.
     pub struct Timeouts {
-        /// The wait for a child's acknowledgement before a node pushes a write past that child; up
-        /// to a fifth longer, at random. Less than a round trip and a flush costs duplicates. More
-        /// delays writes for the subtree of a dead member.
+        /// The time that a node waits for a child's acknowledgement before it pushes the write
+        /// directly to that child's children, plus up to 20% at random. A value below one round
+        /// trip plus one disk flush causes duplicate pushes. A larger value delays writes for the
+        /// subtree of a dead member.
         bypass_ms = 250,
-        /// The wait before a node asks, or asks again, for writes that it has missed; up to a fifth
-        /// longer, at random. Less than a round trip costs duplicates. More leaves a gap open for
-        /// longer.
+        /// The time that a node waits before it asks, or asks again, for writes that it has missed,
+        /// plus up to 20% at random. A value below one round trip causes duplicate fetches. A
+        /// larger value leaves a gap open for longer.
         repair_ms = 250,
-        /// The interval between two exchanges of digests, each with one peer; up to 12 % longer, at
-        /// random. Less costs traffic even in an idle cluster. More slows convergence after a loss
-        /// or a partition.
+        /// The interval between two exchanges of digests, each with one peer, plus up to 12% at
+        /// random. A shorter interval costs more traffic, even in an idle cluster. A longer one
+        /// slows convergence after a lost message or a partition.
         gossip_ms = 500,
-        /// With partial views, the interval between two exchanges with members outside the view; up
-        /// to two thirds longer, at random. Less costs traffic. More slows convergence while the
-        /// neighbours of a member are down.
+        /// With partial views, the interval between two exchanges with members chosen from the
+        /// whole group, plus up to two thirds at random. A shorter interval costs more traffic. A
+        /// longer one slows convergence while the neighbours of a member are down.
         visit_ms = 3_000,
-        /// The interval at which a node asks its neighbours for reports while a tombstone waits; up
-        /// to twice as long, at random. Less costs traffic. More keeps tombstones for longer.
+        /// The interval at which a node that has a tombstone to remove asks its neighbours for
+        /// reports. Each interval is drawn at random between this value and twice this value. A
+        /// shorter interval costs more traffic. A longer one keeps tombstones for longer.
         sweep_ms = 500,
         /// With full views, the time for which a sweep may make no progress before a node polls its
-        /// peers; up to a tenth longer, at random. Less than a whole sweep makes a healthy cluster
-        /// poll. More keeps tombstones for longer while a link is down.
+        /// peers, plus up to 10% at random. A value below the duration of a whole sweep causes
+        /// needless polls in a healthy cluster. A larger value keeps tombstones for longer while a
+        /// link is down.
         overdue_ms = 2_000,
-        /// The same as `overdue_ms`, with partial views. A sweep crosses the tree twice, which is
-        /// 16 hops among 1,000 members, and the answers to needless polls are long there.
+        /// The equivalent of `overdue_ms` for partial views. It is longer because a sweep crosses
+        /// the tree twice, which is 16 hops among 1,000 members, and because the answers to
+        /// needless polls are large in such a group.
         overdue_partial_ms = 20_000,
     }
 }
 
 impl Timeouts {
-    /// The reason why these timeouts do not work together, if there is one.
+    /// Returns an explanation if the timeouts are inconsistent with each other, and otherwise
+    /// `None`.
     pub fn conflict(&self) -> Option<&'static str> {
         if self.overdue_ms.min(self.overdue_partial_ms) <= self.sweep_ms.saturating_mul(2) {
             return Some(
@@ -198,7 +218,7 @@ impl Timeouts {
 pub enum Conflicts {
     /// The write with the larger [`stamp`] wins.
     LastWriterWins,
-    /// Both stay, unless the client of one had read the other.
+    /// Both writes stay as siblings, unless the client of one had read the other.
     Siblings,
 }
 
@@ -219,52 +239,53 @@ pub enum Call {
     Put {
         /// Identifies the call.
         call_id: CallId,
-        /// The key, at most [`KEY_BYTES_MAX`] long.
+        /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: Key,
-        /// The value, at most [`VALUE_BYTES_MAX`] long.
+        /// The value, at most [`VALUE_BYTES_MAX`] bytes long.
         value: String,
-        /// Versions that it overwrites.
+        /// The versions that the put overwrites.
         overwrites: Overwrites,
     },
     /// Deletes the key.
     Delete {
         /// Identifies the call.
         call_id: CallId,
-        /// The key.
+        /// The key that is read or deleted.
         key: Key,
-        /// Versions that it deletes.
+        /// The versions that the delete removes.
         overwrites: Overwrites,
     },
     /// Reads the values.
     Get {
         /// Identifies the call.
         call_id: CallId,
-        /// The key.
+        /// The key that is read or deleted.
         key: Key,
     },
 }
 
-/// The versions that a write overwrites. With [`Conflicts::LastWriterWins`] it overwrites all, and this only
-/// gives the versions that it must be later than.
+/// The versions that a write overwrites. With [`Conflicts::LastWriterWins`], a write overwrites all
+/// earlier versions, and this value only ensures that its time is later than these versions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Overwrites {
     /// All versions at the node.
     Local,
-    /// The versions that a client has read, by the context that it got. The context of a client that has read
-    /// nothing is empty.
+    /// The versions that the client has read, as given by the context that its get returned. A
+    /// client that has read nothing passes an empty context.
     Read(Vector),
 }
 
 /// The writes of one origin in an interval of time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Update {
-    /// The node that made them.
+    /// The node that made the writes.
     pub origin: NodeId,
     /// Start of the interval, exclusive.
     pub after: u64,
     /// End of the interval, inclusive.
     pub upto: u64,
-    /// The written keys, each with all its versions: the writes themselves, or those that superseded them.
+    /// The written keys, each with all its versions: the writes themselves, or those that
+    /// superseded them.
     pub cells: Vec<(Key, Cell)>,
 }
 
@@ -273,7 +294,7 @@ pub struct Update {
 pub enum Message {
     /// Writes on their way down the tree of their origin.
     Push(Update),
-    /// Answers a push of this origin.
+    /// Acknowledges a push of writes from this origin.
     Ack(NodeId),
     /// The hash of each block of the sender's digest.
     Summary(Vec<u64>),
@@ -281,34 +302,36 @@ pub enum Message {
     Digest(Digest),
     /// Asks for writes of one origin.
     Fetch {
-        /// The last one that the sender has seen.
+        /// The origin, and the time of its last write that the sender has seen.
         after: Dot,
-        /// Position in an answer that has begun.
+        /// The position from which to continue an answer of several batches, or `None` to start a
+        /// new answer.
         cursor: Option<Cursor>,
-        /// True if the batch may take 16 datagrams: in a long answer, unless batches get lost.
+        /// True if the batch may fill 16 datagrams. The sender asks for that during a long answer,
+        /// as long as no batch has been lost.
         is_bulk: bool,
     },
-    /// Answers a fetch.
+    /// Answers a fetch with one batch of writes.
     Delta(Update, Batch),
-    /// Asks for a report.
+    /// Asks a neighbour in the sweep tree to report on the members on its side of the link.
     Sweep {
-        /// Time of a tombstone that waits for it.
+        /// The time of the latest tombstone that the sender wants to remove.
         wanted: u64,
-        /// The receiver's side, as far as the sender knows.
+        /// The sender's current knowledge of the receiver's side.
         known: Side,
     },
     /// Answers a sweep.
     Report {
-        /// The side that the sweep named.
+        /// The `known` field of the sweep, by which the receiver recognizes an outdated answer.
         known: Side,
-        /// The sender's side.
+        /// The sender's report on the members on its side of the link.
         side: Side,
-        /// Writes that the receiver must have seen before this counts.
+        /// The writes that the receiver must have seen before it may use this report.
         seen: Vector,
     },
     /// Asks for the receiver's tally.
     Poll {
-        /// Time of a tombstone that waits for it.
+        /// The time of the latest tombstone that the sender wants to remove.
         wanted: u64,
         /// The [hash](Tally::hash_at) of the sender's tally.
         hash: u64,
@@ -319,7 +342,8 @@ pub enum Message {
         stable: u64,
         /// The sender's tally.
         tally: Tally,
-        /// For each member, the writes that the receiver must have seen to count it as closed.
+        /// For each member, the writes that the receiver must have seen before it may adopt that
+        /// member's entry of [`Tally::closed`].
         written: Vector,
     },
 }
@@ -327,15 +351,17 @@ pub enum Message {
 /// Timers of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    /// Begins an exchange with this member of the view. One is set at a time.
+    /// Begins an exchange with this member of the view. Only one such timer is set at a time.
     Gossip(NodeId),
-    /// Bypasses a child whose acknowledgement for an origin is late.
+    /// Bypasses a child whose acknowledgement is late. The fields are the child and the origin of
+    /// the pushed writes.
     Bypass(NodeId, NodeId),
     /// Fetches missing writes of this origin.
     Repair(NodeId),
     /// Asks neighbours for reports, while a tombstone waits.
     Sweep,
-    /// Begins an exchange with this member, if the view is partial. One is set at a time.
+    /// With a partial view, begins an exchange with this member of the whole group. Only one such
+    /// timer is set at a time.
     Visit(NodeId),
     /// Begins to poll, because a tombstone waits and the stable time has not advanced.
     Overdue,
@@ -350,7 +376,7 @@ pub enum Event {
         call_id: CallId,
         /// Identifier and time of the write.
         dot: Dot,
-        /// Versions that it overwrites; empty with [`Conflicts::LastWriterWins`].
+        /// The versions that the write overwrites; empty with [`Conflicts::LastWriterWins`].
         past: Vector,
     },
     /// The get returned.
@@ -366,7 +392,7 @@ pub enum Event {
     Refused {
         /// Identifies the call.
         call_id: CallId,
-        /// Reason.
+        /// The reason why the call was refused.
         refusal: Refusal,
     },
 }
@@ -380,18 +406,19 @@ pub enum Refusal {
     UnknownMember,
     /// The key has [`SIBLINGS_MAX`] values that the client has not read. Read them and write again.
     TooManySiblings,
-    /// The clock has no later time.
+    /// The node's logical clock would overflow.
     Exhausted,
 }
 
 /// State lost in a crash, which a node learns again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
-    /// Index of the disk.
+    /// An index of the durable state, which is rebuilt at boot.
     pub index: Index,
     /// The latest push since the last acknowledgement, by child and origin.
     pub unacknowledged: Map<(NodeId, NodeId), Update>,
-    /// Children in whose place this node pushes, until they acknowledge again.
+    /// The unresponsive children. This node pushes to their children directly, until they
+    /// acknowledge again.
     pub bypassed: BTreeSet<NodeId>,
     /// Repairs in progress, by origin.
     pub repairs: Map<NodeId, Repair>,
@@ -533,19 +560,22 @@ impl Machine for Gossip {
 }
 
 impl Gossip {
-    /// A node with the deployed parameters. Among N members:
+    /// Creates a node with the parameters of a deployment. Among N members, the costs are:
     ///
-    /// - A write takes N − 1 pushes and at most N / 6 acknowledgements, and arrives within ⌈log₆ N⌉ hops. A node
-    ///   pushes to at most 5 · ⌈log₆ N⌉ members, 19 of 1,000, and to the children of those that it
-    ///   bypasses. Beyond 64 members it bypasses at most four, so it pushes to at most 79 of 1,000.
-    /// - An exchange between equal nodes is one datagram. Otherwise it costs a block of the digest for each
-    ///   origin that differs, and the missing keys.
-    /// - Anti-entropy with random peers takes O(log N) rounds, log₂ N + ln N + O(1) by push alone; with pull,
-    ///   each round squares the fraction of nodes that lack a write (Demers et al., §1.3). Here peers follow a
-    ///   [tour](Group::next_peer), so that any two members also meet within N − 1 rounds, or visits.
+    /// - A write takes N − 1 pushes and at most N / 6 acknowledgements, and arrives within ⌈log₆ N⌉
+    ///   hops. A node pushes to at most 5 · ⌈log₆ N⌉ members, 19 of 1,000, and to the children of
+    ///   those that it bypasses. Beyond 64 members it bypasses at most four, so it pushes to at
+    ///   most 79 of 1,000.
+    /// - An exchange between nodes that have the same writes is one datagram. Otherwise it costs a
+    ///   block of the digest for each origin that differs, and the missing keys.
+    /// - Anti-entropy with random peers takes O(log N) rounds, log₂ N + ln N + O(1) by push alone;
+    ///   with pull, each round squares the fraction of nodes that lack a write (Demers et al.,
+    ///   §1.3). Here peers follow a [tour](Group::next_peer), so that any two members also meet
+    ///   within N − 1 rounds (or, with partial views, N − 1 visits).
     /// - A sweep talks only to neighbours in one tree. While it is overdue, each exchange takes one
-    ///   more message of some 20 bytes. If the tallies differ, the answer has up to three times for
-    ///   each member: roughly 15 KB among 1,000 members, a little more than twice a second.
+    ///   more message of some 20 bytes. If the tallies differ, the answer carries up to three
+    ///   timestamps for each member. Among 1,000 members that is roughly 15 KB, a little more than
+    ///   twice a second.
     pub fn new(me: NodeId, members: Group) -> Self {
         let is_partial = members.is_large();
         Self {
@@ -565,7 +595,8 @@ impl Gossip {
         }
     }
 
-    /// This node and its regular peers: its children in all trees if the view is partial, or else all members.
+    /// This node and its regular peers: its children in all trees if the view is partial, or else
+    /// all members.
     pub fn view(&self) -> Group {
         if !self.is_partial {
             return self.members.clone();
@@ -574,7 +605,7 @@ impl Gossip {
         children.into_iter().chain([self.me]).collect()
     }
 
-    /// Checks the invariant, with `looked_at` for the cells.
+    /// Checks the invariant. Of the stored cells, only those in `looked_at` are examined.
     fn is_sound<'a>(
         &self,
         state: &State<Self>,
@@ -602,7 +633,7 @@ impl Gossip {
             })
     }
 
-    /// Stores the cells of an update. True if one is new.
+    /// Stores the cells of an update. Returns true if any of them changed the store.
     fn store(&self, state: &mut State<Self>, update: &Update, out: &mut Outbox<Self>) -> bool {
         let mut is_new = false;
         for (key, cell) in &update.cells {
@@ -611,7 +642,8 @@ impl Gossip {
         is_new
     }
 
-    /// Stores versions of a key, and sweeps if a tombstone stays. True if one is new.
+    /// Merges versions of a key, and starts a sweep if the key now has a tombstone. Returns true if
+    /// the key's cell changed.
     fn take(
         &self,
         state: &mut State<Self>,
@@ -632,7 +664,8 @@ impl Gossip {
         is_new
     }
 
-    /// Counts the writes of `origin` as seen up to a later time.
+    /// Records that this node has seen all writes of `origin` up to the time `upto`, and ends any
+    /// repair for that origin.
     fn advance(&self, state: &mut State<Self>, origin: NodeId, upto: u64, out: &mut Outbox<Self>) {
         let State { durable, volatile } = state;
         volatile

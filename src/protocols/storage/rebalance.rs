@@ -1,84 +1,96 @@
 //! # Ring changes
 //!
-//! The [`database`] on a ring that nodes join and leave while clients read and write. A *log* orders the
-//! steps from one ring to the next:
+//! The [`database`] on a ring that nodes join and leave while clients read and write. A *log*
+//! orders the steps from one ring to the next:
 //!
-//! 1. **Announced.** Writes go to the replicas of both rings and need enough acknowledgements from each.
-//!    Reads ask the replicas of the old ring. *Pending* replicas, those that gain keys, stream them from a
-//!    quorum of the old replicas.
-//! 2. **Switched**, once all pending replicas have their keys. Reads ask the replicas of the new ring. Writes
-//!    still go to both.
-//! 3. **Settled**, once a quorum of the old replicas of every moving key knows of the switch. The new ring is
-//!    the ring. A node hands cells that it no longer replicates to their replicas before it drops them: it
-//!    may hold the only copy of a write at ONE.
+//! 1. **Announced.** Writes go to the replicas of both rings and need enough acknowledgements from
+//!    each. Reads ask the replicas of the old ring. *Pending* replicas, which are the nodes that
+//!    gain keys, stream those keys from a quorum of the old replicas.
+//! 2. **Switched**, once all pending replicas have their keys. Reads ask the replicas of the new
+//!    ring. Writes still go to both.
+//! 3. **Settled**, once a quorum of the old replicas of every moving key knows of the switch. Only
+//!    the new ring is used from now on. Before a node drops the cells (stored values) that it no
+//!    longer replicates, it hands them to their new replicas, because it may hold the only copy of
+//!    a write at ONE.
 //!
-//! Until reads switch, the opposite proposal *aborts* a change: the old ring is settled again, in the next
-//! epoch. Nothing is lost, since every write so far needed enough of the old replicas. So a pending replica
-//! that never starts blocks nothing for good.
+//! Until reads have switched, a change can be *aborted* by proposing its opposite, such as a leave
+//! for a join. The old ring is then settled again, in the next epoch. Nothing is lost, since every
+//! write so far has needed enough of the old replicas. So a pending replica that never starts
+//! cannot block the ring permanently.
 //!
-//! The members of the ring replicate the [`Log`]: they choose each step that has an alternative by Paxos.
+//! The members of the ring replicate the [`Log`]. Wherever more than one next step is possible,
+//! they choose one by Paxos.
 //!
 //! # Why a replica of an old epoch cannot answer
 //!
-//! Nodes learn the steps in order, some of them late. The [`Stage`] of a node, epoch and step, says how many
-//! it knows. Every message between databases carries its sender's stage, and a node drops messages of any
-//! other stage. A quorum therefore consists of nodes that agree on the rings, and two facts follow:
+//! Nodes learn the steps in order, some of them late. A node's [`Stage`], which consists of an
+//! epoch and a step, says how many steps the node knows. Every message between databases carries
+//! its sender's stage, and a node drops messages of any other stage. A quorum therefore consists of
+//! nodes that agree on the rings, and two facts follow:
 //!
-//! - A replica that knows of the announcement takes no more writes and ballots from a coordinator that does
-//!   not. When a pending replica has streamed from a quorum, every write acknowledged by the old rules is in
-//!   the stream.
-//! - Step 3 waits until a quorum of the old replicas rejects reads of the earlier stage. From then on no
-//!   coordinator can read by the old ring, and writes need not reach it any more.
+//! - A replica that knows of the announcement takes no more writes and ballots from a coordinator
+//!   that does not. When a pending replica has streamed from a quorum, every write acknowledged by
+//!   the old rules is in the stream.
+//! - Step 3 waits until a quorum of the old replicas rejects reads of the earlier stage. From then
+//!   on no coordinator can read by the old ring, and writes need not reach it any more.
 //!
-//! Quorums of consecutive steps thus intersect, as in RAMBO. When a node learns a step it restarts its
-//! operations under way, a write with its stamp and a transaction with a new ballot, and redirects its hints.
+//! Quorums of consecutive steps thus intersect, as in RAMBO. When a node learns a step it restarts
+//! its operations in progress and redirects its hints. A restarted write keeps its timestamp, and a
+//! restarted transaction takes a new ballot.
 //!
-//! Transactions need more. A pending replica also streams the *promises and accepted proposals* of each key
-//! (`rebalance/promises-not-streamed`): otherwise a proposal that one old replica accepted, and later ballots
-//! superseded, could be finished by a majority of nodes that know nothing of those ballots. During a change,
-//! transactions need a majority by each ring.
+//! Transactions need more. A pending replica also streams the *promises and accepted proposals* of
+//! each key (`rebalance/promises-not-streamed`): otherwise a proposal that one old replica
+//! accepted, and later ballots superseded, could be finished by a majority of nodes that know
+//! nothing of those ballots. During a change, transactions need a majority in each ring.
 //!
-//! - **Source.** Apache Cassandra, CEP-21 *Transactional Cluster Metadata*, 2022, and reports of failures
-//!   without it, ScyllaDB's issues 2308, 4208, 5252, 6126, 6305 and 20458; DeCandia et al., *Dynamo: Amazon's
-//!   Highly Available Key-value Store*, SOSP 2007, §4.9; Lynch and Shvartsman, *RAMBO*, DISC 2002, for
-//!   intersecting quorums of consecutive configurations; Lamport, Malkhi and Zhou, *Vertical Paxos and
-//!   Primary-Backup Replication*, PODC 2009, for the transfer of acceptor state.
-//! - **Guarantees.** Those of the database, whether the ring changes or not: *regular* and *reads do not go
-//!   back*, at QUORUM; *linearizable*, for transactions; and once faults end, *begun writes arrive* at all
-//!   replicas of the new ring, unless their hint expired, and *replicas converge*, by anti-entropy alone.
-//!   *steps are learned in order*, by every node, crash or not. Once faults end, *a change ends*: all nodes
-//!   learn that the ring is settled, and no node keeps a cell that it does not replicate; and *calls return*,
-//!   at live nodes. *nodes learn the same steps*, and *answers to changes are true*. Even if a minority of
-//!   the members is gone for good, *the ring can change*, and *a change can be aborted*.
-//! - **Of a deployment**, with the settings of [`Rebalance::new`]. *answers are those of one map*,
-//!   for keys that one client changes. *nothing is lost or comes back*: the newest cell of a key is
-//!   the last acknowledged change, or a later one. *acknowledged writes are visible* to every
-//!   majority, also of replicas that have streamed. *keys are placed as specified* by the
-//!   [ring](crate::values::ring). *refusals have their reason*, and no effect. *stray messages are
-//!   ignored*: those of strangers, of earlier boots and stages, and of nodes with other settings.
-//!   *hints keep their limits*. *timers match the state*. *a healthy cluster waits for no timer*.
-//!   Once faults end *the cluster comes to rest*: each cell is at exactly its replicas, no call or
-//!   hint or open proposal is left, no node has a promise for a key that it does not replicate, and
-//!   without spares no tombstone is left. In particular *tombstones are freed*,
-//!   *promises are freed* and *hints are freed*, and *orphaned proposals are finished* although
-//!   their coordinator stays down. *changes that lack members are refused*, and no others.
-//! - **While a cut lasts.** With one link or one direction down, or one node deaf, mute or cut off,
-//!   the cluster *serves while a cut lasts*, at QUORUM. It *cleans up while a cut lasts*: connected
-//!   replicas converge and finish orphaned proposals, and they collect tombstones unless a replica
-//!   is deaf, mute or cut off. And *a change ends while a cut lasts*, unless a node that gains keys
-//!   is deaf, mute or cut off. The change then stays announced until an operator aborts it.
-//! - **Assumes.** Nodes crash and restart with their disks, and are not Byzantine. While the log has no
-//!   majority the ring stays in its stage. Nothing of the network or of clocks.
-//! - **Leaves out.** Aborting a change by a timeout: an operator decides that a pending replica is lost.
-//!   Tombstone collection: a fence needs all replicas of some keys, and those change. Siblings: a node that
-//!   left and joins again could reuse a dot. Sloppy quorums.
+//! - **Source.** Apache Cassandra, CEP-21 *Transactional Cluster Metadata*, 2022, and reports of
+//!   failures without it, ScyllaDB's issues 2308, 4208, 5252, 6126, 6305 and 20458; DeCandia et
+//!   al., *Dynamo: Amazon's Highly Available Key-value Store*, SOSP 2007, §4.9; Lynch and
+//!   Shvartsman, *RAMBO*, DISC 2002, for intersecting quorums of consecutive configurations;
+//!   Lamport, Malkhi and Zhou, *Vertical Paxos and Primary-Backup Replication*, PODC 2009, for the
+//!   transfer of acceptor state.
+//! - **Guarantees.** Those of the database, whether the ring changes or not: *regular* and *reads
+//!   do not go back*, at QUORUM; *linearizable*, for transactions; and once faults end, *begun
+//!   writes arrive* at all replicas of the new ring, unless their hint expired, and *replicas
+//!   converge*, by anti-entropy alone. *steps are learned in order* by every node, even across
+//!   crashes. Once faults end, *a change ends*: all nodes learn that the ring is settled, and no
+//!   node keeps a cell that it does not replicate; and *calls return*, at live nodes. *nodes learn
+//!   the same steps*, and *answers to changes are true*. Even if a minority of the members is gone
+//!   permanently, *the ring can change*, and *a change can be aborted*.
+//! - **Of a deployment**, with the settings of [`Rebalance::new`], the following is also checked.
+//!   *answers are those of one map*: for keys that only one client changes, the database behaves
+//!   like a single map. *nothing is lost or comes back*: the newest cell of a key is the last
+//!   acknowledged change, or a later one. *acknowledged writes are visible* to every majority,
+//!   including majorities with replicas that got the key by streaming. *keys are placed as
+//!   specified* by the [ring](crate::values::ring). *refusals have their reason*, and have no
+//!   effect. *stray messages are ignored*: these are messages from unknown nodes, from earlier
+//!   boots and stages, and from nodes with other settings. *hints keep their limits*. *timers match
+//!   the state*. *a healthy cluster waits for no timer*. Once faults end *the cluster comes to
+//!   rest*: each cell is at exactly its replicas, no call or hint or open proposal is left, no node
+//!   has a promise for a key that it does not replicate, and without spares no tombstone is left.
+//!   In particular *tombstones are freed*, *promises are freed* and *hints are freed*, and
+//!   *orphaned proposals are finished* although their coordinator stays down. *changes that lack
+//!   members are refused*, and no others.
+//! - **While a cut lasts.** With one link or one direction down, or with one node that cannot
+//!   receive, cannot send or is isolated, the cluster *serves while a cut lasts*, at QUORUM. It
+//!   *cleans up while a cut lasts*: connected replicas converge and finish orphaned proposals, and
+//!   they collect tombstones unless the affected node is one of the replicas. And *a change ends
+//!   while a cut lasts*, unless the affected node is one that gains keys. The change then stays
+//!   announced until an operator aborts it.
+//! - **Assumes.** Nodes crash and restart with their disks, and are not Byzantine. While the log
+//!   has no majority the ring stays in its stage. Nothing is assumed about the network or about
+//!   clocks.
+//! - **Leaves out.** Aborting a change by a timeout: an operator decides that a pending replica is
+//!   lost. Tombstone collection on a ring that can change: collection needs a fixed group of
+//!   replicas for each key. Siblings: a node that left and joins again could reuse a dot. Sloppy
+//!   quorums.
 //! - **Limits of the check.** In most worlds a single node stands for the log;
 //!   `rebalance/replicated`, `rebalance/race`, `rebalance/race-crash` and `rebalance/dead-spare`
 //!   have the replicated log that is deployed. The worlds `rebalance/served-*` have all deployed
-//!   settings, with smaller sizes and a shorter interval between collections. None of them is
-//!   exhausted with every message and timer: each leaves the adversary those of one subject, and
-//!   the others run only in the one fair schedule that follows each state. Most begin with cells
-//!   on their disks, and none has more than five nodes.
+//!   settings, with smaller sizes and a shorter interval between collections. None of them explores
+//!   every order of all messages and timers. Each explores those that concern one feature, and runs
+//!   the others only in the single fair schedule that follows each state. Most begin with cells on
+//!   their disks, and none has more than five nodes.
 //!
 //! # What is stored, and what frees it
 //!
@@ -100,14 +112,15 @@
 //! # Changes while nodes are down
 //!
 //! Every node polls all others, so a node knows which nodes have been silent for some seconds. It
-//! refuses a change as [`Refusal::Unreachable`] unless the other nodes are a majority of the
+//! refuses a change as [`Refusal::Unreachable`] unless the remaining nodes are a majority of the
 //! members, are a majority of the old and of the new replicas of every key that moves, and include
-//! every member that gains keys. A dead member can thus be removed, but no other member while one
-//! is dead. An abort needs only the majority of the members.
+//! every member that gains keys. A dead member can thus be removed, but while one member is dead no
+//! other member can be. An abort needs only the majority of the members.
 //!
-//! The refusal is advice, on which no guarantee depends. It misses a node that has just failed, and
-//! one that sends but does not receive. The way out is then the abort. After the switch there is no
-//! abort, and the change waits only for a majority of the old replicas of each key that moves.
+//! This refusal is only a precaution, on which no guarantee depends. It does not notice a node that
+//! has just failed, and one that sends but does not receive. An operator must then abort the
+//! change. After the switch there is no abort, and the change waits only for a majority of the old
+//! replicas of each key that moves.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -132,9 +145,11 @@ pub use database::view::{Proposal, Stage, Step, VIRTUAL_NODES_MAX, View, WriteQu
 pub use log::{Ballot, Log, PendingChange, Round, Vote};
 pub use streaming::Stream;
 
-/// Most bytes of keys and values in one chunk of a stream. A larger item has a chunk of its own.
+/// The maximum size of the keys and values in one chunk of a stream, in bytes. A larger item is
+/// sent in a chunk of its own.
 pub const CHUNK_BYTES_MAX: usize = 896;
-/// The replication factor of a deployment whose initial ring has at least as many members.
+/// The replication factor of a deployment. If the initial ring has fewer members, their number is
+/// used instead.
 pub const FACTOR: u32 = 3;
 /// The number of virtual nodes of each member of a deployment.
 pub const VIRTUAL_NODES: u32 = 16;
@@ -148,13 +163,15 @@ pub struct Rebalance {
     pub nodes: NodeSet,
     /// Initial ring.
     pub first: Ring,
-    /// Rule by which writes are acknowledged during a change.
+    /// The rule that decides when a write is acknowledged during a change.
     pub write_quorum: WriteQuorum,
-    /// Most polls of this node in a row during which another node may stay silent. After more, the
-    /// other node counts as unreachable, and changes that need it are refused. Too small a number
-    /// refuses changes in a healthy cluster. `None` refuses none, as a [`Log::Node`] requires.
+    /// The number of consecutive poll intervals for which another node may stay silent. After more,
+    /// that node counts as unreachable, and changes that need it are refused. Too small a number
+    /// refuses changes in a healthy cluster. With `None`, no node counts as unreachable;
+    /// [`Log::Node`] requires that.
     pub missed_polls_max: Option<u32>,
-    /// Configuration of the database. The ring replaces its placement.
+    /// The configuration of the database. Its `placement` is replaced by the current view of the
+    /// ring.
     pub database: Database,
     /// Delays of the timers of ring changes. The database has its own.
     pub timeouts: Timeouts,
@@ -164,13 +181,15 @@ timeouts! {
     /// The timeouts of ring changes. Safety depends on none of them.
     pub struct Timeouts {
         /// The interval at which a node asks the others for the next step of a ring change, and
-        /// repeats the requests of its stage; up to twice as long, at random. A node that misses
-        /// several polls in a row counts as unreachable, so too little refuses changes in a healthy
-        /// cluster. More slows every change.
+        /// resends its unanswered requests. Each interval is drawn at random between this value and
+        /// twice this value. A node that is silent for several intervals counts as unreachable, so
+        /// too small a value refuses changes in a healthy cluster. A larger value slows every
+        /// change.
         poll_ms = 300,
-        /// The wait before a node repeats the requests of its ballot on a step, or begins a later
-        /// ballot; up to twice as long, at random. With less than a round trip and a flush, nodes
-        /// preempt each other's ballots. More delays a change whose proposer has failed.
+        /// The time that a node waits before it resends the requests of its Paxos ballot, or begins
+        /// a later ballot. Each wait is drawn at random between this value and twice this value.
+        /// With a value below one round trip plus one disk flush, nodes preempt each other's
+        /// ballots. A larger value delays a change whose proposer has failed.
         ballot_ms = 300,
     }
 }
@@ -180,11 +199,11 @@ timeouts! {
 pub enum Call {
     /// Call of the database.
     Database(database::Call),
-    /// Change the ring, or abort the announced change by its opposite.
+    /// Changes the ring. Proposing the opposite of an announced change aborts that change.
     Change {
-        /// Answered by the event with this id.
+        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
-        /// Change.
+        /// The proposed change of the ring.
         proposal: Proposal,
     },
 }
@@ -192,7 +211,8 @@ pub enum Call {
 /// Messages between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
-    /// Between the databases of two nodes.
+    /// A message between the databases of two nodes. It is dropped unless both nodes are at the
+    /// same stage.
     Database {
         /// Stage of the sender.
         stage: Stage,
@@ -203,14 +223,15 @@ pub enum Message {
     Propose {
         /// Epoch of the ring that the proposal applies to.
         at: Epoch,
-        /// Change.
+        /// The proposed change of the ring.
         proposal: Proposal,
     },
     /// From the log: a step was taken.
     Learn {
         /// Stage after the step.
         stage: Stage,
-        /// Change that the step announces, or by which it aborts one, if it does.
+        /// The change that the step announces, or the opposite change by which it aborts one.
+        /// `None` for a switch or a settlement.
         proposal: Option<Proposal>,
     },
     /// To the log: send the step after this stage.
@@ -218,8 +239,8 @@ pub enum Message {
         /// Stage of the sender.
         stage: Stage,
     },
-    /// To the log: the sender has done its part of the stage. A pending replica has its keys; an old replica
-    /// knows of the switch.
+    /// To the log: the sender has done its part of the stage. For a pending replica, that means
+    /// that it has streamed its keys. For an old replica, it means that it knows of the switch.
     Ready {
         /// Stage of the sender.
         stage: Stage,
@@ -228,7 +249,7 @@ pub enum Message {
     Pull {
         /// Stage of the sender.
         stage: Stage,
-        /// Last key received.
+        /// The last key that the sender has received, or `None` to ask for the first chunk.
         after: Option<Key>,
     },
     /// From an old replica: a chunk of the stream.
@@ -239,26 +260,27 @@ pub enum Message {
         after: Option<Key>,
         /// Items by key.
         items: Vec<Item>,
-        /// The chunk ends with this key. `None`: nothing follows.
+        /// The last key that the chunk covers, or `None` if this is the last chunk.
         next: Option<Key>,
     },
     /// Paxos phase 1a, for the step after a stage.
     Prepare {
         /// Stage of the sender.
         stage: Stage,
-        /// Ballot.
+        /// The proposer's ballot.
         ballot: Ballot,
     },
-    /// Paxos phase 2a.
+    /// Paxos phase 2a: asks an acceptor to accept a step.
     Accept {
         /// Stage of the sender.
         stage: Stage,
-        /// Ballot.
+        /// The proposer's ballot.
         ballot: Ballot,
-        /// Step, as in [`Message::Learn`].
+        /// The proposed step, encoded as in [`Message::Learn`].
         proposal: Option<Proposal>,
     },
-    /// Answer of an acceptor in either phase. A later ballot in it is a refusal.
+    /// An acceptor's answer in either phase. If the acceptor has promised a later ballot, the
+    /// answer is a rejection.
     Voted {
         /// Stage of the sender.
         stage: Stage,
@@ -270,15 +292,15 @@ pub enum Message {
 /// State of one key at a replica.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Item {
-    /// Key.
+    /// The key that is streamed.
     pub key: Key,
-    /// Cell.
+    /// The key's stored versions.
     pub cell: Cell,
-    /// Paxos acceptor state.
+    /// The key's Paxos acceptor state for transactions, if it has any.
     pub promise: Option<Promise>,
 }
 
-/// Timers.
+/// Timers of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
     /// Timer of the database.
@@ -294,8 +316,8 @@ pub enum Timer {
 pub enum Event {
     /// Event of the database.
     Database(database::Event),
-    /// The change was proposed. It may come to nothing: another one may come first, or the message may be
-    /// lost. With [`Log::Members`], [`Event::Decided`] follows.
+    /// The change was proposed. It may still not happen, because another change may be chosen
+    /// first, or the message may be lost. With [`Log::Members`], an [`Event::Decided`] follows.
     Proposed {
         /// Id of the call.
         call_id: CallId,
@@ -304,7 +326,7 @@ pub enum Event {
     Refused {
         /// Id of the call.
         call_id: CallId,
-        /// Reason.
+        /// The reason why the change was refused.
         refusal: Refusal,
     },
     /// The node learned a step, or took one as the log.
@@ -317,7 +339,7 @@ pub enum Event {
         /// Stage of the change.
         stage: Stage,
     },
-    /// The members have chosen the step that a call competed for.
+    /// The members have chosen the next step, for which this call had made a proposal.
     Decided {
         /// Id of the call.
         call_id: CallId,
@@ -343,7 +365,8 @@ pub enum Refusal {
 pub struct Durable {
     /// Ring known to the node. `None` is the initial one.
     pub view: Option<View>,
-    /// At nodes of the log: all proposals that took effect, by the stage that each ended.
+    /// At nodes that keep the log: every proposal that was chosen, keyed by the stage that it
+    /// ended.
     pub changes: Map<Stage, Proposal>,
     /// Paxos state for the next step.
     pub vote: Vote,
@@ -405,7 +428,8 @@ pub struct Volatile {
     pub round: Option<Round>,
     /// Progress of handing over the cells that this node no longer replicates.
     pub cleanup: Cleanup,
-    /// Number of this node's polls since the last poll of each other node, if there were any.
+    /// For each other node, the number of polls that this node has made since it last received a
+    /// poll from that node. A node with none has no entry.
     pub missed_polls: Map<NodeId, u32>,
     /// State of the database. All its operations belong to the node's stage.
     pub database: database::Volatile,
@@ -465,7 +489,8 @@ impl Machine for Rebalance {
     ) {
         let stage = self.view(&state.durable).stage();
         match message {
-            // Nodes of different stages count different quorums.
+            // Nodes at different stages disagree about what a quorum is, so they must not
+            // cooperate.
             Message::Database { stage: theirs, .. }
             | Message::Pull { stage: theirs, .. }
             | Message::Chunk { stage: theirs, .. }
@@ -484,7 +509,7 @@ impl Machine for Rebalance {
                 after, items, next, ..
             } => self.on_chunk(state, from, after.as_ref(), &items, next.as_ref(), out),
             Message::Learn { stage, proposal } => self.on_learn(state, from, stage, proposal, out),
-            // The rest is for the log.
+            // The remaining messages are only for nodes that keep the log.
             _ if !self.is_log() || !self.nodes.contains(from) => {}
             Message::Propose { at, proposal } => {
                 if self.log != Log::Members
@@ -537,12 +562,12 @@ impl Rebalance {
     /// Creates a node with the settings of a deployment.
     ///
     /// `members` form the initial ring, and `spares` may join it. With fewer than [`FACTOR`]
-    /// members, that number is the replication factor. Without spares the ring never changes, and
-    /// only then are tombstones collected.
+    /// members, the number of members is the replication factor. Without spares the ring never
+    /// changes, and only then are tombstones collected.
     ///
     /// # Errors
     ///
-    /// If there is no member.
+    /// Fails if `members` is empty.
     pub fn new(me: NodeId, members: NodeSet, spares: NodeSet) -> Result<Self, RingError> {
         let member = |node| (node, Member::new(node, Rack(0), VIRTUAL_NODES));
         let count = u32::try_from(members.len()).unwrap_or(FACTOR);
@@ -631,7 +656,8 @@ impl Rebalance {
         }
     }
 
-    /// Runs a handler of the database with the placement of this node's stage, and forwards its outputs.
+    /// Runs a handler of the database with the placement of this node's stage, and forwards its
+    /// outputs.
     fn with_database(
         &self,
         state: &mut State<Self>,
@@ -651,7 +677,8 @@ impl Rebalance {
     }
 }
 
-/// A node hands over cells only once the ring is settled.
+/// Returns the initial hand-over state for a view. A node hands over cells only once the ring is
+/// settled.
 fn cleanup(view: &View) -> Cleanup {
     match view {
         View::Settled(_) => Cleanup::After(None),
@@ -659,7 +686,7 @@ fn cleanup(view: &View) -> Cleanup {
     }
 }
 
-/// Forwards the outputs of the database, its messages with this stage.
+/// Forwards the outputs of the database, and labels its messages with `stage`.
 fn forward(stage: Stage, outputs: &mut Outbox<Database>, out: &mut Outbox<Rebalance>) {
     for output in outputs.drain() {
         out.push(match output {

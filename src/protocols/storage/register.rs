@@ -1,39 +1,43 @@
 //! # The quorum register
 //!
-//! A linearizable read-write register per key, replicated so that it survives the crash of a minority. Any
-//! node can coordinate an operation, in two phases. It *queries* a read quorum for the newest tagged value,
-//! then *stores* at a write quorum: a put stores its value under a larger tag, and a get stores the value
-//! that it is about to return, so that no later get returns an older one.
+//! A linearizable read-write register per key, replicated so that it survives the crash of a
+//! minority. Any node can coordinate an operation, in two phases. It *queries* a read quorum for
+//! the newest tagged value, then *stores* at a write quorum: a put stores its value under a larger
+//! tag, and a get stores the value that it is about to return, so that no later get returns an
+//! older one.
 //!
-//! - **Source.** Attiya, Bar-Noy, Dolev, *Sharing Memory Robustly in Message-Passing Systems*, JACM 42(1),
-//!   1995; several writers as in Lynch and Shvartsman, *Robust Emulation of Shared Memory Using Dynamic
-//!   Quorum-Acknowledged Broadcasts*, FTCS 1997, §3.
-//! - **Guarantees.** *linearizable*: under [`Reads::Atomic`], each put and get of a key takes effect at one
-//!   moment between call and return. *regular*: under [`Reads::Regular`], a get returns the newest put that
-//!   finished before it began, or one that overlaps it. *a tag names one value*. *calls return at most once*.
-//!   *calls return*: once a quorum is up and faults have ended, every call at a live node returns.
-//!   *calls return on every fair run*, whatever the timing.
-//!   *serves while a cut lasts*: if one node is deaf, mute or cut off, or one link is down, every
-//!   node that is connected to a quorum serves. *pending operations are freed*.
+//! - **Source.** Attiya, Bar-Noy, Dolev, *Sharing Memory Robustly in Message-Passing Systems*, JACM
+//!   42(1), 1995; several writers as in Lynch and Shvartsman, *Robust Emulation of Shared Memory
+//!   Using Dynamic Quorum-Acknowledged Broadcasts*, FTCS 1997, §3.
+//! - **Guarantees.** *linearizable*: under [`Reads::Atomic`], each put and get of a key takes
+//!   effect at one moment between call and return. *regular*: under [`Reads::Regular`], a get
+//!   returns the newest put that finished before it began, or one that overlaps it. *a tag names
+//!   one value*: two writes of a key never share a tag. *calls return at most once*. *calls
+//!   return*: once a quorum is up and faults have ended, every call at a live node returns. *calls
+//!   return on every fair run*, whatever the timing. *serves while a cut lasts*: if one node cannot
+//!   receive, cannot send or is isolated, or one link is down, every node that is connected to a
+//!   quorum keeps serving calls. *pending operations are freed* once a quorum has answered.
 //!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
-//!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: stores
-//!   beyond a limit, and replies that nothing waits for or that come from no member.
+//!   then has no effect. *only a full node is busy*: a node refuses calls as busy only with
+//!   [`PENDING_MAX`] operations pending. *invalid messages are ignored*: these are stores that
+//!   exceed a size limit, replies that no operation waits for, and replies from non-members.
 //!   *timers match the pending work*. *a healthy cluster needs no timer* to serve a call.
-//! - **Assumes.** Read and write quorums intersect. Disks keep what they acknowledged. Members crash and
-//!   restart, and are not Byzantine. No assumption on the network or on time.
-//! - **Leaves out.** Changing the members; compare-and-swap, which a read-write register cannot provide to
-//!   two processes that may crash (Herlihy, *Wait-Free Synchronization*, TOPLAS 13(1), 1991).
+//! - **Assumes.** Read and write quorums intersect. Disks keep what they acknowledged. Members
+//!   crash and restart, and are not Byzantine. Nothing is assumed about the network or about time.
+//! - **Leaves out.** Changing the members; compare-and-swap, which a read-write register cannot
+//!   provide to two processes that may crash (Herlihy, *Wait-Free Synchronization*, TOPLAS 13(1),
+//!   1991).
 //! - **Limits of the check.** Every world has one key and at most five calls. The worlds
 //!   `register/served-*` have the default settings of `quorate serve`, with one replica or three.
-//!   Other quorums and regular reads are checked without crashes. Limits and invalid messages are
-//!   tried on a copy of each state of a node in the served worlds: the run does not continue after
-//!   them.
+//!   Other quorums and regular reads are checked without crashes. In the served worlds, oversized
+//!   calls and invalid messages are applied to a copy of each node state, so the search does not
+//!   explore what follows them.
 //!
 //! # What is stored, and what frees it
 //!
 //! | item | what frees or bounds it |
 //! |---|---|
-//! | pending operations | The answers of a quorum: *pending operations are freed*. A node without a quorum keeps them until it has one, and at most [`PENDING_MAX`]. |
+//! | pending operations | The answers of a quorum: *pending operations are freed*. A node that cannot reach a quorum keeps up to [`PENDING_MAX`] of them until it can. |
 //!
 //! A key has one version, and cannot be deleted. So there are no tombstones.
 
@@ -50,21 +54,24 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Quorums, St
 
 pub use crate::values::operation_id::OperationId as Operation;
 
-/// Limit on the length of a key, in bytes. With the longest value, it fits one datagram.
+/// The maximum length of a key, in bytes. The longest key and the longest value together fit in one
+/// datagram.
 pub const KEY_BYTES_MAX: usize = 128;
 /// Limit on the length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 768;
-/// Limit on the operations that one node coordinates at once.
+/// The maximum number of operations that one node coordinates at once. Further calls are refused
+/// with [`Refusal::Busy`].
 pub const PENDING_MAX: usize = 1024;
 
-/// One node of the register. A member of the quorums is a replica; any node can coordinate operations.
+/// One node of the register. The nodes listed in `quorums` are the replicas. Any node can
+/// coordinate operations, whether or not it is a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Register {
     /// This node.
     pub me: NodeId,
     /// The replicas and the quorum sizes.
     pub quorums: Quorums,
-    /// Consistency of gets.
+    /// Whether gets are atomic (linearizable) or only regular, which never needs a second phase.
     pub reads: Reads,
     /// Delays of the timers.
     pub timeouts: Timeouts,
@@ -73,9 +80,10 @@ pub struct Register {
 timeouts! {
     /// The timeouts of a coordinator. Safety depends on none of them.
     pub struct Timeouts {
-        /// The wait before a coordinator resends unanswered requests; up to twice as long, at
-        /// random. Less than a round trip and a flush sends needless copies. More makes each lost
-        /// message cost that much time.
+        /// The time that a coordinator waits before it resends unanswered requests. Each wait is
+        /// drawn at random between this value and twice this value. A value below one round trip
+        /// plus one disk flush causes needless retransmissions. A larger value makes each lost
+        /// message delay its operation for longer.
         retry_ms = 100,
     }
 }
@@ -83,29 +91,32 @@ timeouts! {
 /// Consistency of gets (Lamport, *On Interprocess Communication*, Distributed Computing 1, 1986).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Reads {
-    /// A get writes back the value that it returns.
+    /// Before a get returns a value, it makes sure that a write quorum has stored that value
+    /// (write-back). Gets are linearizable.
     Atomic,
-    /// A get returns without write-back. Of two gets in a row, the second may return the older value.
+    /// A get returns without write-back. While a put is in progress, one get may return the new
+    /// value and a later get the old one.
     Regular,
 }
 
-/// An operation of the local application. The event that answers repeats its `call_id`.
+/// An operation that the local application requests. The [`Event`] that answers the call carries
+/// the same `call_id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Call {
     /// Writes a value.
     Put {
         /// Identifies the call.
         call_id: CallId,
-        /// The key, at most [`KEY_BYTES_MAX`] long.
+        /// The key to write, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
-        /// The value, at most [`VALUE_BYTES_MAX`] long.
+        /// The new value, at most [`VALUE_BYTES_MAX`] bytes long.
         value: String,
     },
-    /// Reads the value.
+    /// Reads the value of a key.
     Get {
         /// Identifies the call.
         call_id: CallId,
-        /// The key, at most [`KEY_BYTES_MAX`] long.
+        /// The key to read, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
     },
 }
@@ -117,28 +128,28 @@ pub enum Message {
     Query {
         /// Identifies the operation at its coordinator.
         operation: Operation,
-        /// The key.
+        /// The key that the operation reads or writes.
         key: String,
     },
     /// Answers a query.
     Answer {
-        /// The operation of the request.
+        /// The operation id, copied from the request.
         operation: Operation,
-        /// Version at the replica.
+        /// The replica's current version of the key.
         version: Version,
     },
     /// Asks a replica to store a version, unless it has a newer one.
     Store {
         /// Identifies the operation at its coordinator.
         operation: Operation,
-        /// The key.
+        /// The key that the operation reads or writes.
         key: String,
         /// The version to store.
         version: Version,
     },
     /// Acknowledges a store: the replica has this version or a newer one on disk.
     Stored {
-        /// The operation of the request.
+        /// The operation id, copied from the request.
         operation: Operation,
     },
 }
@@ -152,7 +163,7 @@ pub struct Tag {
     pub writer: Option<NodeId>,
 }
 
-/// A value and its tag. The default is the initial version of every key.
+/// A value and its tag. The default is the version of a key that has never been written.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
     /// Position in the order of writes.
@@ -161,7 +172,7 @@ pub struct Version {
     pub value: Option<String>,
 }
 
-// Short debug forms: traces print them.
+// Traces print tags and versions, so their `Debug` forms are short.
 
 impl fmt::Debug for Tag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -184,7 +195,7 @@ impl fmt::Debug for Version {
 /// Timers of a coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    /// Resends the requests of a pending operation.
+    /// Resends the unanswered requests of the pending operation with this number.
     Retry(u64),
 }
 
@@ -207,7 +218,7 @@ pub enum Event {
     Refused {
         /// Identifies the call.
         call_id: CallId,
-        /// Reason.
+        /// The reason why the call was refused.
         refusal: Refusal,
     },
 }
@@ -224,19 +235,20 @@ pub enum Refusal {
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
-    /// Number of boots, which makes operation ids unique.
+    /// The number of times this node has booted. It keeps operation ids unique across restarts.
     pub incarnation: u64,
-    /// The newest version of each key that this node received or created. At a member this is the replica. At
-    /// any coordinator it keeps its tags distinct.
+    /// The newest version of each key that this node has received or created. At a replica, this is
+    /// the replicated data. A coordinator also records its own writes here, so that it never uses a
+    /// tag twice.
     pub versions: Map<String, Version>,
 }
 
 /// One journal entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// New incarnation.
+    /// The node booted, and this is its new incarnation number.
     Booted(u64),
-    /// New version of a key.
+    /// The key has this new version.
     Version(String, Version),
 }
 
@@ -270,7 +282,7 @@ impl Durable {
         self.versions.get(key).cloned().unwrap_or_default()
     }
 
-    /// Stores `version` unless the present one is at least as new.
+    /// Stores `version` under `key`, unless the stored version is at least as new.
     pub(super) fn keep(&mut self, key: &str, version: &Version) {
         if self.version(key).tag < version.tag {
             self.versions.insert(key.into(), version.clone());
@@ -292,22 +304,23 @@ pub struct Volatile {
 pub struct Pending {
     /// Identifies the call.
     pub call_id: CallId,
-    /// The key.
+    /// The key that the operation reads or writes.
     pub key: String,
-    /// Kind of the operation.
+    /// Whether the operation is a put or a get.
     pub goal: Goal,
-    /// Current phase.
+    /// The phase that the operation is in.
     pub phase: Phase,
-    /// In the query phase, the newest version received so far; in the store phase, the version being stored.
+    /// In the query phase, the newest version received so far; in the store phase, the version
+    /// being stored.
     pub version: Version,
 }
 
-/// Kind of the operation.
+/// The kind of an operation: a put or a get.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Goal {
     /// Writes this value.
     Put(String),
-    /// Reads.
+    /// Reads the key's value.
     Get,
 }
 
@@ -318,12 +331,13 @@ pub enum Phase {
     Query {
         /// Members that answered.
         answered: NodeSet,
-        /// Members among them that have the newest version.
+        /// The members in `answered` that hold the newest version seen so far. A get need not write
+        /// that version back to them.
         holders: NodeSet,
     },
     /// Waiting for a write quorum.
     Store {
-        /// Members with this version or a newer one on disk.
+        /// The nodes known to have this version, or a newer one, on disk.
         stored: NodeSet,
     },
 }
@@ -371,6 +385,7 @@ impl Machine for Register {
         out.set_timer(Timer::Retry(number));
         // A member's own copy counts as the first answer, without a message.
         self.on_answer(state, self.me, number, own, out);
+        // With a read quorum of one, the node's own answer has already ended the query phase.
         if let Some(Pending {
             phase: Phase::Query { .. },
             ..
@@ -395,6 +410,8 @@ impl Machine for Register {
                 version,
             } => self.on_store(state, from, operation, &key, &version, out),
             Message::Answer { operation, version } => {
+                // Operation numbers restart at 0 after a crash, so a reply to an earlier
+                // incarnation could be mistaken for a reply to a current operation.
                 if operation.incarnation == state.durable.incarnation {
                     self.on_answer(state, from, operation.number, version, out);
                 }
@@ -450,7 +467,7 @@ impl Register {
         out: &mut Outbox<Self>,
     ) {
         if !self.quorums.contains(self.me) {
-            return; // Not a replica: its copy may miss completed writes.
+            return; // This node is not a replica, so its copy may lack completed writes.
         }
         let version = state.durable.version(key);
         out.send(from, Message::Answer { operation, version });
@@ -467,10 +484,10 @@ impl Register {
         out: &mut Outbox<Self>,
     ) {
         if !self.quorums.contains(self.me) {
-            return; // Not a replica: no quorum counts it.
+            return; // This node is not a replica, so no quorum counts its acknowledgement.
         }
         if too_long(key, version.value.as_deref().unwrap_or_default()) {
-            return; // Invalid: no coordinator sends this, and no answer could carry it.
+            return; // No correct coordinator sends this, and it would not fit in an answer.
         }
         // Messages may arrive late or twice, so only a newer version replaces the present one.
         state.durable.keep(key, version);
@@ -478,7 +495,7 @@ impl Register {
         out.send(from, Message::Stored { operation });
     }
 
-    /// Counts the answer of a replica, and keeps the newest version.
+    /// Counts a replica's answer to a query, and remembers the newest version seen so far.
     fn on_answer(
         &self,
         state: &mut State<Self>,
@@ -503,6 +520,7 @@ impl Register {
             *holders = NodeSet::EMPTY;
             pending.version = version;
         } else if version.tag < pending.version.tag {
+            // This replica is stale. It counts towards the read quorum, but is not a holder.
             return self.end_query(state, number, out);
         }
         holders.insert(from);
@@ -521,8 +539,10 @@ impl Register {
             return;
         }
         let mut stored = match &pending.goal {
-            // A new version, stored nowhere yet.
+            // A put creates a new version, which no replica has stored yet.
             Goal::Put(value) => {
+                // This node may have created a higher tag that the read quorum has not seen, for a
+                // concurrent put or before a crash. The new tag must exceed that one too.
                 let own = state.durable.version(&pending.key).tag;
                 pending.version = Version {
                     tag: self.mint(pending.version.tag.max(own)),
@@ -531,17 +551,18 @@ impl Register {
                 NodeSet::EMPTY
             }
             Goal::Get => match self.reads {
-                // Every replica has the initial version.
+                // Every replica has the initial version or a newer one, so skip the write-back.
                 Reads::Atomic if pending.version.tag == Tag::default() => self.quorums.members(),
-                // These members have it on disk.
+                // The holders already have the version on disk.
                 Reads::Atomic => holders,
-                // No write-back.
+                // A regular get skips the write-back by treating every replica as up to date.
                 Reads::Regular => self.quorums.members(),
             },
         };
         if !self.quorums.can_write(stored) {
-            // The coordinator stores the version before it sends it. For a member this is its own
-            // acknowledgement. For any coordinator it makes the next tag distinct, also after a restart.
+            // The coordinator stores the version before it sends it. If the coordinator is a
+            // replica, this counts as its own acknowledgement. In any case it ensures that the
+            // coordinator's next tag is different, even after a restart.
             state.durable.keep(&pending.key, &pending.version);
             stored.insert(self.me);
         }
@@ -551,7 +572,7 @@ impl Register {
         }
     }
 
-    /// The tag of a new write: larger than that of any completed write.
+    /// Returns the tag for a new write by this node, which is larger than `newest`.
     fn mint(&self, newest: Tag) -> Tag {
         Tag {
             // Only a forged tag reaches the maximum. It must not cause a panic.
@@ -575,13 +596,14 @@ impl Register {
             return; // The operation has returned.
         };
         let Phase::Store { stored } = &mut pending.phase else {
-            return; // Invalid: nothing was sent to be stored yet.
+            return; // The operation has not sent a store request yet.
         };
         stored.insert(from);
         self.end_store(state, number, out);
     }
 
-    /// Returns the operation once a write quorum has stored. True if it did.
+    /// Completes the operation and answers its call if a write quorum has stored the version.
+    /// Returns true if the operation completed.
     fn end_store(&self, state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) -> bool {
         let Some(pending) = state.volatile.pending.get(&number) else {
             return false;
@@ -589,7 +611,7 @@ impl Register {
         let Phase::Store { stored } = pending.phase else {
             return false;
         };
-        // Only members count, though a coordinator outside the quorums may be in the set.
+        // `stored` may include a coordinator that is not a replica; `can_write` ignores it.
         if !self.quorums.can_write(stored) {
             return false;
         }

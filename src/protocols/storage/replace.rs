@@ -1,33 +1,39 @@
 //! # Replacing a lost disk
 //!
-//! A replica that lost its disk has lost its promises and its counters with its data. Reading a quorum does
-//! not bring them back: a coordinator may still hold an acknowledgement of the lost disk, and complete an
-//! *unstable quorum* with it later. The stores share one procedure that does:
+//! A replica that has lost its disk has lost its promises and its counters along with its data.
+//! Reading from a quorum does not restore them: a coordinator may still hold an acknowledgement
+//! from the lost disk, and later use it to complete an *unstable quorum*, in which one member no
+//! longer has what it acknowledged. The stores share one procedure that does restore the replica
+//! safely:
 //!
-//! 1. **Fence.** Every other node rejects the lost journal for good, and restarts its machine. From then on
-//!    nothing that the lost journal said is in any memory.
-//! 2. **Copy.** Once *all* are fenced, each gives a copy of its disk, and ends its sessions, so that no
-//!    message from before the fences can arrive after the copy.
-//! 3. **Rebuild.** The new disk is the join of the copies ([`Rebuild`]), and the node boots from it.
+//! 1. **Fence.** Every other node permanently rejects the lost journal (write-ahead log), and
+//!    restarts its machine. From then on, no node has any message from the lost journal in memory.
+//! 2. **Copy.** Once *all* nodes are fenced, each provides a copy of its disk and ends its network
+//!    sessions, so that no message from before the fences can arrive after the copy.
+//! 3. **Rebuild.** The new disk is the merge of the copies ([`Rebuild`]), and the node boots from
+//!    it.
 //!
-//! Every quorum that counted the lost disk was complete before the last fence, so another member has it on
-//! disk. And every tag, term or dot of the lost disk that still exists is in some copy, so the new disk counts
-//! on above them. The others serve meanwhile.
+//! Every quorum that counted the lost disk was complete before the last fence, so another member
+//! has that quorum's data on disk. And every tag, term or dot from the lost disk that still exists
+//! is in some copy, so the new disk continues with higher numbers. The other nodes keep serving
+//! during the procedure.
 //!
-//! Until then they keep the node out, by the [`Mark`] that they know of its journal.
+//! Until the disk is rebuilt, the other nodes reject the node, because its journal does not match
+//! the [`Mark`] that they have on record.
 //!
-//! - **Source.** Michael, Ports, Sharma, Szekeres, *Recovering Shared Objects Without Stable Storage*, DISC
-//!   2017, for unstable quorums. Their crash vectors need only a majority, and a field in every message;
-//!   asking all nodes leaves the protocols as they are.
-//! - **Guarantees.** A store that is *linearizable* stays so. Once faults end, *the store serves again*.
-//!   No vote is taken back: there is *one leader per term*, and of a ring *nodes learn the same steps*.
-//!   Of the other stores, *replicas converge*, and lose no write that another node acknowledged. Of marks:
-//!   *an intact journal is admitted*, and *a journal that lost commits is rejected*.
-//! - **Assumes.** All other nodes take part, and have their disks. A journal that lost reported commits meets
-//!   the node that knows of them before it has made as many new ones. The database runs anti-entropy
-//!   (`replace/hints-alone`).
-//! - **Leaves out.** Writes and hints that only the lost disk had; a client's token or context that counts such
-//!   a write must be discarded, as its dot is used again. Two lost disks at once.
+//! - **Source.** Michael, Ports, Sharma, Szekeres, *Recovering Shared Objects Without Stable
+//!   Storage*, DISC 2017, for unstable quorums. Their crash vectors need only a majority, and a
+//!   field in every message; asking all nodes leaves the protocols as they are.
+//! - **Guarantees.** A store that is *linearizable* stays so. Once faults end, *the store serves
+//!   again*. No vote is taken back: there is *one leader per term*, and on a changing ring *nodes
+//!   learn the same steps*. In the other stores, *replicas converge*, and lose no write that
+//!   another node acknowledged. Marks ensure that *an intact journal is admitted*, and *a journal
+//!   that lost commits is rejected*.
+//! - **Assumes.** All other nodes take part, and have their disks. If a journal has lost commits
+//!   that it had reported to some node, it contacts that node before it has made as many new
+//!   commits. The database runs anti-entropy (`replace/hints-alone`).
+//! - **Leaves out.** Writes and hints that only the lost disk had; a client's token or context that
+//!   counts such a write must be discarded, as its dot is used again. Two lost disks at once.
 
 use alloc::vec::Vec;
 
@@ -42,14 +48,14 @@ use crate::values::clock::Vector;
 pub use quorate_machine::Mark;
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 
-/// Reason why copies do not make a disk.
+/// The reason why a disk cannot be rebuilt from the given copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// No other node replicates the keys.
     OnlyReplica,
     /// The copies of these replicas are missing.
     Missing(NodeSet),
-    /// The copies are not all of one settled ring.
+    /// The ring is changing, or the copies disagree about the ring.
     RingChanges,
 }
 
@@ -58,15 +64,17 @@ pub type Copies<M> = [(NodeId, <M as Machine>::Durable)];
 
 /// A machine whose disk can be rebuilt from the others.
 pub trait Rebuild: Machine {
-    /// The new disk of this node, from copies taken after all other nodes were fenced.
+    /// Builds this node's new durable state from copies that were taken after all other nodes were
+    /// fenced.
     ///
     /// # Errors
     ///
-    /// If the copies do not suffice.
+    /// Fails if a replica's copy is missing, if there is no other replica, or if the ring is
+    /// changing.
     fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal>;
 }
 
-/// The copied disks, if there is one of every replica but `me`.
+/// Returns the copied disks, if there is a copy from every replica other than `me`.
 fn disks<D>(copies: &[(NodeId, D)], mut replicas: NodeSet, me: NodeId) -> Result<Vec<&D>, Refusal> {
     replicas.remove(me);
     let missing = replicas.difference(copies.iter().map(|(node, _)| *node).collect());
@@ -93,7 +101,8 @@ impl Rebuild for Register {
 
 impl Rebuild for Store {
     fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal> {
-        // The lost disk may have voted in the latest term.
+        // The lost disk may have voted in the latest term. Recording a vote for itself keeps the
+        // node from voting in that term again.
         let mut new = store::Durable {
             vote: Some(self.me),
             ..Default::default()
@@ -129,7 +138,8 @@ impl Rebuild for Gossip {
             self.me,
         )?;
         if disks.len() + 1 < self.members.ids().len() {
-            return Err(Refusal::Missing(NodeSet::EMPTY)); // Members whose ids no `NodeSet` holds.
+            // The missing members have ids that are too large for a `NodeSet`.
+            return Err(Refusal::Missing(NodeSet::EMPTY));
         }
         let (mut new, mut index) = (gossip::Durable::default(), gossip::Index::default());
         // A tombstone is removed only once all have seen it, so no copy has what it deleted.
@@ -139,7 +149,8 @@ impl Rebuild for Gossip {
         for disk in disks {
             new.seen.merge(&disk.seen);
         }
-        // Own writes that arrived after a gap are in no digest.
+        // This node's own writes that reached a peer after a gap are in no digest, so count them
+        // from the cells.
         for cell in new.cells.values() {
             new.seen.raise(self.me, cell.context().get(self.me));
         }
@@ -163,8 +174,9 @@ impl Rebuild for Causal {
         }
         for (node, disk) in copies {
             new.learn(*node, &disk.clock);
-            // Later copies show more of it: updates that left their logs, and its own, which it never
-            // acknowledges (`replace/origin-unknown`).
+            // Other copies may show that this member has delivered more: the updates that have
+            // become stable, and its own updates, which it never acknowledges
+            // (`replace/origin-unknown`).
             new.learn(*node, &stable);
             new.learn(
                 *node,

@@ -1,75 +1,82 @@
 //! # The strong store
 //!
-//! A linearizable key-value store, fully replicated at every member. A majority elects a *leader* for a
-//! *term*. The leader serializes the operations on a key and writes in two phases: it *prepares* a record at
-//! the members; once a majority has it on disk the write is decided, the leader logs that, and tells the
-//! members to *commit*.
+//! A linearizable key-value store, fully replicated at every member. A majority elects a *leader*
+//! for a *term*. The leader serializes the operations on each key, and writes in two phases. First
+//! it *prepares* a record at the members. Once a majority has the record on disk, the write is
+//! decided; the leader logs that decision, and tells the members to *commit*.
 //!
-//! Every member fences off old leaders. It persists the promise of a term, and from then on rejects requests
-//! of older terms. A new leader trusts no memory, not even its own: before it serves a key, it *inquires* at
-//! a majority for their records. The newest record reported holds. If it is committed, it stands. If it is
-//! only prepared, it may or may not have been decided, so the leader finishes it by preparing it again in its
-//! own term. A record that no member of the majority has was not decided and never will be, as a newer one
-//! takes its place: this is how a write aborts.
+//! Every member fences off old leaders: it persists a promise for a term, and from then on rejects
+//! requests of older terms. A new leader does not assume that its own records are current. Before
+//! it serves a key, it *inquires*: it asks a majority for their records of that key, and takes the
+//! newest one. If that record is committed, it is the key's current state. If it is only prepared,
+//! it may or may not have been decided, so the leader finishes it by preparing it again in its own
+//! term. A record that no member of the majority has was not decided and never will be, because a
+//! newer record will replace it. This is how a write aborts.
 //!
-//! A get inquires in the same way. The answers also confirm that no majority has promised a later term, so
-//! the leader was not deposed before the get was called.
+//! A get inquires in the same way. The answers also confirm that no majority has promised a later
+//! term, so the leader was not deposed before the get was called.
 //!
-//! A command with a request id ([`Call::Command`]) takes effect once, however often it is retried and whoever
-//! leads: its reply is part of the key's record ([`crate::values::kv::Records`]), is written with the value,
-//! and is carried along by later writes. So a key can be a counter, and can be deleted.
+//! A command with a request id ([`Call::Command`]) takes effect at most once, however often it is
+//! retried and whichever member leads. Its reply is written together with the value as a
+//! *completion record* ([`crate::values::kv::Records`]), and later writes carry that record along.
+//! So a key can safely be a counter, and can be deleted.
 //!
-//! Unlike Raft ([`crate::consensus::raft`]) there is no log: each key has one record, and keys are not
-//! ordered among each other. So any member can lead, and a new leader brings keys up to date one by one, on
-//! demand. Unlike two-phase commit ([`crate::commit::two_phase_commit`]), where all must vote and a dead
-//! coordinator blocks, a majority is enough and any leader can finish a write; but a write is of one key.
+//! Unlike Raft ([`crate::consensus::raft`]) there is no log: each key has one record, and writes to
+//! different keys are not ordered. So any member can lead, and a new leader brings keys up to date
+//! one by one, on demand. Unlike two-phase commit ([`crate::commit::two_phase_commit`]), where all
+//! participants must vote and a dead coordinator blocks, a majority is enough and any leader can
+//! finish a write; but each write covers only one key.
 //!
-//! - **Source.** Gray, *Notes on Data Base Operating Systems*, 1978, for the two phases. Lamport, *The
-//!   Part-Time Parliament*, TOCS 16(2), 1998, for their safety: a term is a ballot, an inquiry its first
-//!   phase, a prepare its second. Rystsov, *`CASPaxos`: Replicated State Machines without Logs*, 2018, keeps
-//!   one record per key; here one election serves as the first phase of all keys, except for their records.
-//!   Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm*, 2014, §5.2, for the
-//!   election, and Ongaro's thesis, §6.4, for reads that confirm the term. The thesis also has the
-//!   quorum checks (§6.2) and the pre-votes (§9.6) of a [`server`].
-//! - **Guarantees.** *linearizable*: each get, put and compare-and-swap of a key takes effect at one moment
-//!   between call and return; a refused one never does, and one of unknown outcome at most once. Each command
-//!   takes effect at most once, however often it is retried. *one leader per term*. *no acknowledgement under
-//!   a fenced term*: a leader never answers a call made after a majority has promised a later term.
-//!   *acknowledged writes survive*: a decided record, or one that builds on it, is on the disks of a
-//!   majority. *one value per version*: no two values are decided as one version of a key. *only decided
-//!   writes are committed*, on any disk. *serves again*: once a majority is up and no message is lost, every
-//!   call at a live member returns and a new write is acknowledged; with three members, after at most seven
-//!   timer firings. At a [`server`], which forwards calls to its leader, *every call returns* once faults end.
-//!   A server also *serves while a cut lasts*: if one node is deaf, mute or cut off, or one link is
-//!   down in one or both directions, then within five seconds every call has returned, and the
-//!   members that the fault does not touch serve under a leader that stays. Once faults have
-//!   ended, *every member follows one leader again*. Its election timeout grows after failed
-//!   elections, and *timeouts shrink again* under a leader that stays.
-//!   Also of a server: *a member holds exactly its unanswered calls*. *only a write that was sent
-//!   has an unknown outcome*. *a member with expired request ids catches up*. *a leader recovers
-//!   a key before it writes it*.
-//!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
-//!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: those of
-//!   nodes that are no members, those beyond a limit, and replies that nothing waits for.
-//!   *timers match the pending work*. *a healthy cluster needs no timer* to serve a call.
-//! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not Byzantine. No
-//!   assumption on the network or on time: no clock is read, and no lease is held.
+//! - **Source.** Gray, *Notes on Data Base Operating Systems*, 1978, for the two phases. Lamport,
+//!   *The Part-Time Parliament*, TOCS 16(2), 1998, for their safety: a term is a ballot, an inquiry
+//!   its first phase, a prepare its second. Rystsov, *`CASPaxos`: Replicated State Machines without
+//!   Logs*, 2018, keeps one record per key; here one election serves as the first phase of all
+//!   keys, except for their records. Ongaro and Ousterhout, *In Search of an Understandable
+//!   Consensus Algorithm*, 2014, §5.2, for the election, and Ongaro's thesis, §6.4, for reads that
+//!   confirm the term. The thesis also has the quorum checks (§6.2) and the pre-votes (§9.6) of a
+//!   [`server`].
+//! - **Guarantees.** *linearizable*: each get, put and compare-and-swap of a key takes effect at
+//!   one moment between call and return; a refused call never takes effect, and a call of unknown
+//!   outcome does so at most once. Each command takes effect at most once, however often it is
+//!   retried. *one leader per term*. *no acknowledgement under a fenced term*: a leader never
+//!   answers a call made after a majority has promised a later term. *acknowledged writes survive*:
+//!   a decided record, or one that builds on it, is on the disks of a majority. *one value per
+//!   version*: no two values are decided as one version of a key. *only decided writes are
+//!   committed*, on any disk. *serves again*: once a majority is up and no message is lost, every
+//!   call at a live member returns and a new write is acknowledged; with three members, after at
+//!   most seven timer firings. At a [`server`], which forwards calls to its leader, *every call
+//!   returns* once faults end. A server also *serves while a cut lasts*: if one node cannot
+//!   receive, cannot send or is isolated, or one link is down in one or both directions, then
+//!   within five seconds every call has returned, and the members that the fault does not touch
+//!   serve under a stable leader. Once faults have ended, *every member follows one leader again*.
+//!   A server's election timeout grows after failed elections, and *timeouts shrink again* under a
+//!   stable leader. A server has these further properties: *a member holds exactly its unanswered
+//!   calls*. *only a write that was sent has an unknown outcome*. *a member with expired request
+//!   ids catches up*. *a leader recovers a key before it writes it*. *refusals are exact*: a call
+//!   is refused for a limit if and only if it breaks that limit, and then has no effect. *only a
+//!   full node is busy*. *invalid messages are ignored*: these are messages from non-members,
+//!   messages that exceed a limit, and replies that no request waits for. *timers match the pending
+//!   work*. *a healthy cluster needs no timer* to serve a call.
+//! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not
+//!   Byzantine. Nothing is assumed about the network or about time: no clock is read, and no lease
+//!   is held.
 //! - **Leaves out.** Leases, which save a get its round of messages and depend on clocks; writes of
 //!   several keys, for which see [`crate::commit::two_phase_commit`]; removing the records of
-//!   deleted keys; changing the members; one round of messages for several gets; bringing a member
-//!   up to date that missed both phases of a write, which the next write of the key or the next
-//!   term does. Relaying: a member whose own link to the leader is down serves no call, even if it
-//!   reaches a majority. A [`Store`] without its server has neither pre-votes nor quorum checks.
+//!   deleted keys; changing the members; one round of messages for several gets; repairing a member
+//!   that missed both phases of a write, which stays stale until the key is next written. Relaying:
+//!   a member whose own link to the leader is down serves no call, even if it reaches a majority. A
+//!   [`Store`] without its server has neither pre-votes nor quorum checks.
 //! - **Limits of the check.** The worlds `store/served-*` run [`server::Server::new`] with all
 //!   properties, on up to three members, in two terms with a fixed order of leaders, and with one
-//!   crash. Free elections, cuts, three terms, two keys, and four or five members are checked for
-//!   a [`Store`] without its server, five only in a deep world. Request ids expire only with a
-//!   limit of one client. Limits and invalid messages are tried on a copy of each state of a member
-//!   in the served worlds: the run does not continue after them. Pre-votes and quorum checks are
-//!   interleaved with other steps only in the worlds `store/served-lasting-cuts*`. In the other
-//!   worlds of a server, pre-votes are granted at once and no quorum check fails until the recovery
-//!   begins. Election timeouts grow only in `store/served-growing-timeouts`. No world has slow
-//!   links or disks: `cargo test --test laws store::slow` simulates those.
+//!   crash. Free elections, cuts, three terms, two keys, and four or five members are checked for a
+//!   [`Store`] without its server, five only in a deep world. Request ids expire only with a limit
+//!   of one client. In the served worlds, oversized calls and invalid messages are applied to a
+//!   copy of each member state, so the search does not explore what follows them. Pre-votes and
+//!   quorum checks are interleaved with other steps only in the worlds
+//!   `store/served-lasting-cuts*`. In the other worlds of a server, pre-votes are granted at once
+//!   and no quorum check fails until faults have ended. Election timeouts grow only in
+//!   `store/served-growing-timeouts`. No world has slow links or disks:
+//!   `cargo test --test laws store::slow` simulates those.
 //!
 //! # What is stored, and what frees it
 //!
@@ -80,7 +87,7 @@
 //! | serial numbers, and the leader's last answers | The end of the term. At most [`server::SLOTS`] for each member. |
 //! | prepared records | The commit, or the next write of the key. A key has only one record. |
 //! | completion records | A newer client displaces the oldest. At most [`CLIENTS_MAX`] for each key. |
-//! | records of deleted keys | Nothing: one stays for each key. Its version outranks the value at a member that missed the delete, and dates the request ids of the key. |
+//! | records of deleted keys | Nothing: one stays for each key. Its version outranks the value at a member that missed the delete, and request ids for the key refer to that version. |
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -103,30 +110,35 @@ pub use crate::values::kv::{Operation, Reply, RequestId};
 pub use record::{Record, Status, Term, Write};
 pub use work::{Action, Leader, Phase, Purpose, Request, Work};
 
-/// Limit on the length of a key, in bytes. With the longest value, and without completion records, it fits
-/// one datagram.
+/// The maximum length of a key, in bytes. The longest key and the longest value together fit in one
+/// datagram, not counting completion records.
 pub const KEY_BYTES_MAX: usize = 128;
 /// Limit on the length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 768;
-/// Limit on the keys with pending requests at a leader.
+/// The maximum number of keys with pending requests at a leader. Calls for further keys are refused
+/// with [`Refusal::Busy`].
 pub const KEYS_MAX: usize = 256;
-/// Limit on the pending requests per key.
+/// The maximum number of pending requests for one key. Further calls are refused with
+/// [`Refusal::Busy`].
 pub const REQUESTS_MAX: usize = 64;
-/// The number of clients whose request ids a deployment remembers per key. Each takes about 60
-/// bytes of every message that writes the key.
+/// The default for [`Store::clients_max`]. Each remembered client adds about 60 bytes to every
+/// message that writes the key.
 pub const CLIENTS_MAX: u32 = 16;
 /// The [`Store::election_doublings_max`] of a deployment.
 pub const ELECTION_DOUBLINGS_MAX: u32 = 4;
 
 timeouts! {
-    /// The timeouts of a member. Safety depends on none of them, and members may differ in them.
+    /// The timeouts of a member. Safety depends on none of them, and members may use different
+    /// values.
     pub struct Timeouts {
-        /// The shortest silence of the leader after which a member seeks to replace it. The member
-        /// waits up to twice as long, and longer after failed elections. A small value deposes
-        /// healthy leaders, and a large one delays each failover.
+        /// The shortest time without a message from the leader after which a member starts an
+        /// election. The member waits for a random time of up to twice this value, and longer after
+        /// failed elections. A small value deposes healthy leaders, and a large one delays each
+        /// failover.
         election_ms = 150,
-        /// The time for which an election timeout that has grown must be unneeded before it
-        /// returns to `election_ms`. A small value lets a slow cluster lose its leader again.
+        /// The time after which an election timeout that has grown returns to `election_ms`,
+        /// provided that the longer timeout was not needed meanwhile. A small value lets a slow
+        /// cluster lose its leader again.
         election_reset_ms = 10_000,
         /// The interval at which a leader sends heartbeats, and repeats unanswered requests.
         heartbeat_ms = 40,
@@ -135,14 +147,15 @@ timeouts! {
         quorum_check_ms = 500,
         /// The time after which a member forwards an unanswered call to the leader again.
         resend_ms = 100,
-        /// The time after which a member gives up a call that no leader has answered. The outcome
-        /// of a forwarded write is then unknown.
+        /// The time after which a member gives up on a call that no leader has answered. If the
+        /// call is a write that was already forwarded, its outcome is then unknown.
         give_up_ms = 3_000,
     }
 }
 
 impl Timeouts {
-    /// The change that these timeouts need, if they cannot work together.
+    /// Returns advice on what to change if the timeouts are inconsistent with each other, and
+    /// otherwise `None`.
     pub fn conflict(&self) -> Option<&'static str> {
         if self.election_ms / 2 < self.heartbeat_ms {
             Some("make election_ms at least twice heartbeat_ms, or followers depose their leader")
@@ -161,14 +174,16 @@ impl Timeouts {
 pub struct Store {
     /// This node.
     pub me: NodeId,
-    /// All members. A majority is one of these, not of the reachable ones.
+    /// All members. Majorities are counted against this set, not against the reachable members.
     pub members: NodeSet,
-    /// Number of clients with a completion record per key. All members have the same limit.
+    /// The maximum number of clients for which each key keeps a completion record. When a further
+    /// client writes the key, the oldest record is dropped. All members must use the same limit.
     pub clients_max: u32,
     /// The delays of the timers.
     pub timeouts: Timeouts,
-    /// The largest number of times that a [`server`] doubles its election timeout. With 0 the
-    /// timeout is constant, and no leader is elected if an election takes longer than it.
+    /// The maximum number of times that a [`server`] doubles its election timeout. With 0 the
+    /// timeout is constant, and no leader can be elected if an election takes longer than that
+    /// timeout.
     pub election_doublings_max: u32,
 }
 
@@ -179,124 +194,128 @@ pub enum Call {
     Get {
         /// Identifies the call.
         call_id: CallId,
-        /// The key, at most [`KEY_BYTES_MAX`] long.
+        /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
     },
     /// Writes a value.
     Put {
         /// Identifies the call.
         call_id: CallId,
-        /// The key, at most [`KEY_BYTES_MAX`] long.
+        /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
-        /// The value, at most [`VALUE_BYTES_MAX`] long.
+        /// The value, at most [`VALUE_BYTES_MAX`] bytes long.
         value: String,
     },
     /// Writes `new` if the current value is `expected`.
     CompareAndSwap {
         /// Identifies the call.
         call_id: CallId,
-        /// The key, at most [`KEY_BYTES_MAX`] long.
+        /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
         /// Required value; `None` requires an absent key.
         expected: Option<String>,
-        /// The new value, at most [`VALUE_BYTES_MAX`] long.
+        /// The new value, at most [`VALUE_BYTES_MAX`] bytes long.
         new: String,
     },
-    /// Executes a command at most once. A get is answered as [`Call::Get`] is.
+    /// Executes a command at most once. A command that is a get is answered like a [`Call::Get`].
     Command {
         /// Identifies the call.
         call_id: CallId,
-        /// Request id, which retries repeat. Its `since` is the version of the key that the client knew when
-        /// it chose the id.
+        /// The request id, which is the same in every retry. Its field `since` is the version of
+        /// the key that the client knew when it chose the id.
         request_id: RequestId,
         /// The operation, with the same limits on key and values.
         operation: Operation,
     },
 }
 
-/// Messages between members. Each carries the term of the leader or candidate that sends or receives it.
+/// Messages between members. Each carries a term, by which stale messages are recognized.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
-    /// Candidate: asks for a vote.
+    /// From a candidate: asks for a vote.
     RequestVote {
-        /// The term.
+        /// The term for which the sender campaigns.
         term: Term,
     },
-    /// Member: grants the vote, and promises the term.
+    /// To a candidate: grants the vote, and promises to reject older terms.
     Vote {
-        /// The term.
+        /// The term for which the vote is cast.
         term: Term,
     },
-    /// Leader: announces that it leads.
+    /// From the leader: announces that it leads.
     Heartbeat {
-        /// The term.
+        /// The leader's term.
         term: Term,
     },
-    /// Leader: asks for the record of a key.
+    /// From the leader: asks for the receiver's record of a key.
     Inquire {
         /// The leader's term.
         term: Term,
         /// Number of the round, unique within the term.
         number: u64,
-        /// The key.
+        /// The key whose record is concerned.
         key: String,
     },
-    /// Member: answers an inquiry. It has promised no later term.
+    /// To the leader: answers an inquiry, and confirms that the sender has promised no later term.
     Report {
         /// Term of the inquiry.
         term: Term,
-        /// Number of the round.
+        /// The number of the round, copied from the request.
         number: u64,
-        /// The key.
+        /// The key whose record is concerned.
         key: String,
         /// The record on disk, if any.
         record: Option<Record>,
     },
-    /// Leader, first phase: asks to persist a record.
+    /// From the leader, in the first phase: asks the receiver to persist a record.
     Prepare {
         /// The leader's term.
         term: Term,
         /// Number of the round, unique within the term.
         number: u64,
-        /// The key.
+        /// The key whose record is concerned.
         key: String,
-        /// The write.
+        /// The key's new version, value and completion records.
         write: Write,
     },
-    /// Member: has this record or a newer one on disk.
+    /// To the leader: the sender has the prepared record, or a newer one, on disk.
     Prepared {
         /// Term of the prepare.
         term: Term,
-        /// Number of the round.
+        /// The number of the round, copied from the request.
         number: u64,
-        /// The key.
+        /// The key whose record is concerned.
         key: String,
     },
-    /// Leader, second phase: the write is decided. There is no answer: a majority has the record on disk, and
-    /// the commit only saves work to the next leader.
+    /// From the leader, in the second phase: the write is decided. This message is not answered,
+    /// since a majority already has the record on disk, and the commit only saves the next leader
+    /// some work.
     Commit {
         /// The leader's term.
         term: Term,
-        /// The key.
+        /// The key whose record is concerned.
         key: String,
-        /// The write.
+        /// The key's new version, value and completion records.
         write: Write,
     },
-    /// Follower: hands a call on, with its term, slot and serial number. Only a [`server`] takes it.
+    /// From a follower: forwards a call to the leader. The fields are the term, the slot, the
+    /// slot's serial number and the call. Only a [`server`] handles this message.
     Forward(Term, u16, u64, Call),
-    /// Leader: answers the last call of a slot.
+    /// From the leader: answers the last call forwarded in a slot. The fields are the term, the
+    /// slot, the slot's serial number and the answer.
     Answer(Term, u16, u64, Event),
-    /// [`server`] without a leader: asks whether it may campaign. No term is promised.
+    /// From a [`server`] that has no leader: asks whether it may campaign. The request changes no
+    /// term.
     RequestPreVote {
         /// The present term of the sender.
         term: Term,
     },
-    /// [`server`]: grants a pre-vote, because it has no leader either.
+    /// From a [`server`]: grants a pre-vote, because the sender has no leader either.
     PreVote {
         /// The later of the two members' terms. The campaign must be for a term after it.
         term: Term,
     },
-    /// [`server`]: answers a heartbeat.
+    /// From a [`server`]: answers a heartbeat.
     HeartbeatReply {
         /// The term of the sender. If it is later than the heartbeat's, the leader is deposed.
         term: Term,
@@ -312,18 +331,19 @@ pub enum Timer {
     Heartbeat,
     /// A [`server`] forwards the call in this slot again.
     Resend(u16),
-    /// A [`server`] gives up the call in this slot.
+    /// A [`server`] gives up on the call in this slot.
     GiveUp(u16),
     /// A [`server`] that leads steps down, unless a majority has answered since the last check.
     QuorumCheck,
-    /// The extra wait of a [`server`] whose election timeout has grown. It is set when
-    /// [`Timer::Election`] fires or [`Timer::QuorumCheck`] finds no majority, and the server acts
-    /// on that only if this timer fires too. It adds the part by which the timeout has grown.
+    /// The extra wait of a [`server`] whose election timeout has grown. When [`Timer::Election`]
+    /// fires or [`Timer::QuorumCheck`] finds no majority, the server sets this timer, and acts only
+    /// if this timer fires too. Its delay is the amount by which the timeout has grown.
     Extension {
         /// The number of times that the timeout was doubled.
         doublings: u32,
     },
-    /// A [`server`] has long needed no extension, and returns to the shortest election timeout.
+    /// A [`server`] returns to the shortest election timeout, because it has not needed an
+    /// extension for a long time.
     Shrink,
 }
 
@@ -332,21 +352,21 @@ pub enum Timer {
 pub enum Event {
     /// This member has persisted the promise of a term, and rejects leaders of older ones.
     Promised {
-        /// The term.
+        /// The term that was promised.
         term: Term,
     },
     /// This member was elected.
     Elected {
-        /// The term.
+        /// The term that this member leads.
         term: Term,
     },
     /// A majority has the record on disk, and the leader has logged the decision.
     Decided {
         /// The leader's term.
         term: Term,
-        /// The key.
+        /// The key whose record is concerned.
         key: String,
-        /// Version number of the key.
+        /// The key's version number after this write.
         version: u64,
         /// The value; `None` if the key was deleted.
         value: Option<String>,
@@ -372,18 +392,18 @@ pub enum Event {
     Replied {
         /// Identifies the call.
         call_id: CallId,
-        /// The reply.
+        /// The result of the command.
         reply: Reply,
     },
     /// The call has no effect and never will.
     Refused {
         /// Identifies the call.
         call_id: CallId,
-        /// Reason.
+        /// The reason why the call was refused.
         refusal: Refusal,
     },
-    /// The leader was deposed during the write, or did not answer the [`server`] that forwarded it. It may take
-    /// effect now, later or never.
+    /// The outcome of a write is unknown: it may take effect now, later or never. Either the leader
+    /// was deposed during the write, or it did not answer the [`server`] that forwarded the write.
     Unknown {
         /// Identifies the call.
         call_id: CallId,
@@ -391,7 +411,7 @@ pub enum Event {
 }
 
 impl Call {
-    /// The id that the answer repeats.
+    /// The id of the call, which its answer also carries.
     pub fn id(&self) -> CallId {
         let (Self::Get { call_id, .. }
         | Self::Put { call_id, .. }
@@ -419,13 +439,13 @@ impl Event {
 /// Reason to refuse a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
-    /// This member does not lead, or no longer does. A [`server`] has reached no leader.
+    /// This member is not the leader. From a [`server`], it means that no leader could be reached.
     NotLeader {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// The leader has pending requests for [`KEYS_MAX`] keys, or [`REQUESTS_MAX`] for this one; or a [`server`]
-    /// has no free slot.
+    /// The leader has pending requests for [`KEYS_MAX`] keys, or [`REQUESTS_MAX`] for this one; or
+    /// a [`server`] has no free slot.
     Busy,
     /// The key or the value is too long for a datagram.
     TooLong,
@@ -481,8 +501,8 @@ pub struct Volatile {
     pub role: Role,
 }
 
-/// Role of a member. A restarted member is a follower: it has lost the pending requests, and so never leads a
-/// term twice.
+/// Role of a member. A restarted member is a follower: it has lost the pending requests, and so
+/// never leads a term twice.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Role {
     /// Follows the leader of the term.
@@ -492,7 +512,7 @@ pub enum Role {
     },
     /// Campaigns for the term.
     Candidate {
-        /// Members that voted for it.
+        /// The members that have voted for this one, including itself.
         votes: NodeSet,
     },
     /// Leads the term.
@@ -644,7 +664,7 @@ impl Machine for Store {
 }
 
 impl Store {
-    /// Checks the invariant, with `looked_at` for the records.
+    /// Checks the invariant. Of the stored records, only those in `looked_at` are examined.
     fn is_sound<'a>(
         &self,
         state: &State<Self>,
@@ -678,7 +698,7 @@ impl Store {
         self.members.difference(me)
     }
 
-    /// True if these are more than half of the membership, reachable or not.
+    /// True if `nodes` include more than half of all members.
     pub(crate) fn is_majority(&self, nodes: NodeSet) -> bool {
         self.members.majority() <= nodes.intersection(self.members).len()
     }

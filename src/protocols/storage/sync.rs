@@ -1,22 +1,25 @@
 //! # Data synchronization
 //!
 //! Replicas of a map find their differences without sending the whole map. Each keeps a [keyed
-//! tree](crate::values::merkle::keyed) over its entries, and periodically sends each peer the digest of its
-//! root. Where digests differ, the two descend the tree, one level a message, and exchange the newer entries
-//! at the bottom.
+//! tree](crate::values::merkle::keyed) over its entries, and periodically sends each peer the
+//! digest of its root. Where digests differ, the two descend the tree, one level per message, and
+//! exchange the newer entries at the bottom.
 //!
-//! - **Source.** DeCandia et al., *Dynamo*, SOSP 2007, §4.7, and Riak's hash trees for the comparison, here
-//!   with messages that carry all that is needed to answer them. The tree is a prefix tree over hashed keys
-//!   and so independent of history, like Merkle search trees (Auvolat and Taïani, SRDS 2019).
-//! - **Guarantees.** *converged*: once faults end all replicas become equal, from every state. *nothing goes
-//!   back*: no entry of a replica is ever replaced by an older one. *one value per version*. *no
-//!   resurrection*: a key that a replica knows to be deleted does not return, unless it is written again.
-//!   *acknowledged writes stay*: the replica that acknowledged a write has it, or one that supersedes it.
-//!   *one digest, one map*: replicas whose roots have one digest are equal. *the tree is that of the map*,
-//!   whatever its history. *converges while a cut lasts*: replicas become equal if a path of peers
-//!   joins them whose links work in both directions.
-//! - **Assumes.** Disks keep what they acknowledged. The hash function is collision-resistant and spreads
-//!   keys evenly: more than [`BUCKET_MAX`] keys at one of 2^64 positions are not reconciled.
+//! - **Source.** DeCandia et al., *Dynamo*, SOSP 2007, §4.7, and Riak's hash trees for the
+//!   comparison, here with messages that carry all that is needed to answer them. The tree is a
+//!   prefix tree over hashed keys and so independent of history, like Merkle search trees (Auvolat
+//!   and Taïani, SRDS 2019).
+//! - **Guarantees.** *converged*: once faults end all replicas become equal, from every state.
+//!   *nothing goes back*: no entry of a replica is ever replaced by an older one. *one value per
+//!   version*. *no resurrection*: a key that a replica knows to be deleted does not return, unless
+//!   it is written again. *acknowledged writes stay*: the replica that acknowledged a write has it,
+//!   or one that supersedes it. *one digest, one map*: replicas whose roots have the same digest
+//!   are equal. *the tree is that of the map*: a replica's tree depends only on its entries, not on
+//!   their history. *converges while a cut lasts*: replicas become equal if they are joined by a
+//!   path of peers whose links work in both directions.
+//! - **Assumes.** Disks keep what they acknowledged. The hash function is collision-resistant and
+//!   spreads keys evenly: more than [`BUCKET_MAX`] keys that hash to the same one of the 2^64
+//!   positions are not reconciled.
 //! - **Leaves out.** Collecting tombstones, which takes proof that all replicas have them: see
 //!   [`crate::storage::gossip`]. Membership changes: peers are fixed.
 //!
@@ -24,7 +27,7 @@
 //!
 //! | item | what frees or bounds it |
 //! |---|---|
-//! | tombstones, on disk | nothing: at most one for each key. A replica knows only its peers, so it cannot tell when all have one |
+//! | tombstones, on disk | nothing: at most one for each key. A replica knows only its peers, so it cannot tell when all replicas have a tombstone |
 //! | the tree | one leaf for each entry: *the tree is that of the map* |
 //!
 //! A comparison keeps no state.
@@ -46,7 +49,8 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 pub const KEY_BYTES_MAX: usize = 128;
 /// Longest value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 768;
-/// Most keys at a place that does not branch, so that an offer of them fits a datagram.
+/// The maximum number of keys in a bucket of the tree, so that a [`Message::Offer`] of them fits in
+/// one datagram.
 pub const BUCKET_MAX: u32 = 6;
 
 /// One replica.
@@ -54,8 +58,9 @@ pub const BUCKET_MAX: u32 = 6;
 pub struct Sync<H> {
     /// This node.
     pub me: NodeId,
-    /// Peers with which it begins comparisons. Both sides learn from one, so it is enough if one of two
-    /// neighbours begins, and if the neighbours form a connected graph.
+    /// The peers with which this replica begins comparisons. A comparison updates both sides, so it
+    /// is enough if one of two neighbours lists the other, and if the neighbours form a connected
+    /// graph.
     pub peers: NodeSet,
     /// Shape of the trees, the same at all replicas.
     pub shape: Shape,
@@ -68,9 +73,10 @@ pub struct Sync<H> {
 timeouts! {
     /// The timeouts of a replica. Safety depends on none of them.
     pub struct Timeouts {
-        /// The interval between two comparisons with one peer; up to twice as long, at random. Less
-        /// than a descent of the tree repeats work that is under way. More leaves replicas
-        /// different for longer.
+        /// The interval between two comparisons with one peer. Each interval is drawn at random
+        /// between this value and twice this value. An interval shorter than one descent of the
+        /// tree repeats work that is still under way. A longer one leaves replicas different for
+        /// longer.
         compare_ms = 200,
     }
 }
@@ -80,29 +86,29 @@ timeouts! {
 pub enum Call {
     /// Reads a key at this replica.
     Get {
-        /// Answered by the event with this id.
+        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
-        /// Key.
+        /// The key to read.
         key: String,
     },
     /// Writes or deletes a key.
     Put {
-        /// Answered by the event with this id.
+        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
-        /// Key, at most [`KEY_BYTES_MAX`] long.
+        /// The key to write, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
-        /// Value, at most [`VALUE_BYTES_MAX`] long. `None` deletes.
+        /// The new value, at most [`VALUE_BYTES_MAX`] bytes long, or `None` to delete the key.
         value: Option<String>,
     },
 }
 
-/// Entry of a key.
+/// The current value or tombstone of a key, with its version.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Entry {
-    /// Lamport stamp of the write. The writer's time exceeds that of every entry it has, so the order of
-    /// stamps respects causality.
+    /// Lamport stamp of the write. The writer's time exceeds that of every entry it has, so the
+    /// order of stamps respects causality.
     pub version: Stamp,
-    /// Value. `None` is a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<String>,
 }
 
@@ -115,46 +121,48 @@ impl fmt::Debug for Entry {
     }
 }
 
-/// Messages between replicas. Each carries all that is needed to answer it, so any may be lost or delayed.
+/// Messages between replicas. Each carries all that is needed to answer it, so any may be lost or
+/// delayed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum Message<D: quorate_machine::Value> {
-    /// Digest of the sender's entries at a place.
+    /// Asks the receiver to compare its digest of a subtree with the sender's.
     Compare {
-        /// Place.
+        /// The subtree that the message is about.
         place: Place,
-        /// Digest.
+        /// The digest of the sender's entries in that subtree.
         digest: D,
     },
-    /// The digest differs, and the place branches at the sender.
+    /// The digests of a subtree differ, and the sender's subtree has children, which the receiver
+    /// should compare.
     Children {
-        /// Place.
+        /// The subtree that the message is about.
         place: Place,
-        /// Digests of its children, in order.
+        /// The digests of the subtree's children, in order.
         digests: Vec<D>,
     },
-    /// The digest differs, and these are the sender's keys there.
+    /// The digests of a subtree differ, and the sender has only these few keys in it.
     Offer {
-        /// Place.
+        /// The subtree that the message is about.
         place: Place,
         /// Keys with their versions.
         versions: Vec<(String, Stamp)>,
     },
-    /// Requests entries.
+    /// Asks for the entries of keys that are newer at the receiver.
     Pull {
-        /// Keys.
+        /// The keys whose entries are wanted. At most [`BUCKET_MAX`] of them are answered.
         keys: Vec<String>,
     },
     /// Sends an entry.
     Push {
-        /// Key.
+        /// The key of the entry.
         key: String,
-        /// Entry.
+        /// The sender's entry, which the receiver stores if it is newer than its own.
         entry: Entry,
     },
 }
 
-/// Timers.
+/// Timers of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
     /// Begins a comparison with this peer.
@@ -166,9 +174,9 @@ pub enum Timer {
 pub enum Event {
     /// The replica stored a new entry.
     Stored {
-        /// Key.
+        /// The key whose entry changed.
         key: String,
-        /// Entry.
+        /// The key's new entry.
         entry: Entry,
     },
     /// The write is on this replica's disk.
@@ -178,14 +186,15 @@ pub enum Event {
         /// Version of the write.
         version: Stamp,
     },
-    /// Value of the key at this replica.
+    /// The reply to a get, from this replica's copy.
     Got {
         /// Id of the call.
         call_id: CallId,
-        /// Value.
+        /// The value, or `None` if the key is absent or deleted.
         value: Option<String>,
     },
-    /// Nothing was written: key or value are too long, or the clock has reached its last value.
+    /// Nothing was written, because the key or the value is too long, or the logical clock would
+    /// overflow.
     Refused {
         /// Id of the call.
         call_id: CallId,
@@ -197,14 +206,14 @@ pub enum Event {
 pub struct Durable {
     /// Entries by key, tombstones included.
     pub entries: Map<String, Entry>,
-    /// Latest time of the entries.
+    /// The replica's Lamport clock: the latest time of any of its entries.
     pub time: u64,
 }
 
 /// One change of the durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Change {
-    /// Key.
+    /// The key whose entry changed.
     pub key: String,
     /// New entry.
     pub entry: Entry,
@@ -363,7 +372,8 @@ impl<H: KeyHasher> Sync<H> {
         out.emit(Event::Stored { key, entry });
     }
 
-    /// Sends more detail of a place where the two replicas differ.
+    /// Describes this replica's subtree at a place where the two replicas differ: by its children's
+    /// digests, or by its keys if it is a bucket.
     fn answer(&self, state: &State<Self>, to: NodeId, place: Place, out: &mut Outbox<Self>) {
         let tree = &state.volatile.tree;
         let message = if tree.branches(self.shape, place) {
@@ -393,7 +403,8 @@ impl<H: KeyHasher> Sync<H> {
     ) {
         let tree = &state.volatile.tree;
         if !tree.branches(self.shape, place) {
-            // The other replica has many entries there and this one few.
+            // The other replica has many entries in this subtree, and this one has few, so offer
+            // those.
             return self.answer(state, from, place, out);
         }
         let ours = tree.children(&self.hasher, self.shape, place);
@@ -427,7 +438,8 @@ impl<H: KeyHasher> Sync<H> {
         }
         let tree = &state.volatile.tree;
         if tree.branches(self.shape, place) {
-            // This replica has more entries there than a few messages carry, so it compares each child.
+            // This replica has more entries there than a few messages carry, so it compares each
+            // child.
             for place in place.children(self.shape) {
                 if tree.keys(self.shape, place).next().is_some() {
                     let digest = self.digest(state, place);
@@ -451,8 +463,8 @@ fn fits(key: &str, value: Option<&String>) -> bool {
     key.len() <= KEY_BYTES_MAX && value.is_none_or(|value| value.len() <= VALUE_BYTES_MAX)
 }
 
-/// Encodes an entry as the bytes of its leaf. Each part follows its length, so no two entries have the same
-/// encoding.
+/// Encodes an entry as the bytes of its leaf. Each part is prefixed with its length, so no two
+/// entries have the same encoding.
 fn encoded(key: &str, entry: &Entry) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut part = |part: &[u8]| {

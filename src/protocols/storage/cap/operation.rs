@@ -20,12 +20,12 @@ type Content = (Option<String>, Records<u64>);
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum Role {
-    /// The epoch belongs to another node, or is from before a crash.
+    /// The epoch belongs to another node, or this node claimed it before a crash.
     #[default]
     Follower,
-    /// The epoch is its own, and no majority has joined yet.
+    /// This node has claimed the epoch, and no majority has joined it yet.
     Candidate,
-    /// A majority has joined its epoch.
+    /// This node has claimed the epoch, and a majority has joined it.
     Leader,
 }
 
@@ -38,13 +38,15 @@ impl Cap {
             self.claim(state);
         }
         let epoch = state.durable.epoch;
-        // A blind put needs no query, as its tag is later than all before. With completion records
-        // no put is blind, as it must carry the earlier records.
+        // A blind put needs no query, because the leader's new tag is later than all earlier ones.
+        // With completion records no put is blind, because each put must carry the earlier records
+        // along.
         let is_blind = matches!(pending.goal, Goal::Put(_)) && self.clients_max() == 0;
-        // A get of a version of the leader's own epoch needs no query either: while it leads,
-        // nobody has overwritten the version, and the store phase confirms that it leads. A write
-        // queries all the same. A leader behind a broken link does not hear that it is deposed, and
-        // a write can begin again in a later epoch only as long as it has stored nothing.
+        // A get of a version from the leader's own epoch needs no query either: as long as this
+        // node leads, nobody else has overwritten the version, and the store phase confirms that it
+        // still leads. A write that is not blind always queries. A leader behind a broken link may
+        // not know that it is deposed, and a write can be restarted in a later epoch only as long
+        // as it has stored nothing.
         let is_known = pending.goal == Goal::Get && own.tag.epoch == epoch;
         let skips_query = is_blind || is_known;
         let number = state.volatile.next;
@@ -65,7 +67,7 @@ impl Cap {
         }
     }
 
-    /// Claims a new epoch, unless this node leads or claims one already.
+    /// Claims a new epoch, unless this node is already a candidate or the leader.
     fn claim(&self, state: &mut State<Self>) {
         if self.claims_max() == 0 || state.volatile.role != Role::Follower {
             return; // No leaders, or already a candidate or leader.
@@ -89,7 +91,8 @@ impl Cap {
         }
     }
 
-    /// Joins an epoch and rejects earlier leaders from now on. False if this node has joined a later one.
+    /// Joins `epoch`, and so rejects earlier leaders from now on. Returns false if this node has
+    /// already joined a later epoch.
     fn join(state: &mut State<Self>, epoch: Epoch) -> bool {
         if state.durable.epoch < epoch {
             state.durable.epoch = epoch;
@@ -136,7 +139,7 @@ impl Cap {
         }
         let has_too_many_sessions = (self.clients_max() as usize) < version.sessions.len();
         if has_too_many_sessions || too_long(key, version.value.as_deref().unwrap_or_default()) {
-            return; // Invalid: no answer could carry it.
+            return; // No correct member sends this, and it would not fit in an answer.
         }
         let answer = if Self::join(state, version.tag.epoch) {
             // Messages may arrive late or twice, so only a later version replaces the present one.
@@ -164,7 +167,7 @@ impl Cap {
             return; // The operation has ended.
         };
         if pending.epoch != durable.epoch || durable.epoch < version.tag.epoch {
-            return; // Another node leads by now, or the version is invalid.
+            return; // This node has moved to a later epoch, or the version is invalid.
         }
         let Phase::Query { answered, holders } = &mut pending.phase else {
             return; // The query phase is over.
@@ -213,14 +216,15 @@ impl Cap {
             sessions,
         } = pending.version.clone();
         let mut stored = match (&pending.goal, self.setting) {
-            // Every member has the initial version.
+            // Every member has the initial version or a newer one, so nothing needs storing.
             (Goal::Get, _) if tag.stamp.is_none() => self.members,
-            // These members have it on disk.
+            // The holders already have the version on disk.
             (Goal::Get, Setting::Leaderless { .. }) => holders,
-            // Written in this epoch: stored again, to confirm that this node still leads.
+            // The version was written in this epoch. Store it again, to confirm that this node
+            // still leads.
             (Goal::Get, Setting::Leader { .. }) if tag.epoch == durable.epoch => NodeSet::EMPTY,
-            // Written in an earlier epoch, perhaps incompletely: rewritten in this epoch, so that no pending
-            // write of the earlier leader can be later.
+            // The version was written in an earlier epoch, perhaps not at a majority. Rewrite it in
+            // this epoch, so that no pending write of the earlier leader can override it.
             (Goal::Get, Setting::Leader { .. }) => {
                 pending.version = durable.mint(self.me, value, sessions);
                 NodeSet::EMPTY
@@ -239,8 +243,8 @@ impl Cap {
                 let done = self.once(durable.time, (value, sessions), *request_id, operation);
                 let known = tag.epoch == durable.epoch && tag.stamp.is_some();
                 pending.version = match done {
-                    // Executed in this epoch: stored again, which confirms that this node leads and completes
-                    // the write.
+                    // Nothing was executed, and the version is from this epoch. Storing it again
+                    // confirms that this node leads, and completes any unfinished write.
                     Err(_) if known => pending.version.clone(),
                     Ok((value, sessions)) | Err((value, sessions)) => {
                         durable.mint(self.me, value, sessions)
@@ -260,8 +264,9 @@ impl Cap {
         }
     }
 
-    /// Executes a command on a key's content and records its reply. Returns the content unchanged, as an
-    /// error, if the command was executed before or must not be executed.
+    /// Executes a command on a key's value and records its reply. Returns `Ok` with the new
+    /// content, or `Err` with the unchanged content if the command was executed before or must not
+    /// be executed.
     fn once(
         &self,
         time: u64,
@@ -297,15 +302,16 @@ impl Cap {
             return; // The operation has ended.
         };
         let Phase::Store { stored } = &mut pending.phase else {
-            return; // Invalid: nothing was sent to be stored yet.
+            return; // The operation has not sent a store request yet.
         };
-        // Counts even if another node leads by now: this member had not joined the later epoch when it
-        // stored.
+        // The acknowledgement counts even if another node leads by now, because this member had not
+        // joined the later epoch when it stored the version.
         stored.insert(from);
         self.end_store(state, number, out);
     }
 
-    /// Returns the call once enough members have stored. True if it did.
+    /// Completes the operation and answers its call if enough members have stored the version.
+    /// Returns true if the operation completed.
     fn end_store(&self, state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) -> bool {
         let Some(pending) = state.volatile.pending.get(&number) else {
             return false;
@@ -361,7 +367,8 @@ impl Cap {
         self.retry(state, number, out);
     }
 
-    /// Restarts an operation whose epoch is over. True if the operation remains as it is.
+    /// Restarts or refuses an operation whose epoch has been superseded, unless the operation has
+    /// already sent a write. Returns true if the operation is still pending unchanged.
     pub(super) fn retry(
         &self,
         state: &mut State<Self>,
@@ -373,8 +380,8 @@ impl Cap {
         };
         let has_effect = pending.effect() == Effect::Unknown;
         if has_effect || pending.epoch == state.durable.epoch {
-            // A version that was sent may still be stored and then overwritten. Sending it again under a
-            // later tag could make it take effect twice.
+            // A version that was sent may still be stored and then overwritten. Sending it again
+            // under a later tag could make it take effect twice.
             return true;
         }
         let pending = pending.clone();
@@ -389,7 +396,8 @@ impl Cap {
                     effect,
                 });
             }
-            // A new operation id, so that answers to the earlier requests do not count.
+            // The restart gets a new operation id, so that answers to the earlier requests do not
+            // count.
             Some(claims_left) => {
                 let Pending {
                     call_id, key, goal, ..
@@ -465,7 +473,8 @@ impl Cap {
         }
     }
 
-    /// True if these nodes are enough. A majority is one of the membership, not of the reachable nodes.
+    /// True if `nodes` satisfy `level`. A majority is counted against all members, not only the
+    /// reachable ones.
     pub fn suffices(&self, level: Level, nodes: NodeSet) -> bool {
         match level {
             Level::Local => nodes.contains(self.me),
@@ -505,7 +514,8 @@ impl Pending {
         }
     }
 
-    /// Effect if the operation is refused now. A get has none: it only stores what was written before.
+    /// Returns the effect that the operation may have if it is refused now. A get has none, because
+    /// it only stores values that were written before.
     pub fn effect(&self) -> Effect {
         match (&self.goal, self.phase) {
             (Goal::Put(_) | Goal::Once { .. }, Phase::Store { .. }) => Effect::Unknown,

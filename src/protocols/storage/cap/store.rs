@@ -13,8 +13,8 @@ use crate::values::clock::Stamp;
 use crate::values::kv::Records;
 use quorate_machine::{Map, NodeId, Outbox, State};
 
-/// A period with at most one leader. Ordered by number, then by leader. Every node starts in the default
-/// epoch, which is the only one where there are no leaders.
+/// A period with at most one leader. Epochs are ordered by number, then by leader. Every node
+/// starts in the default epoch, and in a leaderless setting stays there.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Epoch {
     /// One more than the largest number that its leader had seen.
@@ -39,11 +39,12 @@ pub struct Version {
     pub tag: Tag,
     /// The value; `None` if the key is absent.
     pub value: Option<String>,
-    /// Completion records of the commands on this key. Their moments are Lamport times.
+    /// The completion records of the commands on this key. The `moment` of each record is a Lamport
+    /// time.
     pub sessions: Records<u64>,
 }
 
-// Short debug forms: traces print them.
+// Traces print these types, so their `Debug` forms are short.
 
 impl fmt::Debug for Epoch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -106,9 +107,9 @@ pub struct Durable {
 /// One journal entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// New incarnation.
+    /// The node booted, and this is its new incarnation number.
     Booted(u64),
-    /// New epoch.
+    /// The node claimed or joined this epoch.
     Joined(Epoch),
     /// New Lamport time.
     Time(u64),
@@ -154,8 +155,8 @@ impl Durable {
         self.versions.get(key).cloned().unwrap_or_default()
     }
 
-    /// Advances the clock to the time of a tag. The receipt of a version is not an event with a stamp of its
-    /// own.
+    /// Advances the Lamport clock to the time of a tag. The clock does not tick, because receiving
+    /// a version needs no stamp of its own.
     pub(super) fn observe(&mut self, tag: Tag) {
         self.time = self.time.max(tag.time());
     }
@@ -191,7 +192,8 @@ impl Durable {
         }
     }
 
-    /// True if this node may have seen this tag.
+    /// True if the tag is no later than this node's epoch and clock, as every tag that it has seen
+    /// must be.
     pub(super) fn has_observed(&self, tag: Tag) -> bool {
         tag.epoch <= self.epoch && tag.time() <= self.time
     }
@@ -208,6 +210,7 @@ impl Cap {
         let mut bytes = 0;
         let mut is_complete = true;
         for (key, version) in state.durable.versions.range((after, Bound::Unbounded)) {
+            // The 48 bytes are an allowance for the encoded tag and the length prefixes.
             bytes += key.len() + version.value.as_deref().map_or(0, str::len) + 48;
             if bytes > SPREAD_BYTES_MAX && !versions.is_empty() {
                 is_complete = false;

@@ -13,7 +13,8 @@ use quorate_machine::{Map, NodeId};
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
-    /// Number of delivered updates of each node. A node delivers its own updates when it makes them.
+    /// Number of delivered updates of each node. A node delivers its own updates when it makes
+    /// them.
     pub clock: Vector,
     /// Updates that each other member is known to have delivered.
     pub known: Map<NodeId, Vector>,
@@ -21,22 +22,23 @@ pub struct Durable {
     pub stable: Vector,
     /// Delivered updates of all nodes that are not stable yet.
     pub log: Map<Dot, Update>,
-    /// Last version of each key.
+    /// The winning version of each key.
     pub store: Map<String, Version>,
 }
 
 /// One journal entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// A delivered update. The changes of clock and store that follow from it are not written separately.
+    /// An update was delivered. The changes to the clock and the store that follow from it are not
+    /// written separately.
     Delivered(Update),
     /// New vector of what a member has delivered.
     Known(NodeId, Vector),
     /// New stable vector. The log drops the updates that it counts.
     Stable(Vector),
-    /// New clock, if it does not follow from the log.
+    /// The clock has this new value, which cannot be derived from the updates in the log.
     Clock(Vector),
-    /// New version of a key, if it does not follow from the log.
+    /// A key has this new version, which cannot be derived from the updates in the log.
     Stored(Update),
 }
 
@@ -53,6 +55,8 @@ impl quorate_machine::Durable for Durable {
         if self.stable != older.stable {
             changes.push(Change::Stable(self.stable.clone()));
         }
+        // Replay the changes so far, to find what they do not reproduce. An update that has already
+        // left the log, for example, still affects the clock and the store.
         let mut journal = older.clone();
         for change in &changes {
             journal.apply(change.clone());
@@ -103,12 +107,13 @@ impl Durable {
         self.log.insert(version.dot(), update);
     }
 
-    /// The updates that precede the log, unless the log is empty.
+    /// Returns the stable vector, which marks where the log starts, or `None` if the log is empty.
     pub(super) fn log_start(&self) -> Option<Vector> {
         (!self.log.is_empty()).then(|| self.stable.clone())
     }
 
-    /// Records what a member has delivered. True if it is new.
+    /// Records that `member` has delivered the updates in `clock`. Returns true if that adds to
+    /// what was known.
     pub(crate) fn learn(&mut self, member: NodeId, clock: &Vector) -> bool {
         let known = self.known.get(&member);
         let is_news = !known.is_some_and(|known| known.dominates(clock)) && !clock.is_empty();

@@ -1,4 +1,5 @@
-//! Stability: which updates members are known to have, which are resent, and which leave the log.
+//! Tracking of the updates that each member has, which decides what is resent and what leaves the
+//! log.
 
 use super::update::is_counted;
 use super::{Causal, Durable, Message, PUSHED_MAX, Timer};
@@ -39,8 +40,8 @@ impl Causal {
         counts.filter(|(_, count)| *count > 0).collect()
     }
 
-    /// Sends each member the first updates that it may lack, causes first, so that it can deliver each at
-    /// once.
+    /// Sends each member the first updates that it may lack, causes first, so that it can deliver
+    /// each at once.
     pub(super) fn push(&self, durable: &Durable, out: &mut Outbox<Self>) {
         for member in self.others() {
             let mut clock = durable.known.get(&member).cloned().unwrap_or_default();
@@ -63,14 +64,16 @@ impl Causal {
         }
     }
 
-    /// The updates of other nodes that this one has delivered. Updates carry the count of their origin themselves.
+    /// Builds an acknowledgement of the other nodes' updates that this node has delivered. The
+    /// node's own count is omitted, because its updates carry that count.
     pub(super) fn acknowledgement(&self, clock: &Vector) -> Message {
         let others = clock.iter().filter(|(node, _)| *node != self.me);
         Message::Acknowledge(others.collect())
     }
 
-    /// Asks all members about those that are not known to have the oldest logged update of some
-    /// origin. A member that lacks only later updates is asked about once the log has reached them.
+    /// Sends an inquiry to all members. The inquiry names each member that is not known to have the
+    /// oldest logged update of some origin. A member that lacks only later updates is named once
+    /// those updates are the oldest.
     pub(super) fn inquire(&self, durable: &Durable, out: &mut Outbox<Self>) {
         let lags = |member: &NodeId| {
             let known = durable.known.get(member);
@@ -84,8 +87,9 @@ impl Causal {
         out.broadcast(self.others(), &Message::Inquire { lagging, stable });
     }
 
-    /// Passes on the acknowledgements of lagging members that go beyond the sender's stable
-    /// updates. Each has a message of its own, which fits a datagram.
+    /// Answers an inquiry with what this node knows about each lagging member, if that goes beyond
+    /// the inquirer's stable updates. Each member gets a separate message, so that each message
+    /// fits in one datagram.
     pub(super) fn on_inquire(
         durable: &Durable,
         from: NodeId,
@@ -101,8 +105,8 @@ impl Causal {
         }
     }
 
-    /// Keeps the timers of the log set while it has updates. `before` is the start of the log
-    /// before the step, unless it was empty.
+    /// Keeps the push and inquiry timers set exactly while the log has updates. `before` is the
+    /// result of [`Durable::log_start`] from before the step.
     pub(super) fn update_timers(
         &self,
         before: Option<&Vector>,

@@ -8,32 +8,34 @@ use serde::{Deserialize, Serialize};
 use crate::values::clock::{Dot, Stamp, Vector};
 use quorate_machine::{NodeId, NodeSet};
 
-/// Limit on the length of a key, in bytes. With the longest value and stamp, it fits one datagram.
+/// The maximum length of a key, in bytes. The longest key, value and stamp together fit in one
+/// datagram.
 pub const KEY_BYTES_MAX: usize = 128;
 /// Limit on the length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 512;
-/// Limit on the updates that one node makes. A count then takes at most six bytes on the wire, so that the
-/// stamp of 64 members fits a datagram, and the sum of 64 counts cannot overflow.
+/// Limit on the updates that one node makes. A count then takes at most six bytes on the wire, so
+/// that the stamp of 64 members fits a datagram, and the sum of 64 counts cannot overflow.
 pub const COUNT_MAX: u64 = (1 << 42) - 1;
 
 /// A written value and its vector clock.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
-    /// Node of the write.
+    /// The node at which the value was written.
     pub origin: NodeId,
-    /// Number of updates of each node that the origin had delivered, including this one. So the entry of the
-    /// origin is the sequence number of the update, and the others are its causes.
+    /// The number of updates of each node that the origin had delivered, including this update. The
+    /// origin's own entry is thus the update's sequence number, and the other entries describe its
+    /// causes.
     pub stamp: Vector,
-    /// The value.
+    /// The value that was written.
     pub value: String,
 }
 
 /// The version of a key, as it is broadcast.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Update {
-    /// The key.
+    /// The key that is read or written.
     pub key: String,
-    /// The version.
+    /// The key's new value, with its origin and its vector clock.
     pub version: Version,
 }
 
@@ -58,9 +60,11 @@ impl Version {
         }
     }
 
-    /// Position in a total order of all updates that respects causality. An effect counts all that its cause
-    /// counts, and itself, so the sum of its counts is larger: a Lamport stamp derived from the vector. Of
-    /// concurrent versions of a key the last in this order wins.
+    /// Returns the version's position in a total order of all updates that respects causality. Of
+    /// concurrent versions of a key, the last in this order wins.
+    ///
+    /// The position is a Lamport stamp whose time is the sum of the vector's counts. An effect
+    /// counts everything that its cause counts, and also itself, so its sum is larger.
     pub fn rank(&self) -> Stamp {
         let counts = self.stamp.iter().map(|(_, count)| count);
         Stamp {
@@ -69,11 +73,11 @@ impl Version {
         }
     }
 
-    /// True if a node that has delivered what `clock` counts can deliver this next: it has all the causes,
-    /// and this is the next update of the origin.
+    /// True if a node that has delivered the updates in `clock` can deliver this update next: the
+    /// node has all its causes, and it is the next update of its origin.
     pub fn is_next(&self, clock: &Vector) -> bool {
-        // Birman et al., §5.1, the delay of a message m from p_i at p_j: until VT(m)[k] = VT(p_j)[k] + 1
-        // for k = i, and VT(m)[k] <= VT(p_j)[k] for all others.
+        // Birman et al., §5.1, the delay of a message m from p_i at p_j: until VT(m)[k] =
+        // VT(p_j)[k] + 1 for k = i, and VT(m)[k] <= VT(p_j)[k] for all others.
         let dot = self.dot();
         clock.get(dot.node).checked_add(1) == Some(dot.counter)
             && (self.stamp.iter()).all(|(node, count)| node == dot.node || count <= clock.get(node))

@@ -1,5 +1,5 @@
-//! Coordinators: any node that is called. It gives a write its stamp, asks the replicas and counts their
-//! answers (Dynamo, §4.5).
+//! The coordinator, which is whichever node receives a call. It gives a write its stamp, asks the
+//! replicas and counts their answers (Dynamo, §4.5).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -14,7 +14,8 @@ use crate::values::clock::HybridTime;
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 
 impl Database {
-    /// Begins a write: gives it a stamp, keeps it as a hint, and sends it to all replicas of its keys.
+    /// Begins a write: gives it a stamp, keeps it as a hint, and sends it to all replicas of its
+    /// keys.
     #[expect(clippy::too_many_arguments, reason = "a call has as many parts")]
     pub(super) fn begin_write(
         &self,
@@ -89,7 +90,8 @@ impl Database {
         Ok(())
     }
 
-    /// Refuses a call that this node has no room for, or that too few unsuspected replicas could answer.
+    /// Refuses a call that this node has no room for, or that too few unsuspected replicas could
+    /// answer.
     pub(super) fn admit<'a>(
         &self,
         volatile: &Volatile,
@@ -111,7 +113,8 @@ impl Database {
         }
     }
 
-    /// Issues a stamp later than all that this node issued or saw, and than `after`, the time of the session.
+    /// Issues a stamp later than all that this node issued or saw, and than `after`, the time of
+    /// the session.
     pub(super) fn next_stamp(
         &self,
         state: &mut State<Self>,
@@ -126,8 +129,8 @@ impl Database {
         })
     }
 
-    /// Adds a write to the siblings of its key at this replica. All siblings are sent, as one alone would not
-    /// say which it overwrites.
+    /// Adds a write to the siblings of its key at this replica. Returns all the siblings, to be
+    /// sent together, because replicas must always exchange the whole set.
     fn write_sibling(
         &self,
         state: &State<Self>,
@@ -211,7 +214,7 @@ impl Database {
         }
     }
 
-    /// A replica rejected a write that is older than its fence.
+    /// Handles a replica's rejection of a write that is older than its fence.
     pub(super) fn on_too_old(
         state: &mut State<Self>,
         from: NodeId,
@@ -219,7 +222,7 @@ impl Database {
         fence: Stamp,
         out: &mut Outbox<Self>,
     ) {
-        // The next stamp is later than the fence.
+        // Advance the clock, so that the next stamp is later than the fence.
         state.durable.time = state.durable.time.max(fence.time);
         Self::remove_hint_for(state, operation, from, out);
         if operation.incarnation != state.durable.incarnation {
@@ -307,15 +310,16 @@ impl Database {
         if !answered.insert(from) && seen.is_in(cell) {
             return; // Counted already, and not asked again for a newer version.
         }
-        // Up to a collection all replicas were equal. If an answer from after the collection lacks
-        // a cell from before it, the cell was deleted, and its tombstone is no longer there to win
-        // the merge. That holds whichever of the two answers arrives first.
+        // All replicas were equal up to a collection's stamp. So if an answer from after the
+        // collection lacks a cell from before it, then the cell was deleted, although its tombstone
+        // is no longer there to win the merge. That holds whichever of the two answers arrives
+        // first.
         let is_collected = |cell: &Cell, upto| cell.stamp().is_some() && cell.stamp() <= upto;
         if is_collected(cell, theirs_swept) && !theirs.covers(cell) {
             *holders = NodeSet::EMPTY;
             *cell = theirs.clone();
         } else if !cell.covers(theirs) && !is_collected(theirs, *swept) {
-            // The replicas that had the merge so far lack this cell.
+            // The merge changes, so the earlier holders no longer have all of it.
             *holders = NodeSet::EMPTY;
             cell.merge(theirs);
         }
@@ -326,8 +330,8 @@ impl Database {
         self.end_read(state, number, out);
     }
 
-    /// Once enough replicas answered, and the result is no older than the session has seen: repairs stale
-    /// replicas and returns.
+    /// Moves a read on to read repair, once enough replicas have answered and the result is no
+    /// older than what the session has seen.
     fn end_read(&self, state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) {
         let Some(pending) = state.volatile.pending.get_mut(&number) else {
             return;
@@ -346,12 +350,13 @@ impl Database {
         if !(self.placement).is_read(key, pending.level, *answered, self.nearby) {
             return;
         }
-        // A version that the session saw and no replica has is a collected tombstone, or the answers are
-        // stale.
+        // If the session has seen a version that no answer has, then either that version is a
+        // collected tombstone, or the answers are stale and the read must keep waiting.
         if !seen.is_in(cell) && (seen.stamp.is_none() || *swept < seen.stamp) {
             return;
         }
-        // All replicas have the empty cell.
+        // Without read repair, or with an empty result, there is nothing to write back, so every
+        // replica counts as a holder.
         let holders = match (self.read_repair, &cell) {
             (ReadRepair::Off, _) | (ReadRepair::Blocking, Cell::Empty) => {
                 self.placement.replicas(key)
@@ -368,7 +373,8 @@ impl Database {
         }
     }
 
-    /// Brings the result of a read to the stale replicas, this one first: with another down, it is needed.
+    /// Writes a read's result back to the stale replicas. This node repairs its own cell first,
+    /// because it is needed for the quorum if another replica is down.
     fn repair(&self, state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) {
         if let Some(mut pending) = state.volatile.pending.get(&number).cloned()
             && let Task::Repair { key, holders, cell } = &mut pending.task
@@ -429,7 +435,8 @@ impl Database {
             return;
         };
         let failure = match &pending.task {
-            // The transaction may have finished proposals of others, but never proposed its own change.
+            // The transaction may have finished proposals of others, but never proposed its own
+            // change.
             Task::Transact(transaction) if transaction.proposed.is_none() => Failure::NoEffect,
             Task::Transact(_) | Task::Write { .. } | Task::Read { .. } | Task::Repair { .. } => {
                 failure
@@ -458,7 +465,8 @@ impl Database {
         out.set_timer(Timer::Retry(number));
         match &mut pending.task {
             Task::Write { stored, .. } => {
-                // A sloppy quorum (Dynamo, §4.6): the hint at this node counts after the first timeout.
+                // A sloppy quorum (Dynamo, §4.6): the hint at this node counts after the first
+                // timeout.
                 if self.quorum_mode == QuorumMode::Sloppy && is_hinted {
                     stored.insert(self.me);
                     if self.end_write(state, number, out) {
@@ -473,8 +481,9 @@ impl Database {
         }
     }
 
-    /// Restarts all operations after a change of the placement, since answers counted by the old one do not
-    /// count. A write keeps its stamp. An operation out of retries fails.
+    /// Restarts all operations after a change of the placement, because answers counted under the
+    /// old placement are no longer valid. A write keeps its stamp. An operation with no retries
+    /// left fails.
     pub(super) fn restart_operations(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let numbers: Vec<u64> = state.volatile.pending.keys().copied().collect();
         for number in numbers {
@@ -536,7 +545,8 @@ impl Database {
         }
     }
 
-    /// Stores a new write at this node, as far as it is a replica. Returns the nodes that have the write.
+    /// Stores a new write at this node, as far as it is a replica. Returns the nodes that have the
+    /// write.
     fn store_locally(&self, state: &mut State<Self>, writes: &[(Key, Cell)]) -> NodeSet {
         self.store_own(state, writes);
         let replicas = self.all_replicas(writes.iter().map(|(key, _)| key));
@@ -568,7 +578,8 @@ impl Database {
                 cell,
                 ..
             } => {
-                // Replicas are asked again if all answers so far are older than the session has seen.
+                // Replicas are asked again if all answers so far are older than the session has
+                // seen.
                 let answered = if seen.is_in(cell) {
                     *answered
                 } else {
@@ -620,7 +631,7 @@ impl Database {
     }
 }
 
-/// A read without answers, whose result covers `cell`.
+/// Returns a read that has no answers yet, and whose result will be no older than `cell`.
 fn unanswered(key: Key, seen: Seen, cell: Cell) -> Task {
     Task::Read {
         key,

@@ -1,16 +1,17 @@
-//! Hints: a coordinator keeps a write for the replicas that have not acknowledged it, and sends it again
-//! (hinted handoff; Dynamo, §4.6).
+//! Hints: a coordinator keeps a write for the replicas that have not acknowledged it, and sends it
+//! again (hinted handoff; Dynamo, §4.6).
 //!
-//! In Dynamo a hint goes to another node in place of an unreachable replica. Here, as in Cassandra, the
-//! coordinator itself keeps it, and it is durable *before* the write is first sent: a coordinator that
-//! crashes after sending to one replica would otherwise leave the others without the write. The write
-//! therefore reaches every replica even if the call failed, provided that its coordinator returns and the
-//! hint has not expired. Hints alone do not make replicas converge: a coordinator that is lost takes its
-//! hints along, and hints expire after three hours, as in Cassandra. Anti-entropy covers both cases.
+//! In Dynamo a hint goes to another node in place of an unreachable replica. Here, as in Cassandra,
+//! the coordinator itself keeps it, and it is durable *before* the write is first sent: a
+//! coordinator that crashes after sending to one replica would otherwise leave the others without
+//! the write. The write therefore reaches every replica even if the call failed, provided that its
+//! coordinator returns and the hint has not expired. Hints alone do not make replicas converge: a
+//! coordinator that is lost takes its hints along, and hints expire after three hours, as in
+//! Cassandra. Anti-entropy covers both cases.
 //!
-//! Two kinds of hint never expire. A batch must reach all its replicas or none. And a node that a ring change
-//! relieved of a key may hold the only copy of a write at ONE, so it keeps the cell as a hint until all new
-//! replicas have it.
+//! Two kinds of hint never expire. A batch must reach all its replicas or none. And a node that has
+//! lost a key in a ring change may hold the only copy of a write at ONE, so it keeps the cell as a
+//! hint until all new replicas have it.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -25,24 +26,26 @@ use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 pub struct Hint {
     /// Cells by key.
     pub writes: Vec<(Key, Cell)>,
-    /// Replicas that have not acknowledged it.
+    /// The replicas that have not acknowledged the write.
     pub missing: NodeSet,
-    /// True if it never expires: a batch, or a cell handed over after a ring change.
+    /// True if the hint never expires, as for a batch or for a cell handed over after a ring
+    /// change.
     pub lasts: bool,
 }
 
 /// Progress of handing over the cells that this node no longer replicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Cleanup {
-    /// No such cells are left.
+    /// No cells are left to hand over.
     #[default]
     Done,
-    /// There may be some after this key, or anywhere for `None`.
+    /// There may be cells to hand over after this key, or anywhere if the field is `None`.
     After(Option<Key>),
 }
 
 impl Database {
-    /// True if there is room for the hint. A write of one key can do without.
+    /// True if a write of `keys` keys may begin. A batch needs room for its hint; a single-key
+    /// write can proceed without one.
     pub(super) fn has_room_for_hint(
         &self,
         state: &State<Self>,
@@ -53,7 +56,8 @@ impl Database {
         !is_needed || state.durable.hints.len() < self.limits.pending_max
     }
 
-    /// Keeps the write for the other replicas. Must precede the first send.
+    /// Stores a hint of the write for the other replicas. This must be called before the write is
+    /// first sent.
     pub(super) fn add_hint(
         &self,
         state: &mut State<Self>,
@@ -84,7 +88,7 @@ impl Database {
     }
 
     fn put(state: &mut State<Self>, operation: OperationId, hint: Hint, out: &mut Outbox<Self>) {
-        // Setting the timer with every write would delay it for ever.
+        // Set the timer only for the first hint. If every write restarted it, it might never fire.
         if state.durable.hints.is_empty() {
             out.set_timer(Timer::Deliver);
         }
@@ -148,8 +152,8 @@ impl Database {
         }
     }
 
-    /// Directs hints to the replicas of the new placement: adds those that gained a key and removes those
-    /// that lost it.
+    /// Directs hints to the replicas of the new placement: adds those that gained a key and removes
+    /// those that lost it.
     pub(super) fn redirect_hints(
         &self,
         before: &Placement,
@@ -178,8 +182,9 @@ impl Database {
         Self::rest(state, out);
     }
 
-    /// Examines some of this node's cells, in the order of keys, and turns those that it no longer replicates
-    /// into hints for their replicas. No other node may have them.
+    /// Examines a bounded number of this node's cells after the key `after`, and turns those that
+    /// it no longer replicates into hints for their replicas. Such cells cannot simply be dropped,
+    /// because this node may have the only copy.
     pub(crate) fn hand_over(
         &self,
         state: &mut State<Self>,
@@ -187,7 +192,8 @@ impl Database {
         out: &mut Outbox<Self>,
     ) -> Cleanup {
         if state.durable.hints.len() >= self.limits.pending_max / 2 {
-            return Cleanup::After(after.cloned()); // Enough hints wait for delivery.
+            // Too many hints are waiting, so try again later.
+            return Cleanup::After(after.cloned());
         }
         let start = after.cloned().map_or(Bound::Unbounded, Bound::Excluded);
         let rest = state.durable.table.cells.range((start, Bound::Unbounded));

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::NodeSet;
 
-/// Number of replicas that have to answer before a call returns. It is counted from the replication factor,
-/// never from the nodes that are up.
+/// Number of replicas that have to answer before a call returns. It is counted from the replication
+/// factor, never from the nodes that are up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Level {
     /// One replica.
@@ -32,7 +32,7 @@ const NAMES: [(&str, Level); 5] = [
     ("LOCAL_QUORUM", Level::LocalQuorum),
 ];
 
-/// Unknown consistency level. Nothing was executed.
+/// The error for a string that names no consistency level. The field is that string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownLevel(pub String);
 
@@ -73,7 +73,8 @@ impl Level {
         }
     }
 
-    /// Answers needed if `factor` replicas count. It may exceed `factor`.
+    /// Returns the number of answers that this level requires of `factor` replicas. The result may
+    /// exceed `factor`, in which case the level can never be met.
     pub fn needed(self, factor: usize) -> usize {
         match self {
             Self::One => 1,

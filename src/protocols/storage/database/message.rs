@@ -16,47 +16,49 @@ use quorate_machine::{CallId, NodeId, NodeSet};
 pub enum Call {
     /// Writes or deletes one key, or several as a batch.
     Write {
-        /// Answered by the event with this id.
+        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
-        /// Clock reading, in any unit that all nodes share, of at most 48 bits.
+        /// The physical time, in any unit that all nodes share. It must fit in 48 bits.
         now: u64,
-        /// Values by key, each key once.
+        /// The new value of each key, or `None` to delete the key. No key may appear twice.
         writes: Vec<(Key, Value)>,
-        /// Consistency level, for each key.
+        /// The number of replicas that must acknowledge each key.
         level: Level,
-        /// Session.
+        /// The client's session token, or an empty token for no session.
         token: Token,
     },
     /// Reads a key.
     Read {
-        /// Answered by the event with this id.
+        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
-        /// Key.
+        /// The key that is read or written.
         key: Key,
-        /// Consistency level.
+        /// The number of replicas that must answer.
         level: Level,
-        /// Session.
+        /// The client's session token, or an empty token for no session.
         token: Token,
     },
     /// Runs a transaction: compare-and-set, or a linearizable read.
     Transact {
-        /// Answered by the event with this id.
+        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
-        /// Clock reading.
+        /// The physical time, in the same unit as for [`Call::Write`].
         now: u64,
-        /// Key.
+        /// The key that is read or written.
         key: Key,
-        /// Change to apply. `None` reads.
+        /// The compare-and-set to apply, or `None` for a linearizable read.
         change: Option<CompareAndSet>,
     },
-    /// Executes a command once by a transaction, however often and at whichever nodes it is sent. A get needs
-    /// no record and is answered as a transaction.
+    /// Executes a command at most once, by a transaction, however often and to whichever nodes it
+    /// is sent. A command that is a get needs no completion record, and is answered with
+    /// [`Event::Transacted`].
     Command {
-        /// Answered by the event with this id.
+        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
-        /// Clock reading.
+        /// The physical time, in the same unit as for [`Call::Write`].
         now: u64,
-        /// Request id. Its `since` is the [`moment`](super::moment) of some node's time.
+        /// The request id, which is the same in every retry. Its field `since` is the
+        /// [`moment`](super::moment) of some node's clock when the id was chosen.
         request_id: RequestId,
         /// First use of the request id, or a possible retry.
         attempt: Attempt,
@@ -70,7 +72,7 @@ pub enum Call {
     },
 }
 
-/// Freshness of a request id.
+/// The caller's knowledge of whether a request id has been used before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Attempt {
     /// The request id was made for this call, and no other call carries it.
@@ -79,10 +81,10 @@ pub enum Attempt {
     Retry,
 }
 
-/// Compare-and-set.
+/// A conditional write, which takes effect only if the key has the expected value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CompareAndSet {
-    /// Expected value. `None`: the key is absent.
+    /// The value that the key must have; `None` requires an absent key.
     pub expected: Value,
     /// New value. `None` deletes.
     pub new: Value,
@@ -93,82 +95,82 @@ pub struct CompareAndSet {
 pub enum Message {
     /// To a replica: store these cells, unless newer ones are there.
     Write {
-        /// Echoed by the answer.
+        /// Identifies the operation. The answer carries the same id.
         operation: OperationId,
         /// Cells of which the receiver is a replica.
         writes: Vec<(Key, Cell)>,
     },
     /// From a replica: its disk has the write or a newer one.
     Written {
-        /// Operation of the request.
+        /// The operation id, copied from the request.
         operation: OperationId,
     },
     /// From a replica: the write or commit is older than its fence and was rejected.
     TooOld {
-        /// Operation of the request.
+        /// The operation id, copied from the request.
         operation: OperationId,
         /// Stamp of the fence.
         fence: Stamp,
     },
     /// To a replica: read a key.
     Read {
-        /// Echoed by the answer.
+        /// Identifies the operation. The answer carries the same id.
         operation: OperationId,
-        /// Key.
+        /// The key that is read or written.
         key: Key,
     },
     /// From a replica: the cell of the key.
     Data {
-        /// Operation of the request.
+        /// The operation id, copied from the request.
         operation: OperationId,
-        /// Cell.
+        /// The sender's cell for the key.
         cell: Cell,
-        /// Stamp up to which its tombstones were collected.
+        /// The stamp up to which the sender has collected tombstones, if it has.
         swept: Option<Stamp>,
     },
     /// Paxos phase 1a: promise to take part in no older ballot.
     Prepare {
-        /// Echoed by the answer.
+        /// Identifies the operation. The answer carries the same id.
         operation: OperationId,
-        /// Key.
+        /// The key that is read or written.
         key: Key,
-        /// Ballot.
+        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
     },
-    /// Paxos phase 1b: promised.
+    /// Paxos phase 1b: the sender has promised the ballot, and reports its state for the key.
     Promised {
-        /// Operation of the request.
+        /// The operation id, copied from the request.
         operation: OperationId,
-        /// Ballot.
+        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
-        /// Last proposal that it accepted.
+        /// The last proposal that the sender accepted.
         accepted: Option<Accepted>,
-        /// Version that it has.
+        /// The version of the key that the sender stores.
         version: Option<Version>,
-        /// Stamp up to which its tombstones were collected.
+        /// The stamp up to which the sender has collected tombstones, if it has.
         swept: Option<Stamp>,
     },
     /// Paxos phase 2a: accept a proposal.
     Propose {
-        /// Echoed by the answer.
+        /// Identifies the operation. The answer carries the same id.
         operation: OperationId,
-        /// Key.
+        /// The key that is read or written.
         key: Key,
-        /// Ballot.
+        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
         /// Proposed version. `None` proposes that the key stays empty.
         version: Option<Version>,
     },
-    /// Paxos phase 2b: accepted.
+    /// Paxos phase 2b: the sender has accepted the proposal.
     Accepted {
-        /// Operation of the request.
+        /// The operation id, copied from the request.
         operation: OperationId,
-        /// Ballot.
+        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
     },
     /// From a replica: it has promised a later ballot.
     Preempted {
-        /// Operation of the request.
+        /// The operation id, copied from the request.
         operation: OperationId,
         /// Rejected ballot.
         ballot: Stamp,
@@ -177,65 +179,68 @@ pub enum Message {
     },
     /// To a replica: store the chosen version.
     Commit {
-        /// Echoed by the answer.
+        /// Identifies the operation. The answer carries the same id.
         operation: OperationId,
-        /// Key.
+        /// The key that is read or written.
         key: Key,
-        /// Ballot.
+        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
         /// Chosen version.
         version: Version,
     },
     /// From a replica: its disk has the chosen version or a newer one.
     Committed {
-        /// Operation of the request.
+        /// The operation id, copied from the request.
         operation: OperationId,
-        /// Ballot.
+        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
     },
     /// Anti-entropy: digest of the sender's cells at a place of the shared tree.
     Compare {
-        /// Place in the tree.
+        /// The subtree that the message is about.
         place: Place,
-        /// Digest.
+        /// The digest of the sender's cells in that subtree.
         digest: u64,
     },
-    /// Anti-entropy: the digest differs, and the place branches at the sender.
+    /// Anti-entropy: the digests of a subtree differ, and the sender's subtree has children, which
+    /// the receiver should compare.
     Children {
-        /// Place in the tree.
+        /// The subtree that the message is about.
         place: Place,
         /// Digests of the children, in order.
         digests: Vec<u64>,
     },
-    /// Anti-entropy: the digest differs, and these are some of the sender's cells there.
+    /// Anti-entropy: the digests of a subtree differ, and these are some of the sender's cells in
+    /// it.
     Entries {
-        /// Place in the tree.
+        /// The subtree that the message is about.
         place: Place,
         /// Cells by key.
         cells: Vec<(Key, Cell)>,
-        /// Answer that the sender wants.
+        /// Whether the receiver should answer with its own cells.
         reply: Reply,
     },
-    /// Tombstone collection: raise the fence, and from now on accept older writes only from the other
-    /// replicas.
+    /// Tombstone collection: raise the fence, and from now on accept older writes only from the
+    /// other replicas.
     Fence {
-        /// Replica set.
+        /// The replicas of the keys whose tombstones are being collected.
         group: NodeSet,
         /// Stamp of the fence.
         upto: Stamp,
     },
     /// Tombstone collection: the fence is raised.
     Fenced {
-        /// Replica set.
+        /// The replicas of the keys whose tombstones are being collected.
         group: NodeSet,
         /// Stamp of the fence.
         upto: Stamp,
         /// Digest of the sender's cells up to the fence.
         digest: u64,
     },
-    /// Tombstone collection: all replicas were fenced and equal, so tombstones up to the fence go.
+    /// Tombstone collection: all replicas were fenced and equal, so the receiver may remove its
+    /// tombstones up to the fence.
     Swept {
-        /// Replica set.
+        /// The replicas of the keys whose tombstones are being collected.
         group: NodeSet,
         /// Stamp of the fence.
         upto: Stamp,
@@ -245,20 +250,20 @@ pub enum Message {
 /// Answer that [`Message::Entries`] asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Reply {
-    /// The receiver's cells at the place.
+    /// The receiver should send its cells in that subtree that differ from the sender's.
     Wanted,
-    /// None.
+    /// The receiver should not answer.
     Unwanted,
 }
 
-/// Timers.
+/// Timers of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
     /// Retries the operation of this number.
     Retry(u64),
     /// Sends hints again.
     Deliver,
-    /// Expires all hints but those of batches.
+    /// Drops all hints except those of batches and of cells handed over after a ring change.
     Expire,
     /// Compares trees with this replica.
     Compare(NodeId),
@@ -271,11 +276,11 @@ pub enum Timer {
 /// Answers to calls.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Event {
-    /// The write is at as many replicas as its level asks.
+    /// The write is stored at as many replicas as its level requires.
     Wrote {
         /// Id of the call.
         call_id: CallId,
-        /// Versions written, for the session.
+        /// The versions written. The client should merge this into its session token.
         token: Token,
     },
     /// A read returned.
@@ -284,37 +289,37 @@ pub enum Event {
         call_id: CallId,
         /// Values: none for an absent key, several for siblings.
         values: Vec<String>,
-        /// Versions read, for the session.
+        /// The versions read. The client should merge this into its session token.
         token: Token,
     },
     /// The transaction is decided.
     Transacted {
         /// Id of the call.
         call_id: CallId,
-        /// Outcome.
+        /// The result of the read or the compare-and-set.
         outcome: Outcome,
     },
-    /// The command was executed, by this call or an earlier one; or this call did not execute it and never
-    /// will.
+    /// The reply to a command. Either this call or an earlier one with the same request id executed
+    /// the command, or the reply says why this call did not execute it and never will.
     Replied {
         /// Id of the call.
         call_id: CallId,
-        /// Reply.
+        /// The result of the command.
         reply: kv::Reply,
     },
     /// The call was not begun and has no effect.
     Refused {
         /// Id of the call.
         call_id: CallId,
-        /// Reason.
+        /// The reason why the call was refused.
         refusal: Refusal,
     },
-    /// The call was given up. Unless the reason says otherwise, a write may take effect at any time, or
-    /// never.
+    /// The coordinator gave up on the call. Unless `failure` is [`Failure::NoEffect`], a write may
+    /// still take effect at any time, or never.
     Failed {
         /// Id of the call.
         call_id: CallId,
-        /// Reason.
+        /// The reason why the call failed.
         failure: Failure,
     },
 }
@@ -324,12 +329,14 @@ pub enum Event {
 pub enum Refusal {
     /// Key, value or batch exceed the maximum size, or the batch is empty or repeats a key.
     Malformed,
-    /// This node has too many operations under way.
+    /// This node has too many operations in progress or too many hints for a batch, or the key's
+    /// siblings have grown too large.
     Busy,
     /// The key has fewer replicas than the level asks, or too many of them are suspected.
     Unavailable,
-    /// Not supported by this node: with siblings, only a replica writes, one key at a time, and there are no
-    /// transactions; with `clients_max` 0 there are no request ids.
+    /// This node's configuration does not support the call. With siblings, only a replica of the
+    /// key can write, batches are not possible, and there are no transactions. With a `clients_max`
+    /// of 0, there are no commands that write.
     NotHere,
     /// The clock has reached its last value.
     Exhausted,
@@ -342,7 +349,7 @@ pub enum Failure {
     TimedOut,
     /// A transaction timed out before it proposed its change, which therefore never takes effect.
     NoEffect,
-    /// A replica's fence was later than the stamp: this node's clock is far behind, or the write was delayed
-    /// for long.
+    /// A replica's fence was later than the stamp: this node's clock is far behind, or the write
+    /// was delayed for long.
     TooOld,
 }

@@ -19,13 +19,13 @@ impl Database {
         out.set_timer(Timer::Finish);
         let open_ballot = |(key, promise): (&Key, &Promise)| {
             let open = promise.open_version().and(promise.accepted.as_ref());
-            // A displaced stamp comes first: it stays the same while reads renew the ballot.
+            // Prefer the displaced stamp: it stays the same while reads keep raising the ballot.
             let displaced = state.durable.displaced.get(key).copied();
             Some((key.clone(), displaced.or(open.map(|it| it.ballot))?))
         };
         let open: Map<Key, Stamp> = (state.durable.promises.iter())
             .filter_map(open_ballot)
-            // Half of the room stays for clients. Further proposals wait for a later firing.
+            // Leave half of the capacity to clients. Further proposals wait for a later firing.
             .take(self.limits.pending_max / 2)
             .collect();
         let earlier = core::mem::replace(&mut state.volatile.undecided, open);
@@ -56,8 +56,9 @@ impl Database {
         }
     }
 
-    /// Drops the promises of keys that this node replicates by neither ring. The replicas that took
-    /// its place have streamed the promises of a majority, and it streams them too if it returns.
+    /// Drops the promises of keys that this node replicates in neither ring. That is safe because
+    /// the new replicas have streamed the promises of a majority, and this node will stream them
+    /// again if it ever regains the keys.
     pub(super) fn free_foreign_promises(&self, durable: &mut Durable) {
         if self.promises == Promises::Freed {
             durable.promises.retain(|key, _| self.is_replica(key));

@@ -1,13 +1,14 @@
-//! Anti-entropy: two replicas compare Merkle trees of the cells that they share, and exchange those that
-//! differ (Dynamo, §4.7).
+//! Anti-entropy: two replicas compare Merkle trees of the cells that they share, and exchange those
+//! that differ (Dynamo, §4.7).
 //!
-//! Each node keeps one tree for each other replica, over exactly the keys that both replicate, so that equal
-//! data gives equal roots. Dynamo keeps a tree for each key range of a virtual node; here the pair determines
-//! the keys. On its timer a replica sends the digest of its root. Where digests differ, the two nodes descend
-//! in turn, one level a message, until one of them reaches a bucket and sends its cells.
+//! Each node keeps one tree for each other replica, over exactly the keys that both replicate, so
+//! that equal data gives equal roots. Dynamo keeps a tree for each key range of a virtual node;
+//! here there is one tree for each pair of replicas. On its timer a replica sends the digest of its
+//! root. Where digests differ, the two nodes descend in turn, one level per message, until one of
+//! them reaches a bucket and sends its cells.
 //!
-//! Every message carries all that is needed to answer it, and no node remembers a walk. Any message may thus
-//! be lost, repeated or delayed: the next comparison finds whatever still differs.
+//! Every message carries all that is needed to answer it, and no node remembers a walk. Any message
+//! may thus be lost, repeated or delayed: the next comparison finds whatever still differs.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -18,11 +19,12 @@ use crate::values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
 use crate::values::ring::murmur3;
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
-/// Most messages in answer to one. The next comparison finds the rest.
+/// The maximum number of messages sent in answer to one message. The next comparison finds whatever
+/// is left.
 const ANSWERS_MAX: usize = 64;
 
-/// Murmur3, the hash of the ring. Replicas are not Byzantine, so a collision needs no adversary: two cells of
-/// one key collide with probability 2⁻⁶⁴.
+/// A tree hasher that uses Murmur3, the hash of the ring. Replicas are not Byzantine, so a
+/// non-cryptographic hash suffices: two cells of one key collide with probability 2⁻⁶⁴.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Murmur;
 
@@ -135,7 +137,8 @@ impl Database {
         }
     }
 
-    /// Cells before a step, for [`update_trees`](Self::update_trees), if replicas compare.
+    /// Returns a snapshot of the cells before a step, for [`update_trees`](Self::update_trees), or
+    /// `None` without anti-entropy.
     pub(crate) fn tracked_cells(&self, state: &State<Self>) -> Option<Map<Key, Cell>> {
         let cells = &state.durable.table.cells;
         self.anti_entropy.map(|_| cells.clone())
@@ -177,7 +180,7 @@ impl Database {
             return;
         };
         if !self.placement.members().contains(peer) {
-            return; // It left the ring.
+            return; // The peer has left the ring.
         }
         out.set_timer(Timer::Compare(peer));
         let place = Place::ROOT;
@@ -245,7 +248,7 @@ impl Database {
         let keys = tree.keys(shape, place).cloned().collect();
         let mut batches = batches(state, keys);
         if batches.is_empty() {
-            batches.push(Vec::new()); // An empty bucket asks too.
+            batches.push(Vec::new()); // Even an empty bucket must ask for the other's cells.
         }
         let count = batches.len();
         for (number, cells) in (1..).zip(batches) {

@@ -11,11 +11,12 @@ use quorate_machine::{NodeId, Outbox, State};
 /// Decision about a cell that a coordinator sends. See the [fences](super::sweep).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Admission {
-    /// Merge it.
+    /// Merge the cell into the table.
     Taken,
-    /// Acknowledge it without storing it: a tombstone that was collected here.
+    /// Acknowledge the cell without storing it, because it is a tombstone that this replica has
+    /// already collected.
     Gone,
-    /// Reject it: it is no later than this fence.
+    /// Reject the cell, because it is no later than the fence with this stamp.
     TooOld(Stamp),
 }
 
@@ -36,7 +37,8 @@ impl Database {
             .filter(|(key, _)| self.is_replica(key))
             .collect();
         if mine.is_empty() {
-            return; // The acknowledgement of a node that is no replica does not count.
+            // This node replicates none of the keys, so its acknowledgement would not count.
+            return;
         }
         let admissions: Vec<Admission> = (mine.iter())
             .map(|(key, cell)| self.admission(state, key, cell))
@@ -65,7 +67,7 @@ impl Database {
         out: &mut Outbox<Self>,
     ) {
         if !self.placement.readers(key).contains(self.me) {
-            return; // Its cell may be older than what the replicas acknowledged.
+            return; // This node does not serve reads of the key, and its cell may be stale.
         }
         let (cell, swept) = self.local_answer(state, key);
         out.send(
@@ -87,15 +89,16 @@ impl Database {
         )
     }
 
-    /// Stores the cells of which this coordinator is itself a replica. Its new stamps are later than its
-    /// fences.
+    /// Stores those of `writes` for which this coordinator is itself a replica. No fence is
+    /// checked, because this node's new stamps are later than its fences.
     pub(super) fn store_own(&self, state: &mut State<Self>, writes: &[(Key, Cell)]) {
         for (key, cell) in writes.iter().filter(|(key, _)| self.is_replica(key)) {
             Self::store(state, key, cell);
         }
     }
 
-    /// Stores the result of this coordinator's read. False if it is no replica, or its fence rejects the cell.
+    /// Stores the result of this coordinator's read in its own table. Returns false if this node is
+    /// not a replica of the key, or if its fence rejects the cell.
     pub(super) fn repair_own(&self, state: &mut State<Self>, key: &str, cell: &Cell) -> bool {
         let admission = self
             .is_replica(key)
@@ -125,7 +128,8 @@ impl Database {
         if here.covers(cell) || fence.upto < stamp {
             return Admission::Taken;
         }
-        // All replicas had this tombstone when it was collected, so nothing older is left for it to delete.
+        // All replicas had this tombstone when it was collected, so nothing older is left for it to
+        // delete.
         if cell.is_tombstone() && here == Cell::Empty && Some(stamp) <= fence.swept {
             return Admission::Gone;
         }

@@ -9,14 +9,14 @@ use super::table::{Cell, Stamp};
 use crate::values::clock::{HybridTime, Vector};
 use quorate_machine::Map;
 
-/// Most keys in a token.
+/// The maximum number of keys in a [`Token`].
 pub const TOKEN_KEYS_MAX: usize = 16;
 
-/// Versions that a client has read and written. The client sends its token with each call and merges the
-/// token of the answer. Calls with the empty token belong to no session.
+/// Versions that a client has read and written. The client sends its token with each call and
+/// merges the token of the answer. Calls with the empty token belong to no session.
 ///
-/// A token has at most [`TOKEN_KEYS_MAX`] keys, those with the latest stamps. Of older ones it keeps only the
-/// time, so that later writes still get later stamps.
+/// A token has at most [`TOKEN_KEYS_MAX`] keys, those with the latest stamps. Of older ones it
+/// keeps only the time, so that later writes still get later stamps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token {
     /// Latest time of everything seen.
@@ -43,7 +43,7 @@ impl Seen {
         }
     }
 
-    /// True if the cell is no older than this.
+    /// True if `cell` is at least as new as these versions.
     pub fn is_in(&self, cell: &Cell) -> bool {
         self.stamp <= cell.stamp() && cell.context().dominates(&self.context)
     }

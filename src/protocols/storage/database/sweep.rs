@@ -1,18 +1,21 @@
 //! Tombstone collection by fences.
 //!
-//! A tombstone may go only once no older value can return: from a replica that was away, from a hint, or from
-//! a delayed message. Cassandra waits for `gc_grace_seconds` (ten days) and relies on an operator to run
-//! repair within that time. This protocol needs no clock and no bound on delays. It works on a *group*, all
-//! replicas of some keys, and on a stamp: that of the group's newest tombstone.
+//! A tombstone may be removed only once no older value can return: from a replica that was away,
+//! from a hint, or from a delayed message. Cassandra waits for `gc_grace_seconds` (ten days) and
+//! relies on an operator to run repair within that time. This protocol needs no clock and no bound
+//! on delays. It works on a *group*, all replicas of some keys, and on a stamp: that of the group's
+//! newest tombstone.
 //!
-//! 1. [`Timer::Collect`] fires at a replica. It raises its *fence* to the stamp and asks the others to do so.
-//!    A fenced replica rejects every older write of a coordinator ([`Message::TooOld`]) and every older
-//!    ballot. Anti-entropy among the replicas of the group still brings it older cells.
-//! 2. Each replica answers with a digest of its cells up to the fence. Once all digests are equal, no replica
-//!    lacks a tombstone that another one has, and each older write still under way will meet a fence.
-//! 3. All replicas drop their tombstones up to the fence. The fence stays, as *swept*: from now on it also
-//!    rejects older cells of other replicas, which may come from delayed anti-entropy messages. One stamp for
-//!    each group replaces a tombstone for each deleted key.
+//! 1. [`Timer::Collect`] fires at a replica. It raises its *fence* to the stamp and asks the others
+//!    to do so. A fenced replica rejects every older write of a coordinator ([`Message::TooOld`])
+//!    and every older ballot. Anti-entropy among the replicas of the group still brings it older
+//!    cells.
+//! 2. Each replica answers with a digest of its cells up to the fence. Once all digests are equal,
+//!    no replica lacks a tombstone that another one has, and each older write still under way will
+//!    meet a fence.
+//! 3. All replicas drop their tombstones up to the fence. The fence stays, as *swept*: from now on
+//!    it also rejects older cells of other replicas, which may come from delayed anti-entropy
+//!    messages. One stamp for each group replaces a tombstone for each deleted key.
 //!
 //! Two details matter. A replica refuses to raise its fence past a version that it accepted in a
 //! transaction and has not seen chosen, since a later ballot may still choose it. And a group is
@@ -20,17 +23,18 @@
 //! does not reject the deletes themselves. An open proposal would thus stop all collection in its
 //! group if its coordinator died, so the replica [finishes it](super::orphans).
 //!
-//! The refusal outlasts the version if a later proposal *displaces* it. Replicas that were fenced
-//! earlier still accept the version in a later ballot, so it may have been chosen after they sent
-//! their digests, and only this replica keeps the collection from discarding it. The replica keeps
-//! the stamp until it stores a cell as new as its last accepted ballot, or a ballot of its own
-//! succeeds.
+//! The replica keeps refusing even if a later proposal *displaces* (replaces) the accepted version.
+//! Replicas that were fenced earlier can still accept that version in a later ballot, so it may
+//! have been chosen after they sent their digests. Only this replica then keeps the collection from
+//! discarding it. The replica remembers the version's stamp until it stores a cell as new as its
+//! last accepted ballot, or until a ballot of its own succeeds.
 //!
 //! A collection also frees the promises that its fence has passed. A transaction that finds no
 //! value leaves a promise and no tombstone, so such a promise causes a collection too.
 //!
-//! Fences order writes by stamp. Messages from an old epoch of the ring are kept out by the *stage* that they
-//! carry: see [`crate::storage::rebalance`], which collects no tombstones if it has spares.
+//! Fences order writes by stamp. Messages from an old epoch of the ring are kept out by the *stage*
+//! that they carry: see [`crate::storage::rebalance`], which collects no tombstones if it has
+//! spares.
 
 use alloc::vec::Vec;
 
@@ -40,13 +44,14 @@ use super::repair::digest_of;
 use super::{Cell, Database, Key, Message, Promise, Promises, Stamp, Timer};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
-/// Fence of one replica, for the keys of one group.
+/// One replica's barrier against old writes, for the keys of one replica set. It lets tombstones be
+/// removed without an old write bringing a deleted value back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Fence {
-    /// Older writes of coordinators are rejected.
+    /// The replica rejects coordinators' writes and ballots with stamps up to this one.
     pub upto: Stamp,
-    /// Up to here all replicas were equal and dropped their tombstones. Older cells are rejected whoever
-    /// sends them.
+    /// The stamp up to which all replicas were equal and have dropped their tombstones. Cells with
+    /// stamps up to this one are rejected, whoever sends them.
     pub swept: Option<Stamp>,
 }
 
@@ -62,7 +67,8 @@ pub struct Sweep {
 }
 
 impl Database {
-    /// Begins a collection for each group, up to its newest garbage when the timer last fired.
+    /// Begins a collection for each group, up to the newest tombstone or needless promise that the
+    /// group had when the timer last fired.
     pub(super) fn collect(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         out.set_timer(Timer::Collect);
         let newest = self.newest_garbage(state);
@@ -90,7 +96,8 @@ impl Database {
             }
         }
         if self.promises == Promises::Freed {
-            // The live data bounds the promises of keys with a value, so they cause no fence.
+            // Promises of keys with a value are bounded by the amount of live data, so they do not
+            // trigger a collection.
             for (key, promise) in &state.durable.promises {
                 if !table.has_value(key) {
                     note(key, promise.promised);
@@ -121,8 +128,8 @@ impl Database {
         self.end_sweep(state, group, out);
     }
 
-    /// Raises the fence. Returns false if this replica accepted an older version in a transaction that may
-    /// still be chosen, or may have been chosen without being stored here.
+    /// Raises the fence. Returns false if this replica accepted an older version in a transaction
+    /// that may still be chosen, or may have been chosen without being stored here.
     fn raise_fence(&self, state: &mut State<Self>, group: NodeSet, upto: Stamp) -> bool {
         let is_undecided = |(key, promise): (&Key, &Promise)| {
             let open = promise.open_version().map(|it| it.stamp);
@@ -198,7 +205,8 @@ impl Database {
             return; // This answers an earlier collection.
         }
         if sweep.digest != digest {
-            // The cells of this replica have changed since it asked: earlier answers compared another state.
+            // This replica's cells have changed since it asked, so the earlier answers matched a
+            // different state and no longer count.
             sweep.digest = digest;
             sweep.matching = [self.me].into_iter().collect();
         }
@@ -250,8 +258,8 @@ impl Database {
             let goes = cell.is_tombstone() && cell.stamp() <= swept;
             !goes || self.placement.replicas(key) != group
         });
-        // A version accepted up to the fence was chosen and went with the tombstones, or will never be
-        // chosen.
+        // A version accepted up to the fence was either chosen and removed with the tombstones, or
+        // will never be chosen.
         let keys = state.durable.promises.keys();
         let keys: Vec<Key> = keys
             .filter(|key| self.placement.replicas(key) == group)
@@ -263,7 +271,8 @@ impl Database {
         }
     }
 
-    /// True for a cell that is no later than the last collection, and is therefore rejected whoever sends it.
+    /// True for a cell that is no later than the last collection, and is therefore rejected whoever
+    /// sends it.
     pub(super) fn is_swept(&self, state: &State<Self>, key: &str, cell: &Cell) -> bool {
         let fence = state.durable.fences.get(&self.placement.replicas(key));
         let swept = fence.and_then(|fence| fence.swept);

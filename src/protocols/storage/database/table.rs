@@ -12,13 +12,13 @@ use crate::values::clock::{Hybrid, HybridTime, Siblings, Vector};
 use crate::values::kv::Records;
 use quorate_machine::{Map, NodeId};
 
-/// Position of a write in the total order: by time, then by writer. The coordinator gives each write one
-/// stamp, and no two writes share one.
+/// Position of a write in the total order: by time, then by writer. The coordinator gives each
+/// write one stamp, and no two writes share one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Stamp {
-    /// Hybrid time of the coordinator.
+    /// The coordinator's hybrid logical time when it issued the stamp.
     pub time: HybridTime,
-    /// Coordinator.
+    /// The coordinator that issued the stamp, which breaks ties between equal times.
     pub writer: NodeId,
 }
 
@@ -29,28 +29,30 @@ impl fmt::Debug for Stamp {
 }
 
 impl Stamp {
-    /// Time of the stamp as a moment of [`Records`].
+    /// The stamp's time, packed into one number by [`moment`], as [`Records`] uses it.
     pub fn moment(self) -> u64 {
         moment(self.time)
     }
 }
 
-/// Packs a hybrid time into one number that keeps the order: 48 bits of physical time, enough for
-/// milliseconds, and 16 bits of the counter. No stamp is issued beyond these ranges: a full counter carries
-/// into the physical time.
+/// Packs a hybrid time into one number, called a *moment*, that preserves the order. The high 48
+/// bits hold the physical time, which is enough for milliseconds, and the low 16 bits hold the
+/// counter. No stamp is issued beyond these ranges: a full counter carries into the physical time.
 pub fn moment(HybridTime { physical, counter }: HybridTime) -> u64 {
     let counter = u64::from(counter).min(COUNTER_MAX);
     (physical.min(PHYSICAL_MAX) << COUNTER_BITS) | counter
 }
 
-/// Physical time of a moment.
+/// Extracts the physical time from a packed [`moment`].
 pub fn physical(moment: u64) -> u64 {
     moment >> COUNTER_BITS
 }
 
-/// Next time of a hybrid clock, with a greater [`moment`] than `latest`. `None` if there is no such moment.
+/// Next time of a hybrid clock, with a greater [`moment`] than `latest`. `None` if there is no such
+/// moment.
 ///
-/// Physical time stands still while the clock is ahead of `now`, however long, so the counter must carry.
+/// While the clock is ahead of `now`, its physical part does not advance. That can last arbitrarily
+/// long, so the counter must be able to carry into the physical part.
 pub(super) fn tick(latest: HybridTime, now: u64) -> Option<HybridTime> {
     let carried = physical(moment(latest).checked_add(1)?);
     let time = Hybrid::from(latest).tick(now.max(carried)).ok()?;
@@ -71,8 +73,9 @@ pub struct Version {
     pub stamp: Stamp,
     /// Written value.
     pub value: Value,
-    /// Completion records (RIFL) of the commands with request ids that led to this version, with stamps as
-    /// moments. A plain write carries none.
+    /// The completion records (RIFL) of the commands that led to this version, by which retries are
+    /// recognized. Each record is dated by the [`moment`] of its stamp. A plain write carries no
+    /// records.
     pub completions: Option<Box<Records<u64>>>,
 }
 
@@ -96,7 +99,8 @@ impl fmt::Debug for Version {
 }
 
 impl Version {
-    /// Completion records as of this version. After a plain write everything before it counts as forgotten.
+    /// Completion records as of this version. After a plain write everything before it counts as
+    /// forgotten.
     pub(super) fn known_completions(&self) -> Records<u64> {
         (self.completions.as_deref()).map_or_else(|| forgotten_until(self.stamp), Records::clone)
     }
@@ -109,7 +113,8 @@ impl Version {
     }
 }
 
-/// Approximate size of a completion record, in bytes. Its reply is a number at most.
+/// The approximate size of a completion record, in bytes. The recorded reply holds at most a
+/// number.
 const COMPLETION_BYTES: usize = 60;
 
 /// Completion records after everything up to this stamp was forgotten.
@@ -125,7 +130,7 @@ pub enum Cell {
     /// No write, or a collected tombstone.
     #[default]
     Empty,
-    /// Write with the largest stamp.
+    /// The write with the largest stamp, under last-writer-wins.
     Last(Version),
     /// Concurrent writes that no other has overwritten.
     Siblings(Siblings<Value>),
@@ -142,8 +147,9 @@ impl fmt::Debug for Cell {
 }
 
 impl Cell {
-    /// Merges another replica's cell: keeps the larger stamp, or all siblings that no other overwrites. Cells
-    /// of different kinds come from nodes with different configurations and are not merged.
+    /// Merges another replica's cell: keeps the larger stamp, or all siblings that no other
+    /// overwrites. Cells of different kinds come from nodes with different configurations and are
+    /// not merged.
     pub fn merge(&mut self, other: &Self) {
         match (&mut *self, other) {
             (Self::Empty, _) => *self = other.clone(),
@@ -162,7 +168,7 @@ impl Cell {
         merged == *self
     }
 
-    /// Stamp of the last write. `None` for siblings.
+    /// The stamp of the last write, or `None` for an empty cell or for siblings.
     pub fn stamp(&self) -> Option<Stamp> {
         match self {
             Self::Last(version) => Some(version.stamp),
@@ -170,7 +176,7 @@ impl Cell {
         }
     }
 
-    /// Last write. `None` for siblings.
+    /// The last write, or `None` for an empty cell or for siblings.
     pub fn version(&self) -> Option<&Version> {
         match self {
             Self::Last(version) => Some(version),
@@ -178,7 +184,8 @@ impl Cell {
         }
     }
 
-    /// Values: several for siblings, none for a tombstone.
+    /// The cell's values: one for a plain value, possibly several for siblings, and none for a
+    /// tombstone or an empty cell.
     pub fn values(&self) -> Vec<String> {
         match self {
             Self::Empty => Vec::new(),
@@ -195,7 +202,8 @@ impl Cell {
         }
     }
 
-    /// True for a tombstone. Siblings count as values.
+    /// True if the cell is a tombstone under last-writer-wins. A cell of siblings never counts as
+    /// one.
     pub fn is_tombstone(&self) -> bool {
         self.version()
             .is_some_and(|version| version.value.is_none())
@@ -228,7 +236,7 @@ impl Table {
         self.cells.get(key).cloned().unwrap_or_default()
     }
 
-    /// True if `key` has a cell that is no tombstone.
+    /// True if `key` has a cell that is not a tombstone.
     pub fn has_value(&self, key: &str) -> bool {
         self.cells.get(key).is_some_and(|cell| !cell.is_tombstone())
     }

@@ -2,42 +2,44 @@
 //!
 //! # The protocol
 //!
-//! Each key is one register on which ballots agree again and again, without a log (Rystsov, CASPaxos). A
-//! ballot is a [`Stamp`], and a version proposed in it bears that stamp. The order in which versions are
-//! chosen is thus the order of last-writer-wins, and replicas store a chosen version like any write.
-//! Cassandra's lightweight transactions have the same phases.
+//! Each key is a register whose successive values are chosen by successive ballots, without a log
+//! (Rystsov, CASPaxos). A ballot is a [`Stamp`], and a version proposed in it bears that stamp. The
+//! order in which versions are chosen is thus the order of last-writer-wins, and replicas store a
+//! chosen version like any write. Cassandra's lightweight transactions have the same phases.
 //!
-//! 1. **Prepare** (Lamport, *Paxos Made Simple*, §2.2, phase 1). A majority promises the ballot and returns
-//!    what it has and what it accepted last. If the proposal accepted in the latest ballot is newer than
-//!    every version returned, it may have been chosen without being stored anywhere. The coordinator then
-//!    proposes that version again, and starts its own request afterwards. Otherwise the newest version
-//!    returned is the current value, and the condition is evaluated on it.
+//! 1. **Prepare** (Lamport, *Paxos Made Simple*, §2.2, phase 1). A majority promises the ballot and
+//!    each of its replicas returns its stored version and the proposal that it accepted last. If
+//!    the proposal accepted in the latest ballot is newer than every version returned, it may have
+//!    been chosen without being stored anywhere. The coordinator then proposes that version again,
+//!    and starts its own request afterwards. Otherwise the newest version returned is the current
+//!    value, and the condition is evaluated on it.
 //! 2. **Propose** (phase 2). The result is chosen once a majority has accepted it.
-//! 3. **Commit.** Replicas store the chosen version. The client gets its answer once a majority has it, so
-//!    that a plain read at [`Level::Quorum`] sees it too.
+//! 3. **Commit.** Replicas store the chosen version. The client gets its answer once a majority has
+//!    it, so that a plain read at [`Level::Quorum`] sees it too.
 //!
 //! # Transactions that change nothing
 //!
-//! A read, or a condition that is not met, still runs phase 2: it proposes the current state as it is.
-//! Without that, a proposal that an earlier ballot left at a minority would survive the read that did not see
-//! it. A later ballot could find and finish it, and the read would not have been linearizable (Apache
-//! Cassandra's issue 12126). For the same reason a replica remembers the ballot of its last [`Accepted`]
-//! proposal after the version itself is settled: only that ballot shows that the minority's proposal is
-//! obsolete.
+//! A read, or a condition that is not met, still runs phase 2: it proposes the current state as it
+//! is. Without that, a proposal that an earlier ballot left at a minority would survive the read
+//! that did not see it. A later ballot could find and finish it, and the read would not have been
+//! linearizable (Apache Cassandra's issue 12126). For the same reason a replica remembers the
+//! ballot of its last [`Accepted`] proposal after the version itself is *settled* (stored or
+//! superseded): only that ballot shows that the minority's proposal is obsolete.
 //!
 //! # Contention
 //!
-//! Two coordinators can preempt each other. A preempted transaction starts a later ballot when its retry
-//! timer fires. At one coordinator, transactions on one key are queued.
+//! Two coordinators can preempt each other. A preempted transaction starts a later ballot when its
+//! retry timer fires. At one coordinator, transactions on one key are queued.
 //!
 //! # Request ids
 //!
-//! A version carries the completion records of the commands that led to it (RIFL). A command that finds its
-//! own record returns the recorded reply and is not executed again; thus a preempted coordinator learns
-//! whether another one finished its proposal. Plain writes and collected tombstones lose the records. From
-//! then on a command whose request id was issued earlier is refused as forgotten, since it may have been
-//! executed. The exception is a fresh request id ([`Attempt::First`]): no other call carries it, so its
-//! command is new as long as this coordinator has not proposed it.
+//! A version carries the completion records of the commands that led to it (as in RIFL: see
+//! [`Records`]). A command that finds its own record returns the recorded reply and is not executed
+//! again; thus a preempted coordinator learns whether another one finished its proposal. Plain
+//! writes and collected tombstones lose the records. From then on a command whose request id was
+//! issued earlier is refused as forgotten, since it may have been executed. The exception is a
+//! fresh request id ([`Attempt::First`]): no other call carries it, so its command is new as long
+//! as this coordinator has not proposed it.
 
 use alloc::boxed::Box;
 
@@ -63,7 +65,8 @@ pub struct Promise {
 }
 
 impl Promise {
-    /// The version that the replica has accepted, and has not seen chosen or superseded.
+    /// The version that the replica has accepted but has not yet seen chosen or superseded, if any.
+    /// Such a version is called *open*.
     pub fn open_version(&self) -> Option<&Version> {
         self.accepted.as_ref()?.version.as_ref()
     }
@@ -72,28 +75,32 @@ impl Promise {
 /// Last proposal that a replica accepted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Accepted {
-    /// Ballot of the proposal. It stays when the version is settled: it proves that a proposal which another
-    /// replica accepted in an earlier ballot was superseded.
+    /// The ballot of the proposal. It is kept even after the version has been stored or superseded,
+    /// because it proves that any proposal which another replica accepted in an earlier ballot is
+    /// obsolete.
     pub ballot: Stamp,
-    /// Version proposed. `None` if the key was to stay as it is, or once the replica has the version or a
-    /// newer one.
+    /// The proposed version. It is `None` if the proposal left the key unchanged, or once the
+    /// replica stores that version or a newer one.
     pub version: Option<Version>,
 }
 
 /// Transaction at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Transaction {
-    /// Key.
+    /// The key that the transaction reads or changes.
     pub key: Key,
     /// Request of the client.
     pub request: Request,
     /// Current ballot.
     pub ballot: Stamp,
-    /// Stamp of the client's change, once it was proposed.
+    /// The stamp under which the client's change was proposed, or `None` if it has not been
+    /// proposed.
     pub proposed: Option<Stamp>,
-    /// Answer to the client if this ballot succeeds. `None` while it finishes another transaction's proposal.
+    /// The answer to give the client if this ballot succeeds. It is `None` until the request has
+    /// been evaluated, and while the ballot finishes another transaction's proposal.
     pub decision: Option<Decision>,
-    /// True once a replica rejected the ballot for a later one, or its commit for a collection.
+    /// True once a replica has rejected the ballot because of a later one, or has rejected the
+    /// commit because tombstones were collected past it. The next retry then begins a new ballot.
     pub is_preempted: bool,
     /// Phase of the ballot.
     pub phase: Phase,
@@ -108,11 +115,11 @@ pub enum Request {
     CompareAndSet(CompareAndSet),
     /// Command with a request id, to execute once.
     Command {
-        /// Request id.
+        /// The request id, which is the same in every retry.
         request_id: RequestId,
         /// First use of the request id, or a possible retry.
         attempt: Attempt,
-        /// Operation.
+        /// The command to execute.
         operation: kv::Operation,
     },
     /// A replica's own read, which finishes an orphaned proposal. No client waits for it.
@@ -122,7 +129,8 @@ pub enum Request {
 /// Phase of a ballot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Phase {
-    /// Queued behind an earlier transaction of this node on the key. No message has carried the ballot yet.
+    /// Queued behind an earlier transaction of this node on the key. No message has carried the
+    /// ballot yet.
     Wait,
     /// Waits for a majority to promise.
     Prepare {
@@ -132,7 +140,7 @@ pub enum Phase {
         accepted: Option<Accepted>,
         /// Newest version among those replicas.
         version: Option<Version>,
-        /// Latest stamp up to which one of them collected tombstones.
+        /// The latest stamp up to which any of those replicas has collected tombstones.
         swept: Option<Stamp>,
     },
     /// Waits for a majority to accept.
@@ -146,7 +154,7 @@ pub enum Phase {
     Commit {
         /// Chosen version.
         version: Version,
-        /// Replicas that have it.
+        /// The replicas that have stored the version.
         stored: NodeSet,
     },
 }
@@ -172,7 +180,8 @@ pub enum Outcome {
 }
 
 impl Database {
-    /// Begins a transaction: with its first ballot, or queued behind another on the key.
+    /// Begins a transaction. It starts its first ballot at once, unless it must queue behind
+    /// another transaction of this node on the same key.
     pub(super) fn begin_transaction(
         &self,
         state: &mut State<Self>,
@@ -339,14 +348,14 @@ impl Database {
         let promise = self.promise_ballot(state, key, ballot)?;
         let displaced = stamp_of(promise.open_version())
             .filter(|open| Some(*open) != stamp_of(version.as_ref()));
-        // A version that is no newer than what this replica has, or collected, was chosen before. Only its
-        // ballot matters.
+        // A version that is no newer than what this replica has stored or collected is already
+        // decided. Only the proposal's ballot needs to be kept.
         promise.accepted = Some(Accepted {
             ballot,
             version: version.filter(|it| settled < Some(it.stamp)),
         });
-        // The replaced version may have been chosen, and this proposal may never be. The version
-        // therefore goes on holding back the fence.
+        // The replaced version may have been chosen, and this proposal may never be. So the
+        // replaced version must keep holding back the fence.
         if let Some(stamp) = displaced.filter(|_| self.tombstones == Tombstones::Collected) {
             let oldest = (state.durable.displaced).entry_or_insert_with(key.into(), || stamp);
             *oldest = stamp.min(*oldest);
@@ -354,9 +363,11 @@ impl Database {
         Ok(())
     }
 
-    /// Forgets the displaced versions of a key if `decided` is no earlier than every ballot that
-    /// this replica has accepted. The caller knows that the replica has every version up to
-    /// `decided` that was or can still be chosen, or has a newer cell or has collected it.
+    /// Forgets the displaced versions of a key, if no ballot that this replica has accepted is
+    /// later than `decided`.
+    ///
+    /// The caller must know that, for every version up to `decided` that was or can still be
+    /// chosen, this replica has that version, has a newer cell, or has collected it.
     fn forget_displaced(state: &mut State<Self>, key: &str, decided: Stamp) {
         let disk = &mut state.durable;
         let is_decided = |it: &Promise| ballot_of(it.accepted.as_ref()) <= Some(decided);
@@ -365,7 +376,8 @@ impl Database {
         }
     }
 
-    /// Promises the ballot, or returns the later ballot or the fence that forbids it.
+    /// Promises `ballot`. Fails with the stamp of the later promise or of the fence that forbids
+    /// it.
     fn promise_ballot<'a>(
         &self,
         state: &'a mut State<Self>,
@@ -404,7 +416,8 @@ impl Database {
         }
     }
 
-    /// Settles an accepted version that is no later than `stamp`: this replica has it or a newer one.
+    /// Discards the key's accepted version if it is no later than `stamp`, because this replica now
+    /// stores that version or a newer one. The accepted ballot is kept.
     pub(super) fn settle(state: &mut State<Self>, key: &str, stamp: Stamp) {
         Self::forget_displaced(state, key, stamp);
         let Some(promise) = state.durable.promises.get(key) else {
@@ -440,7 +453,7 @@ impl Database {
         out: &mut Outbox<Self>,
     ) {
         if !self.is_replica(key) || key.len() > KEY_BYTES_MAX {
-            return; // The promise of a node that is no replica does not count.
+            return; // This node is not a replica of the key, or the key is too long.
         }
         let answer = match self.promise(state, key, ballot) {
             Ok(Promised {
@@ -476,7 +489,7 @@ impl Database {
     ) {
         let value = version.as_ref().and_then(|it| it.value.as_deref());
         if !self.is_replica(key) || is_too_long(key, value) {
-            return; // Not a replica, or no message of a correct coordinator.
+            return; // This node is not a replica, or no correct coordinator sends this.
         }
         let answer = match self.accept(state, key, ballot, version) {
             Ok(()) => Message::Accepted { operation, ballot },
@@ -504,7 +517,7 @@ impl Database {
         out: &mut Outbox<Self>,
     ) {
         if !self.is_replica(key) || is_too_long(key, version.value.as_deref()) {
-            return; // Not a replica, or no message of a correct coordinator.
+            return; // This node is not a replica, or no correct coordinator sends this.
         }
         let cell = Cell::Last(version);
         let is_news = match self.store_chosen(state, key, &cell) {
@@ -517,12 +530,15 @@ impl Database {
         }
     }
 
-    /// Stores a chosen version, whatever the fence. Returns true if it was new.
+    /// Stores a chosen version, even if it is older than the fence. Returns true if the version was
+    /// new.
     ///
-    /// A version up to the last collection is not stored: the first replica to accept it held back
-    /// its fence until it had that version or a newer cell. But a cell later than the fence is in
-    /// no digest, so this replica may never have had either. Unless it has one now, or the version
-    /// is a tombstone, it must not count towards a majority, and returns the collection's stamp.
+    /// The exception is a version that is no later than the last collection, which is not stored.
+    /// Such a version is not lost: the first replica to accept it held back its fence until it had
+    /// that version or a newer cell. But cells later than the fence are in no digest, so this
+    /// replica may never have had either. Unless it has one of them now, or the version is a
+    /// tombstone, this replica must not count towards a majority. The function then fails with the
+    /// collection's stamp.
     fn store_chosen(&self, state: &mut State<Self>, key: &str, cell: &Cell) -> Result<bool, Stamp> {
         let (here, swept) = self.local_answer(state, key);
         match swept.filter(|_| self.is_swept(state, key, cell)) {
@@ -532,8 +548,9 @@ impl Database {
         }
     }
 
-    /// A replica will never store the chosen version. If the others are no majority when the retry
-    /// timer fires, a new ballot finds out what has become of the key.
+    /// Handles a replica's refusal to ever store the chosen version. If the other replicas have not
+    /// formed a majority by the time the retry timer fires, a new ballot finds out what has become
+    /// of the key.
     pub(super) fn on_commit_rejected(state: &mut State<Self>, number: u64) {
         if let Some(transaction) = transaction(state, number)
             && matches!(transaction.phase, Phase::Commit { .. })
@@ -542,8 +559,8 @@ impl Database {
         }
     }
 
-    /// Learns the fate of this node's own proposal from another coordinator's commit, before the retry timer
-    /// fires.
+    /// Learns the fate of this node's own proposal from another coordinator's commit, before the
+    /// retry timer fires.
     fn learn_chosen(
         &self,
         state: &mut State<Self>,
@@ -563,7 +580,8 @@ impl Database {
             return;
         }
         if transaction.proposed.is_none_or(|it| version.stamp < it) {
-            return; // It proposed nothing, or a later version.
+            // This transaction has proposed nothing, or a version later than the chosen one.
+            return;
         }
         match transaction.next(self.clients_max, Some(version), None) {
             // The transaction's own proposal was not chosen and never will be.
@@ -602,8 +620,8 @@ impl Database {
         if !replicas.contains(from) || !promised.insert(from) {
             return; // Only replicas count, each once.
         }
-        // The proposal of the latest ballot wins, as its coordinator knew of every earlier one that was
-        // chosen.
+        // The proposal of the latest ballot wins, as its coordinator knew of every earlier one that
+        // was chosen.
         if ballot_of(accepted.as_ref()) < ballot_of(theirs.accepted.as_ref()) {
             *accepted = theirs.accepted;
         }
@@ -621,7 +639,8 @@ impl Database {
         }
     }
 
-    /// Ends phase 1: finishes a proposal that may have been chosen, or evaluates the client's request.
+    /// Ends phase 1: finishes a proposal that may have been chosen, or evaluates the client's
+    /// request.
     fn end_prepare(
         &self,
         state: &mut State<Self>,
@@ -632,8 +651,8 @@ impl Database {
         let Some(transaction) = transaction(state, number) else {
             return;
         };
-        // A proposal up to the last collection was chosen, or never will be: replicas settle what they
-        // accepted before they drop tombstones.
+        // A proposal no later than the last collection was already chosen, or never will be,
+        // because replicas resolve what they have accepted before they drop tombstones.
         let settled = stamp_of(found.version.as_ref()).max(found.swept);
         let unfinished = (found.accepted)
             .and_then(|accepted| accepted.version)
@@ -646,8 +665,8 @@ impl Database {
             && transaction.ballot < settled
             && !matches!(transaction.request, Request::Read | Request::Finish)
         {
-            // A plain write of a fast clock has a later stamp than this ballot, and would win over the
-            // proposal.
+            // A plain write from a node with a fast clock has a later stamp than this ballot, and
+            // would win over the proposal. So start again with a ballot later than that write.
             state.durable.time = state.durable.time.max(settled.time);
             return self.begin_ballot(state, number, out);
         }
@@ -731,7 +750,7 @@ impl Database {
         }
     }
 
-    /// A replica rejected the ballot for a later one.
+    /// Handles a replica's rejection of the ballot in favour of the later ballot `promised`.
     pub(super) fn on_preempted(
         state: &mut State<Self>,
         number: u64,
@@ -746,11 +765,12 @@ impl Database {
             // The proposal was chosen already, or no ballot was sent yet.
             Phase::Commit { .. } | Phase::Wait => return,
         }
-        // The next ballot is later than that one.
+        // Advance the clock, so that the next ballot is later than the promised one.
         state.durable.time = state.durable.time.max(promised.time);
     }
 
-    /// Retries: starts a new ballot if the current one was preempted, and sends its requests again otherwise.
+    /// Retries: starts a new ballot if the current one was preempted, and sends its requests again
+    /// otherwise.
     pub(super) fn retry_transaction(
         &self,
         state: &mut State<Self>,
@@ -804,13 +824,15 @@ enum Next {
     Propose(Version, Decision),
     /// Propose the current state as it is.
     Keep(Decision),
-    /// The transaction's own proposal may have been chosen and overwritten since. Its outcome is unknown.
+    /// The transaction's own proposal may have been chosen and overwritten since. Its outcome is
+    /// unknown.
     Unknown,
 }
 
 impl Transaction {
-    /// Evaluates the request on the newest version of a majority that has no unfinished proposal. `swept` is
-    /// the latest stamp up to which one of it collected tombstones.
+    /// Evaluates the request against `version`, the newest version in a majority that has no
+    /// unfinished proposal. `swept` is the latest stamp up to which any replica of that majority
+    /// has collected tombstones.
     fn next(&self, clients_max: u32, version: Option<&Version>, swept: Option<Stamp>) -> Next {
         let newest = stamp_of(version);
         let value = || version.and_then(|it| it.value.clone());
@@ -943,9 +965,9 @@ fn transaction(state: &mut State<Database>, number: u64) -> Option<&mut Transact
 pub struct Promised {
     /// Last proposal accepted.
     pub accepted: Option<Accepted>,
-    /// Version that it has.
+    /// The version of the key that the replica stores.
     pub version: Option<Version>,
-    /// Stamp up to which it collected tombstones.
+    /// The stamp up to which the replica has collected tombstones, if it has.
     pub swept: Option<Stamp>,
 }
 

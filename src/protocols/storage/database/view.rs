@@ -9,7 +9,7 @@ use super::level::Level;
 use crate::values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token, moves};
 use quorate_machine::{NodeId, NodeSet};
 
-/// Most tokens of a node.
+/// The maximum number of tokens (virtual nodes) that a joining node may have.
 pub const VIRTUAL_NODES_MAX: u32 = 256;
 
 /// Step of a change.
@@ -33,7 +33,9 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Stage after the step with this proposal: one that follows an announcement aborts it.
+    /// Returns the stage after the next step. A `proposal` during an announced change aborts that
+    /// change, and leads straight to the next settled stage. Returns `None` if the epoch would
+    /// overflow.
     pub fn after(self, proposal: Option<Proposal>) -> Option<Self> {
         let next = self.next()?;
         if self.step == Step::Announced && proposal.is_some() {
@@ -79,16 +81,17 @@ impl fmt::Debug for Stage {
 pub enum Proposal {
     /// A node joins.
     Join {
-        /// Node.
+        /// The node that joins.
         node: NodeId,
         /// Rack of the node.
         rack: Rack,
-        /// Number of tokens, at most [`VIRTUAL_NODES_MAX`]. They follow from the node's id.
+        /// The number of tokens, capped at [`VIRTUAL_NODES_MAX`]. The tokens are derived from the
+        /// node's id.
         virtual_nodes: u32,
     },
     /// A member leaves.
     Leave {
-        /// Node.
+        /// The member that leaves.
         node: NodeId,
     },
 }
@@ -104,7 +107,7 @@ impl Proposal {
     ///
     /// # Errors
     ///
-    /// If that ring is not valid.
+    /// Fails if the resulting ring would be invalid: see [`Ring::joined`] and [`Ring::left`].
     pub fn after(&self, ring: &Ring) -> Result<Ring, RingError> {
         match *self {
             Self::Join {
@@ -120,23 +123,23 @@ impl Proposal {
     }
 }
 
-/// View of the ring.
+/// One node's view of the ring: the current ring and, during a change, the next one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum View {
     /// No change is under way.
     Settled(Ring),
     /// A change was announced.
     Announced {
-        /// Ring that is read.
+        /// The current ring, which still serves reads.
         old: Ring,
-        /// Next ring.
+        /// The next ring, which already receives writes.
         new: Ring,
     },
     /// Reads have switched to the next ring.
     Switched {
-        /// Previous ring.
+        /// The previous ring, which still receives writes.
         old: Ring,
-        /// Ring that is read.
+        /// The next ring, which now serves reads.
         new: Ring,
     },
 }
@@ -259,19 +262,21 @@ impl View {
             && (self.moves().iter()).all(|one| has_majority(one.old) && has_majority(one.new))
     }
 
-    /// True if the change may go on, now that these nodes have done their part of the stage.
+    /// True if the change may take its next step, now that the nodes in `ready` have done their
+    /// part of the stage.
     pub(crate) fn may_advance(&self, ready: NodeSet) -> bool {
         match self {
             Self::Settled(_) => false,
             Self::Announced { .. } => self.pending().is_subset(ready),
-            // Reads by the old ring find no quorum any more, so writes need not reach it.
+            // Reads can no longer find a quorum in the old ring, so writes need not reach that
+            // ring.
             Self::Switched { .. } => (self.moves().iter())
                 .all(|one| ready.intersection(one.old).len() >= one.old.majority()),
         }
     }
 
-    /// View after the next step. A `proposal` is announced if the ring is settled, and aborts an announced
-    /// change if it is its opposite. `None` if that cannot be the next step.
+    /// View after the next step. A `proposal` is announced if the ring is settled, and aborts an
+    /// announced change if it is its opposite. `None` if that cannot be the next step.
     pub fn advanced(&self, proposal: Option<Proposal>) -> Option<Self> {
         match (self, proposal) {
             (Self::Settled(ring), Some(proposal)) => Some(Self::Announced {
@@ -292,12 +297,14 @@ impl View {
     }
 }
 
-/// Rule by which a write is acknowledged during a change. Either keeps the guarantees.
+/// The rule that decides when a write is acknowledged during a ring change. Both rules keep the
+/// guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum WriteQuorum {
-    /// Enough old replicas for the level, and enough new ones.
+    /// The write needs enough old replicas for its level, and also enough new replicas.
     BothRings,
-    /// Enough of all replicas for the level, plus one for each pending replica, as in Cassandra.
+    /// The write needs as many acknowledgements as its level requires of the old ring, plus one for
+    /// each pending replica, from any of the old and new replicas. This is Cassandra's rule.
     PlusPending,
 }
 
@@ -316,8 +323,8 @@ impl Writers {
         self.old.union(self.new)
     }
 
-    /// True if `stored` suffices to acknowledge a write at this level. `nearby` is the coordinator's data
-    /// centre.
+    /// True if `stored` suffices to acknowledge a write at this level. `nearby` is the
+    /// coordinator's data centre.
     pub fn is_enough(
         self,
         write_quorum: WriteQuorum,

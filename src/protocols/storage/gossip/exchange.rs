@@ -1,4 +1,5 @@
-//! Anti-entropy: two nodes compare digests, and each fetches the writes that it lacks, origin by origin.
+//! Anti-entropy: two nodes compare digests, and each fetches the writes that it lacks, origin by
+//! origin.
 
 use alloc::vec::Vec;
 
@@ -9,7 +10,8 @@ use crate::values::clock::{Dot, Vector};
 use crate::values::group::Group;
 use quorate_machine::{Map, NodeId, Outbox, State};
 
-/// Limit on the cells in one datagram, in bytes. A single cell may exceed it.
+/// The maximum size of the cells in a batch, in bytes, which lets the batch fit in one datagram. A
+/// bulk batch may be 16 times as large, and a single cell may exceed the limit.
 pub const BATCH_BYTES_MAX: usize = 1_024;
 
 /// Direction of an exchange (Demers et al., §1.3).
@@ -17,51 +19,53 @@ pub const BATCH_BYTES_MAX: usize = 1_024;
 pub enum Exchange {
     /// The receiver of the digest gets what it lacks.
     Push,
-    /// The sender of the digest gets what it lacks, by a digest in return.
+    /// The sender of the digest gets what it lacks. The receiver answers with its own digest.
     Pull,
     /// Both get what they lack.
     PushPull,
 }
 
-/// The writes that a node has of the origins in one block.
+/// One block of a node's digest: the writes that the node has from the origins in that block.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Digest {
     /// Direction of the exchange.
     pub exchange: Exchange,
-    /// Number of the block.
+    /// The index of the block, from 0.
     pub block: usize,
-    /// Latest seen time of each origin.
+    /// For each origin, the time up to which the node has seen all its writes.
     pub seen: Vector,
-    /// A hash of the later writes that the node stores, for each origin with any (`gossip/strays-hidden`).
+    /// For each origin that has any, a hash of the *strays*: writes that the node stores although
+    /// they are later than `seen`. The check `gossip/strays-hidden` shows why they must be
+    /// compared.
     pub strays: Map<NodeId, u64>,
 }
 
-/// The place of a batch in its answer.
+/// The position of a batch within the answer to a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Batch {
     /// The whole answer.
     Only,
-    /// A batch that ends with the write of this time. More follow.
+    /// The batch ends with the write at this time, and more batches follow.
     Until(u64),
-    /// The last of several.
+    /// The last of several batches.
     Last,
 }
 
-/// Position in an answer of several batches. Valid only at the peer that gave it.
+/// The position in an answer of several batches. It is valid only at the peer that sent the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cursor {
     /// The [`Update::upto`] of the latest batch.
     pub upto: u64,
-    /// The time with which it ended.
+    /// The time of the last write in the latest batch.
     pub until: u64,
 }
 
-/// A fetch that is repeated while it has no answer.
+/// A fetch in progress, which is repeated until it is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Repair {
     /// The node to ask.
     pub peer: NodeId,
-    /// Position in its answer, once that has begun.
+    /// The position in the peer's answer, once its first batch has arrived.
     pub cursor: Option<Cursor>,
     /// Timeouts since the latest batch.
     pub retries: u8,
@@ -73,7 +77,8 @@ impl Gossip {
         blocks.nth(block).unwrap_or_default()
     }
 
-    /// Sets the timer of the exchange that follows the one with `last`, on a tour of `peers`.
+    /// Sets the timer for the next exchange, with the peer that follows `last` in
+    /// [`Group::next_peer`]'s order of `peers`.
     pub(super) fn schedule_exchange(
         &self,
         timer: fn(NodeId) -> Timer,
@@ -86,7 +91,8 @@ impl Gossip {
         }
     }
 
-    /// Begins an exchange: with the digest itself if that is one block, or else with its hashes.
+    /// Begins an exchange. Sends the digest itself if it has only one block, and otherwise the hash
+    /// of each block.
     pub(super) fn begin_exchange(&self, state: &State<Self>, peer: NodeId, out: &mut Outbox<Self>) {
         match (self.exchange, &state.volatile.index.summary(self)[..]) {
             (None, _) => {}
@@ -130,8 +136,11 @@ impl Gossip {
         }
     }
 
-    /// Fetches what this node lacks, and offers what the peer lacks. An offer costs a round trip more than
-    /// the writes would, in which most of those that are merely on their way arrive.
+    /// Compares a block of the peer's digest with this node's. Fetches the writes that this node
+    /// lacks, and answers with its own digest if the peer lacks some.
+    ///
+    /// Answering with a digest instead of the writes costs one more round trip. During that time,
+    /// most writes that were merely in flight arrive, and need not be sent again.
     pub(super) fn on_digest(
         &self,
         state: &State<Self>,
@@ -155,7 +164,7 @@ impl Gossip {
             if ours < theirs && begun.is_none_or(|it| it.upto == ours) {
                 out.send(from, fetch(state, origin, None));
             } else if strays_differ && strays.1.is_some() && begun.is_none() {
-                // An empty interval, and all that lies beyond it.
+                // Ask only for strays: an empty interval, and everything beyond it.
                 let (upto, until) = (ours, ours);
                 out.send(from, fetch(state, origin, Some(Cursor { upto, until })));
             }
@@ -165,7 +174,8 @@ impl Gossip {
         }
     }
 
-    /// Sends one batch of the keys that an origin wrote after `after`, in the order of its last writes.
+    /// Answers a fetch with one batch of the keys that the origin wrote after the time `after`,
+    /// ordered by the time of the origin's last write to each key.
     pub(super) fn on_fetch(
         &self,
         state: &State<Self>,
@@ -182,13 +192,15 @@ impl Gossip {
             None => (seen, after, Batch::Only),
         };
         if (upto <= after && cursor.is_none()) || seen < upto {
-            return; // This node has nothing new, or cannot have given the cursor.
+            return; // This node has nothing new, or the cursor cannot have come from this node.
         }
-        // Writes seen since then lie ahead of the cursor, unless strays have taken it beyond `upto`.
+        // Writes that arrived since the answer began lie ahead of the cursor, so the answer can
+        // cover them too. That fails only if strays have moved the cursor beyond `upto`.
         let upto = if until <= upto { seen } else { upto };
         let bytes_max = BATCH_BYTES_MAX * if is_bulk { 16 } else { 1 };
         let (mut cells, mut bytes) = (Vec::new(), 0);
-        // Beyond `upto`, too: a key that was written again has moved there.
+        // Continue beyond `upto`, because a key that was written again is indexed under its later
+        // time.
         for (time, key) in state.volatile.index.written(origin, until) {
             let cell = state.durable.cell(key);
             bytes += weight(key, &cell);
@@ -209,7 +221,8 @@ impl Gossip {
         out.send(from, Message::Delta(update, batch));
     }
 
-    /// Stores a batch, and asks for the next one. Only the last makes the writes count as seen.
+    /// Stores a batch, and asks for the next one. The writes count as seen only once the last batch
+    /// has arrived.
     pub(super) fn on_delta(
         &self,
         state: &mut State<Self>,
@@ -220,13 +233,13 @@ impl Gossip {
     ) {
         let Update { origin, upto, .. } = *update;
         if update.after != state.durable.seen.get(origin) {
-            return; // Another answer or a push was faster.
+            return; // Another answer or a push has moved this node's digest since the fetch.
         }
         self.store(state, update, out);
         let repair = state.volatile.repairs.get(&origin);
         let begun = repair.and_then(|it| Some((it.peer, it.cursor?)));
         let Batch::Until(until) = batch else {
-            // Strays alone end no other repair than their own.
+            // An answer with only strays must not end any repair other than its own.
             if update.after < upto || begun.is_some_and(|(_, at)| at.upto == upto) {
                 self.advance(state, origin, upto, out);
             }
@@ -237,7 +250,8 @@ impl Gossip {
             return;
         };
         let cursor = Some(Cursor { upto, until });
-        // Follows one answer at a time, however many peers have begun one. One of strays alone gives way.
+        // Follow only one answer at a time, however many peers have begun one. An answer with only
+        // strays yields to an answer that advances the digest.
         let is_next = |(peer, at): (NodeId, Cursor)| {
             (peer == from && at.upto <= upto && at.until < until)
                 || (at.upto == update.after && at.upto < upto)
@@ -257,8 +271,8 @@ impl Gossip {
         }
     }
 
-    /// Notes that a push of `peer` skipped writes of `origin`. They may only be late, so the fetch waits for a
-    /// timer.
+    /// Starts a repair, because a push from `peer` has revealed missing writes of `origin`. Those
+    /// writes may only be late, so the fetch waits for a timer.
     pub(super) fn on_gap(
         volatile: &mut Volatile,
         peer: NodeId,
@@ -281,7 +295,8 @@ impl Gossip {
         );
     }
 
-    /// Fetches again, or gives the peer up, so that another one can be asked.
+    /// Handles the repair timer by sending the fetch again. After too many retries, also ends the
+    /// repair, so that another peer can be asked.
     pub(super) fn retry(&self, state: &mut State<Self>, origin: NodeId, out: &mut Outbox<Self>) {
         let Some(mut repair) = state.volatile.repairs.remove(&origin) else {
             return;

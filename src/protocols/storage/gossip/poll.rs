@@ -1,12 +1,15 @@
-//! Removal of tombstones while the tree of the sweeps is broken: Golding's acknowledgement vector.
+//! Removal of tombstones while the tree of the sweeps is broken, by means of Golding's
+//! acknowledgement vector.
 //!
 //! A sweep needs every link of one tree. A node whose sweep is overdue therefore also *polls* the
 //! peer of each exchange. The peer answers with its *tally*, which has an entry for each member
-//! that it has heard of, directly or not. So acknowledgements take any path that writes can take.
+//! that the peer has heard from, directly or indirectly. So acknowledgements take any path that
+//! writes can take.
 //!
 //! A tally has O(N) entries, so a poll carries only a hash, and is answered only if the tallies
-//! differ. A member enters one time for itself, and keeps it until the stable time advances. While
-//! a member is down the tallies thus become equal and polls go unanswered, even if deletes go on.
+//! differ. A member enters a single time for itself, and does not change that entry until the
+//! stable time advances. While a member is down the tallies thus become equal and polls go
+//! unanswered, even if deletes continue.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,10 +19,12 @@ use crate::values::clock::Vector;
 use crate::values::group::hash;
 use quorate_machine::{NodeId, Outbox, State};
 
-/// Knowledge of single members. It has only times later than the stable time.
+/// A node's knowledge of the progress of individual members, gathered by polls. It holds only times
+/// that are later than the stable time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Tally {
-    /// The time up to which each member will write no more, and this node has seen what it wrote.
+    /// For each member, a time such that the member will make no further write at or before that
+    /// time, and this node has seen all its writes up to that time.
     pub closed: Vector,
     /// The time up to which each member has seen the writes of all members.
     pub acknowledged: Vector,
@@ -49,7 +54,7 @@ impl Gossip {
         if state.volatile.sweep.is_overdue {
             self.count_self(state, out);
         }
-        // This node may have been the last one to be counted.
+        // Counting this node may have completed the tally, which ends the polling.
         let sweep = &state.volatile.sweep;
         if sweep.is_overdue {
             let wanted = sweep.wanted;
@@ -58,7 +63,7 @@ impl Gossip {
         }
     }
 
-    /// Sends this node's tally, unless the peer has the same.
+    /// Answers a poll with this node's tally, unless the peer's tally has the same hash.
     pub(super) fn on_poll(
         &self,
         state: &mut State<Self>,
@@ -104,8 +109,9 @@ impl Gossip {
         let is_news =
             |(member, time): &(NodeId, u64)| self.members.contains(*member) && stable < *time;
         for (member, time) in tally.closed.iter().filter(is_news) {
-            // Otherwise a write that the tombstone deletes may still be on its way here. A later
-            // poll brings the entry again.
+            // Adopt the entry only if this node has seen the member's writes. Otherwise a write
+            // that the tombstone deletes may still be on its way here. A later poll brings the
+            // entry again.
             if written.get(member) <= durable.seen.get(member) {
                 sweep.tally.closed.raise(member, time);
             }
@@ -139,7 +145,8 @@ impl Gossip {
         self.stabilize(state, acknowledged, out);
     }
 
-    /// The time up to which this node will write no more, as far as a tombstone waits for that.
+    /// Returns the time up to which this node can promise to make no further write: its logical
+    /// clock, capped at the time of the latest tombstone that is waiting for removal.
     pub(super) fn clock(state: &State<Self>) -> u64 {
         latest(&state.durable.seen).min(state.volatile.sweep.wanted)
     }

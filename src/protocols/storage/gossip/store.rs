@@ -14,18 +14,20 @@ use quorate_machine::{Map, NodeId};
 pub const KEY_BYTES_MAX: usize = 64;
 /// Limit on the length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 384;
-/// Limit on the siblings of a key that a write may leave unread.
+/// The limit on siblings: a write is refused if it would leave this many or more versions of its
+/// key that it does not overwrite.
 pub const SIBLINGS_MAX: usize = 16;
 
-/// The versions of one key; with [`Conflicts::LastWriterWins`], only one, whose past counts those
-/// that it has superseded here.
+/// The versions of one key. With [`Conflicts::LastWriterWins`] there is only one version, whose
+/// `past` covers the versions that it has superseded at this node.
 pub type Cell = Siblings<Value>;
 
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
-    /// Digest: for each node, the time up to which this node has seen its writes. Each of those is in
-    /// `cells`, was superseded, or was deleted with a tombstone that every member had seen. Only writes change it.
+    /// The digest: for each origin, the time up to which this node has seen all that origin's
+    /// writes. Each such write is in `cells`, was superseded, or was deleted by a tombstone that
+    /// every member had seen. Only writes change the digest.
     pub seen: Vector,
     /// Versions of each key, including tombstones.
     pub cells: Map<Key, Cell>,
@@ -38,7 +40,8 @@ pub enum Change {
     Cell(Key, Cell),
     /// The key was removed.
     Forgotten(Key),
-    /// New digest. It follows the cells, as it counts their writes.
+    /// The digest has this new value. It is written after the cells, because it claims that their
+    /// writes are stored.
     Seen(Vector),
 }
 
@@ -71,8 +74,8 @@ impl quorate_machine::Durable for Durable {
     }
 }
 
-/// Position of a write in the total order, by time and then by node. A write is later than all that its node
-/// had seen, so effects come after their causes.
+/// Position of a write in the total order, by time and then by node. A write is later than all that
+/// its node had seen, so effects come after their causes.
 pub fn stamp(dot: Dot) -> Stamp {
     Stamp {
         time: dot.counter,
@@ -85,13 +88,13 @@ pub(super) fn latest(vector: &Vector) -> u64 {
     vector.iter().map(|(_, time)| time).max().unwrap_or(0)
 }
 
-/// True if it has entries of members only.
+/// True if the vector has entries only for members.
 pub(super) fn is_of(vector: &Vector, members: &Group) -> bool {
     vector.iter().all(|(node, _)| members.contains(node))
 }
 
-/// True if a member may have made this version: it names only members, fits a datagram, and is no earlier than
-/// what it overwrites.
+/// True if a member may have made this version: it names only members, fits a datagram, and is no
+/// earlier than what it overwrites.
 pub(super) fn is_sound(members: &Group, key: &str, version: &Version<Value>) -> bool {
     let Version { dot, past, value } = version;
     members.contains(dot.node)
@@ -105,7 +108,8 @@ pub(super) fn too_long(key: &str, value: &str) -> bool {
 }
 
 impl Durable {
-    /// Versions of a key; empty if it was never written, or deleted long ago.
+    /// The versions of a key. The cell is empty if the key was never written, or if its tombstone
+    /// has been removed.
     pub fn cell(&self, key: &str) -> Cell {
         self.cells.get(key).cloned().unwrap_or_default()
     }
@@ -116,7 +120,8 @@ impl Durable {
         cell.flat_map(Siblings::values).flatten().cloned().collect()
     }
 
-    /// The next version of a key at `me`, later than all that the node has seen and its client has read.
+    /// The next version of a key at `me`, later than all that the node has seen and its client has
+    /// read.
     pub(super) fn next_version(
         &self,
         me: NodeId,
@@ -154,15 +159,16 @@ impl Durable {
             let is_known = |known: &Version<Value>| {
                 known.dot == new.dot || conflicts.is_superseded(new, known)
             };
-            // Seen before and absent now: it was superseded or deleted, and this is a late copy. This check
-            // allows tombstones to be removed.
+            // A write that the digest covers, and that is not stored, was superseded or deleted, so
+            // this is a late copy. This check is what makes it safe to remove tombstones.
             if !self.seen.covers(new.dot) && !versions.iter().any(is_known) {
                 versions.retain(|known| !conflicts.is_superseded(known, new));
                 versions.push(new.clone());
             }
         }
         if let (Conflicts::LastWriterWins, [winner]) = (conflicts, &mut versions[..]) {
-            // A peer that fetches the writes of a loser's origin must get the winner.
+            // Record the losers in the winner's past, so that a peer that fetches the writes of a
+            // loser's origin gets the winner.
             for other in old.versions().iter().chain(received) {
                 winner.past.merge(&other.past);
                 if other.dot != winner.dot {
@@ -173,7 +179,8 @@ impl Durable {
         versions != old.versions() && self.put(key, versions, index)
     }
 
-    /// Replaces a cell. False if a version overwrites another, which no member causes.
+    /// Replaces the versions of a key. Returns false, and changes nothing, if one of the versions
+    /// overwrites another, which no correct member causes.
     fn put(&mut self, key: &Key, mut versions: Vec<Version<Value>>, index: &mut Index) -> bool {
         versions.sort_unstable_by_key(|version| version.dot);
         let Ok(cell) = Cell::try_from(versions) else {
@@ -210,19 +217,22 @@ pub(super) fn latest_tombstone<'a>(cells: impl Iterator<Item = &'a Cell>) -> u64
     tombstones.map(|it| it.dot.counter).max().unwrap_or(0)
 }
 
-/// A function of the disk, kept so that an exchange scans neither the store nor the digest.
+/// An index that is derived from the durable state, so that an exchange need not scan the store or
+/// the digest.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Index {
-    /// For each key, the last write of each origin, superseded or not.
+    /// The time of each origin's last write to each key, even if that write is superseded. Entries
+    /// are sorted by origin and time.
     writes: Map<(NodeId, u64, Key), ()>,
     /// For each block of the digest, the XOR of the hashes of its entries.
     hashes: Vec<u64>,
-    /// For each origin, the XOR of the hashes of its *strays*: writes that are stored but not yet seen, because
-    /// they came after a gap or in the cell of another write. If the origin dies, they may stay so.
+    /// For each origin, the XOR of the hashes of its *strays*. A stray is a write that is stored
+    /// but not yet covered by the digest, because it arrived after a gap or in the cell of another
+    /// write. If the origin dies, the write may remain a stray.
     pub(super) strays: Map<NodeId, u64>,
 }
 
-/// Omits the content, which repeats the disk.
+/// Omits the content, which can be derived from the durable state.
 impl core::fmt::Debug for Index {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str("Index")
@@ -230,7 +240,7 @@ impl core::fmt::Debug for Index {
 }
 
 impl Index {
-    /// The index of a disk.
+    /// Builds the index of a node's durable state.
     pub fn of(gossip: &Gossip, disk: &Durable) -> Self {
         let mut index = Self::default();
         let blocks = gossip
@@ -248,7 +258,7 @@ impl Index {
         index
     }
 
-    /// The hash of each block, with its strays.
+    /// Returns the hash of each block of the digest, including the block's strays.
     pub(super) fn summary(&self, gossip: &Gossip) -> Vec<u64> {
         let mut hashes = self.hashes.clone();
         for (origin, strays) in &self.strays {
@@ -265,8 +275,9 @@ impl Index {
             .extend((strays != 0).then_some((origin, strays)));
     }
 
-    /// Follows an entry of the digest from `old` to `new`.
+    /// Updates the hashes when the digest's entry for `origin` advances from `old` to `new`.
     pub(super) fn rehash(&mut self, gossip: &Gossip, origin: NodeId, old: u64, new: u64) {
+        // The strays that the new entry covers are strays no longer.
         let covered = self.written(origin, old).take_while(|it| it.0 <= new);
         let covered = covered.fold(0, |all, it| all ^ hash(origin, it.0));
         self.toggle_strays(origin, covered);

@@ -1,7 +1,8 @@
 //! Removal of tombstones: Golding's acknowledgements, aggregated over one spanning tree.
 //!
-//! Each link divides the members into two sides. A node reports on its side: itself, and what its other
-//! neighbours have reported. So it learns of all members from a few. Without deletes nothing is sent.
+//! Each link of the tree divides the members into two sides. A node reports to a neighbour about
+//! its own side of their link: itself, and what its other neighbours have reported. So a node
+//! learns about all members from a few neighbours. Without deletes, nothing is sent.
 
 use alloc::vec::Vec;
 
@@ -16,9 +17,10 @@ use quorate_machine::{Map, NodeId, Outbox, State};
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Side {
-    /// The time up to which they will write no more, and this node has seen what they wrote.
+    /// The time up to which those members will make no further write, and up to which this node has
+    /// seen all their writes.
     pub closed: u64,
-    /// The time up to which they have seen the writes of all members.
+    /// The time up to which those members have seen the writes of all members.
     pub acknowledged: u64,
 }
 
@@ -27,28 +29,29 @@ pub struct Side {
 pub struct Sweep {
     /// The time of the latest tombstone known here or at a neighbour.
     pub wanted: u64,
-    /// The time up to which all members are known to have seen all writes. Older tombstones are removed.
+    /// The time up to which all members are known to have seen all writes. Older tombstones are
+    /// removed.
     pub stable: u64,
-    /// The side of each neighbour.
+    /// The last usable report of each neighbour about its side of the tree.
     pub sides: Map<NodeId, Side>,
-    /// Reports that count once this node has seen the writes that their senders had seen.
+    /// Reports that are not usable yet, each with the writes that this node must see first.
     pub pending: Map<NodeId, (Side, Vector)>,
-    /// True if a tombstone has waited so long since the stable time last advanced that this node
-    /// polls its peers.
+    /// True if the stable time has not advanced for so long, while a tombstone waits, that this
+    /// node polls its peers.
     pub is_overdue: bool,
-    /// The answers to those polls.
+    /// The knowledge gathered from the answers to polls.
     pub tally: Tally,
 }
 
 impl Sweep {
-    /// The side of a neighbour.
+    /// The last usable report of a neighbour, or zeros if there is none.
     pub fn side(&self, neighbour: NodeId) -> Side {
         self.sides.get(&neighbour).copied().unwrap_or_default()
     }
 }
 
 impl Gossip {
-    /// Sweeps until `time` is stable.
+    /// Starts or extends sweeping, so that it continues until `time` is stable.
     pub(super) fn want(&self, sweep: &mut Sweep, time: u64, out: &mut Outbox<Self>) {
         if sweep.wanted <= sweep.stable && sweep.stable < time {
             out.set_timer(Timer::Sweep);
@@ -59,7 +62,8 @@ impl Gossip {
         sweep.wanted = sweep.wanted.max(time);
     }
 
-    /// The parent and the children of this node in the tree of the first member.
+    /// The parent and the children of this node in the sweep tree, which is the broadcast tree of
+    /// the member with the lowest id.
     fn neighbours(&self) -> Vec<NodeId> {
         let root = self.members.ids().first().copied().unwrap_or(self.me);
         let mut neighbours = self.members.children(self.radix, root, self.me);
@@ -67,7 +71,8 @@ impl Gossip {
         neighbours
     }
 
-    /// This node's side of the link to `neighbour`; without one, all members.
+    /// Computes the report on this node's side of the link to `neighbour`. With `None`, the report
+    /// covers all members.
     pub fn own_side(&self, state: &State<Self>, neighbour: Option<NodeId>) -> Side {
         let sweep = &state.volatile.sweep;
         let clock = Self::clock(state);
@@ -87,7 +92,7 @@ impl Gossip {
         }
     }
 
-    /// Asks the neighbours whose sides are behind.
+    /// Asks for a report from each neighbour whose side has not yet acknowledged the wanted time.
     pub(super) fn sweep(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         self.collect(state, out);
         let Volatile { sweep, .. } = &state.volatile;
@@ -127,7 +132,9 @@ impl Gossip {
         }
     }
 
-    /// Keeps the first answer to the present question. Under steady writes, later ones would never count.
+    /// Stores a neighbour's report, unless it is outdated or an earlier report is still pending. If
+    /// each report replaced the pending one, then under steady writes none might ever become
+    /// usable.
     pub(super) fn on_report(
         &self,
         state: &mut State<Self>,
@@ -143,8 +150,11 @@ impl Gossip {
         }
     }
 
-    /// Removes tombstones that every member has seen. Demers et al., §2: a death certificate may be removed
-    /// once every node has it; here, once every node also has all that it deletes.
+    /// Applies the reports that have become usable, and removes the tombstones that every member
+    /// has seen.
+    ///
+    /// Demers et al., §2, remove a death certificate once every node has it. Here every node must
+    /// also have all the writes that the tombstone deletes.
     fn collect(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let sweep = &mut state.volatile.sweep;
         for (neighbour, (side, seen)) in &sweep.pending.clone() {
@@ -165,7 +175,7 @@ impl Gossip {
         }
         sweep.stable = stable;
         state.durable.collect(stable, index);
-        // The tree gets another chance, or polls would never end under steady deletes.
+        // Return to sweeping over the tree. Otherwise, polls would never end under steady deletes.
         sweep.is_overdue = false;
         sweep.tally = Tally::default();
         if sweep.wanted <= stable {

@@ -19,7 +19,8 @@ impl Gossip {
         }
     }
 
-    /// Pushes an update to `child`, and in its place to its children if it is bypassed.
+    /// Pushes an update to `child`. If that child is bypassed, also pushes the update to the
+    /// child's children.
     fn push(
         &self,
         volatile: &mut Volatile,
@@ -39,7 +40,8 @@ impl Gossip {
             if waiting.is_none() {
                 out.set_timer(Timer::Bypass(child, update.origin));
             }
-            // The latest is enough: it shows the receiver that earlier ones are missing.
+            // Keeping only the latest update is enough: it shows the receiver that earlier ones are
+            // missing, and the receiver then fetches them.
             if waiting < Some(update.upto) {
                 volatile.unacknowledged.insert(link, update.clone());
             }
@@ -72,7 +74,8 @@ impl Gossip {
         }
     }
 
-    /// Gives a child its place in the trees back.
+    /// Handles a child's acknowledgement. If the child was bypassed, it forwards pushes itself
+    /// again.
     pub(super) fn on_ack(
         volatile: &mut Volatile,
         child: NodeId,
@@ -84,7 +87,8 @@ impl Gossip {
         out.cancel_timer(Timer::Bypass(child, origin));
     }
 
-    /// Adopts the children of a child that does not answer, if the view has room for them.
+    /// Starts pushing directly to the children of an unresponsive child, unless
+    /// [`Gossip::bypassed_max`] children are bypassed already.
     pub(super) fn bypass(
         &self,
         volatile: &mut Volatile,

@@ -1,8 +1,10 @@
-//! The log of steps: one instance of Paxos for the step after each stage (Lamport, *Paxos Made Simple*, §2.2).
+//! The log of steps: one instance of Paxos for the step after each stage (Lamport, *Paxos Made
+//! Simple*, §2.2).
 //!
-//! The acceptors are the members of the last settled ring, so earlier steps determine them (§3). Any node
-//! proposes: the one that an operator calls, a pending replica once all have their keys, and an acceptor that
-//! has accepted a step and does not learn what was chosen.
+//! The acceptors are the members of the last settled ring, so earlier steps determine them (§3).
+//! Three kinds of node propose: the node that an operator calls; a pending replica, once all
+//! pending replicas have their keys; and an acceptor that has accepted a step but has not learned
+//! what was chosen.
 
 use super::{
     CallId, Deserialize, Message, NodeId, NodeSet, Outbox, Proposal, Rebalance, Serialize, State,
@@ -12,10 +14,12 @@ use super::{
 /// Nodes that order the steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Log {
-    /// Any majority of the members of the last settled ring.
+    /// The members of the last settled ring choose each step by Paxos, which needs a majority of
+    /// them.
     Members,
-    /// One of [`Rebalance::nodes`], without which the ring cannot change. In models it stands for the
-    /// replicated log, with far fewer states.
+    /// A single node of [`Rebalance::nodes`] chooses each step, and the ring cannot change while
+    /// that node is down. Models use this in place of the replicated log, because it has far fewer
+    /// states.
     Node(NodeId),
 }
 
@@ -27,16 +31,18 @@ pub type Ballot = (u64, NodeId);
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Vote {
-    /// Latest ballot that the node began or saw. It takes part in no earlier one.
+    /// The latest ballot that the node has begun or seen. The node takes part in no earlier ballot.
     pub promised: Option<Ballot>,
-    /// Last step accepted, with its ballot. The step without a proposal is the switch.
+    /// The last step that the node accepted, with its ballot. A step without a proposal is the
+    /// switch of reads to the new ring.
     pub accepted: Option<(Ballot, Option<Proposal>)>,
 }
 
 /// Phase of a node's own ballot, with the acceptors that have agreed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Round {
-    /// Phase 1, with the step that was accepted in the latest ballot.
+    /// Phase 1. The second field is the step with the latest ballot that any of these acceptors has
+    /// accepted.
     Prepare(NodeSet, Option<(Ballot, Option<Proposal>)>),
     /// Phase 2, with the proposed step.
     Accept(NodeSet, Option<Proposal>),
@@ -47,15 +53,16 @@ pub enum Round {
 pub struct PendingChange {
     /// Id of the call.
     pub call_id: CallId,
-    /// Change.
+    /// The proposed change of the ring.
     pub proposal: Proposal,
-    /// True once this node has proposed it in phase 2. Until then an equal step may be an old one, which
-    /// this node learns late.
+    /// True once this node has proposed the change in phase 2. Until then, a chosen step that
+    /// equals the change may be an old one that this node has only just learned.
     pub is_sent: bool,
 }
 
 impl Rebalance {
-    /// Sends the requests of this node's ballot. Begins one if there is none, and a step to propose.
+    /// Sends the requests of this node's current ballot. If the node has no ballot but has a step
+    /// to propose, it begins a new ballot first.
     pub(super) fn drive_ballot(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let view = self.view(&state.durable);
         let State { durable, volatile } = state;
@@ -112,7 +119,8 @@ impl Rebalance {
     ) {
         if state.durable.vote.promised <= Some(ballot) {
             state.durable.vote.accepted = Some((ballot, proposal));
-            // The proposer may fail as the only node that knows of the choice.
+            // The proposer may fail before it tells anyone what was chosen, so this acceptor
+            // prepares to finish the step itself.
             out.set_timer(Timer::Ballot);
         }
         self.on_prepare(state, from, ballot, out);
@@ -141,10 +149,11 @@ impl Rebalance {
                     return;
                 }
                 let proposal = match (*latest, volatile.call) {
-                    // It may have been chosen.
+                    // An accepted step may already have been chosen, so it must be proposed again.
                     (Some((_, accepted)), _) => accepted,
                     (None, Some(call)) => Some(call.proposal),
-                    // The only other reason for a ballot: all pending replicas are ready.
+                    // The only other reason for a ballot is that all pending replicas are ready, so
+                    // propose the switch.
                     (None, None) => None,
                 };
                 if let Some(call) = &mut volatile.call {
@@ -164,7 +173,8 @@ impl Rebalance {
     }
 }
 
-/// Notes a ballot. A later one ends this node's own, until its timer begins the next.
+/// Promises `ballot` if it is later than the current promise. That ends this node's own ballot; the
+/// ballot timer begins the next one.
 fn promise(state: &mut State<Rebalance>, ballot: Option<Ballot>) {
     if state.durable.vote.promised < ballot {
         state.durable.vote.promised = ballot;

@@ -48,7 +48,7 @@ impl Rebalance {
         Ok(())
     }
 
-    /// Nodes whose polls have stayed away for too long.
+    /// The nodes from which no poll has arrived for too long.
     fn unreachable(&self, state: &State<Self>) -> NodeSet {
         let is_too_many = |missed: u32| self.missed_polls_max.is_some_and(|max| max < missed);
         (state.volatile.missed_polls.iter())
@@ -68,13 +68,15 @@ impl Rebalance {
         }
     }
 
-    /// Records that a node has done its part of the stage. Goes on once enough nodes have.
+    /// Records that a node has done its part of the stage, and moves on to the next step once
+    /// enough nodes have.
     pub(super) fn on_ready(&self, state: &mut State<Self>, from: NodeId, out: &mut Outbox<Self>) {
         let view = self.view(&state.durable);
         if !state.volatile.ready.insert(from) || !view.may_advance(state.volatile.ready) {
             return;
         }
-        // The switch competes with an abort. The step after it has no alternative.
+        // The switch competes with a possible abort, so it needs Paxos. The settlement that follows
+        // has no alternative, so it does not.
         if self.log == Log::Members && view.stage().step == Step::Announced {
             self.drive_ballot(state, out);
         } else {
@@ -95,8 +97,8 @@ impl Rebalance {
         }
     }
 
-    /// Learns a step that the log took. Only the next one is of use: polling the log brings missing ones in
-    /// order.
+    /// Learns a step that the log has taken. Only the step that directly follows this node's stage
+    /// is used; polling fetches missed steps in order.
     pub(super) fn on_learn(
         &self,
         state: &mut State<Self>,
@@ -144,7 +146,7 @@ impl Rebalance {
         }
     }
 
-    /// Adopts a new view of the ring: everything under way continues by it.
+    /// Adopts a new view of the ring, and moves all operations in progress over to that view.
     fn adopt(&self, state: &mut State<Self>, view: View, out: &mut Outbox<Self>) {
         let before = self.placement(&self.view(&state.durable));
         let stage = view.stage();
@@ -166,7 +168,8 @@ impl Rebalance {
             let stage = view.stage();
             let to = match (self.log, stage.step) {
                 (Log::Node(_), _) => self.log_nodes(),
-                // The switch needs all of these anyhow, and fewer proposers compete less.
+                // The switch needs all pending replicas anyway, and with fewer proposers there are
+                // fewer competing ballots.
                 (Log::Members, Step::Announced) => view.pending(),
                 (Log::Members, Step::Switched | Step::Settled) => view.old().members(),
             };
@@ -174,7 +177,8 @@ impl Rebalance {
         }
     }
 
-    /// Asks the log for the next step, repeats all requests of the stage, and hands over some cells.
+    /// Asks the log for the next step, repeats all requests of the stage, and hands over some
+    /// cells.
     pub(super) fn poll(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         self.count_missed_polls(state);
         self.report_ready(state, out);
@@ -185,7 +189,8 @@ impl Rebalance {
         if let Cleanup::After(after) = state.volatile.cleanup.clone() {
             let mut rest = Cleanup::Done;
             self.with_database(state, out, |database, state, out| {
-                // The trees stay as they are: they have no key that this node does not replicate.
+                // The Merkle trees need no update: they hold no key that this node does not
+                // replicate.
                 rest = database.hand_over(state, after.as_ref(), out);
             });
             state.volatile.cleanup = rest;

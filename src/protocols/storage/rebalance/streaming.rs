@@ -1,4 +1,5 @@
-//! Streams from old replicas to a pending one: the cells and the acceptor state of each key that it gains.
+//! Streams from old replicas to a pending one: the cells and the acceptor state of each key that it
+//! gains.
 
 use alloc::collections::BTreeSet;
 use core::ops::Bound;
@@ -21,14 +22,14 @@ pub enum Stream {
         /// Sources that have sent everything.
         complete: NodeSet,
     },
-    /// Of each key that it gains, the node has everything that a quorum of the old replicas had.
+    /// For each key that it gains, the node has everything that a quorum of the old replicas had.
     Done,
 }
 
 /// Effect of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// Not requested, or a duplicate.
+    /// The chunk was not requested, or is a duplicate.
     Ignored,
     /// The source has more after this key.
     Partial(Key),
@@ -39,7 +40,7 @@ pub(super) enum Progress {
 }
 
 impl Stream {
-    /// Stream to this node as of a view.
+    /// Returns the initial state of the stream to node `me` under `view`.
     pub(super) fn opened(view: &View, me: NodeId) -> Self {
         if view.sources(me).is_empty() {
             Self::Nothing
@@ -61,7 +62,8 @@ impl Stream {
         sources.iter().map(request).collect()
     }
 
-    /// Records a chunk of a source, from after one key up to another. `next` is `None` if nothing follows.
+    /// Records a chunk from the source `from`, which covers the keys after `after` up to `next`.
+    /// `next` is `None` for the source's last chunk.
     pub(super) fn take(
         &mut self,
         view: &View,
@@ -79,7 +81,7 @@ impl Stream {
         }
         if let Some(next) = next {
             if Some(next) <= after {
-                return Progress::Ignored; // No correct replica goes back.
+                return Progress::Ignored; // A correct source never moves backwards.
             }
             cursors.insert(from, next.clone());
             return Progress::Partial(next.clone());
@@ -87,8 +89,8 @@ impl Stream {
         complete.insert(from);
         let moves = view.moves().into_iter();
         let mut mine = moves.filter(|one| one.gains().contains(me));
-        // A write acknowledged before the change is at a quorum of the old replicas, and every other quorum
-        // intersects it.
+        // A write acknowledged before the change is at a quorum of the old replicas, and every
+        // other quorum intersects it.
         if mine.all(|one| complete.intersection(one.old).len() >= one.old.majority()) {
             *self = Self::Done;
             return Progress::Complete;
@@ -108,8 +110,10 @@ impl View {
     }
 }
 
-/// Collects as many items of the `given` ranges as one message carries, and the key up to which they are
-/// complete, `None` if nothing follows. Each entry comes with its size in bytes.
+/// Collects as many items from `rest` as fit in one message, taking only keys in the `given` ranges
+/// and examining at most `keys_max` keys. Each item of `rest` comes with its size in bytes.
+///
+/// Returns the items, and the last key examined, or `None` if `rest` was exhausted.
 pub(super) fn chunk<'a, T>(
     rest: impl Iterator<Item = (&'a Key, usize, T)>,
     given: &[Move],
@@ -135,8 +139,9 @@ pub(super) fn chunk<'a, T>(
 }
 
 impl Rebalance {
-    /// Sends a chunk to a pending replica. This node knows of the change by now, so it takes no more writes
-    /// and ballots from coordinators that do not.
+    /// Sends a chunk to a pending replica. This node is at the same stage and so knows of the
+    /// change. It therefore accepts no more writes or ballots from coordinators that do not know of
+    /// it.
     pub(super) fn on_pull(
         &self,
         state: &State<Self>,
@@ -154,7 +159,7 @@ impl Rebalance {
         let start = || after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let range = || (start().cloned(), Bound::Unbounded);
         let keys_max = self.database.limits.chunk_keys_max;
-        // One more than are examined, to see whether any follow.
+        // Take one key more than a chunk examines, to find out whether any follow.
         let with_cells = cells.range(range()).take(keys_max + 1);
         let with_promises = promises.range(range()).take(keys_max + 1);
         let keys: BTreeSet<&Key> = (with_cells.map(|(key, _)| key))

@@ -23,8 +23,8 @@ impl Store {
         out.broadcast(self.others(), &Message::RequestVote { term: Term(next) });
     }
 
-    /// Promises the term of a message if it is later. False if the term is over and the message must be
-    /// rejected.
+    /// Promises `term` if it is later than this member's term. Returns false if `term` is older, in
+    /// which case the message that carries it must be rejected.
     pub(super) fn admits(state: &mut State<Self>, term: Term, out: &mut Outbox<Self>) -> bool {
         if state.durable.term < term {
             Self::promise(state, term, out);
@@ -32,8 +32,8 @@ impl Store {
         state.durable.term == term
     }
 
-    /// Persists the promise of a later term. From now on this member rejects older leaders, and no longer
-    /// leads itself.
+    /// Persists the promise of a later term. From now on this member rejects older leaders, and no
+    /// longer leads itself.
     fn promise(state: &mut State<Self>, term: Term, out: &mut Outbox<Self>) {
         debug_assert!(state.durable.term < term, "a promise is never taken back");
         state.durable.term = term;
@@ -42,8 +42,8 @@ impl Store {
         Self::step_down(state, out);
     }
 
-    /// Becomes a follower without a leader. A leader answers its pending requests, and cannot lead
-    /// this term again: only a campaign for a later term makes a candidate.
+    /// Becomes a follower that knows no leader. If this member was the leader, it answers its
+    /// pending requests. It cannot lead this term again, because each campaign is for a later term.
     pub(super) fn step_down(state: &mut State<Self>, out: &mut Outbox<Self>) {
         let follower = Role::Follower { leader: None };
         match core::mem::replace(&mut state.volatile.role, follower) {
@@ -56,8 +56,8 @@ impl Store {
         }
     }
 
-    /// Votes at most once per term: Raft, §5.2. Any candidate will do, as a leader inquires before it serves;
-    /// so there is no log comparison as in §5.4.1.
+    /// Votes at most once per term (Raft, §5.2). Any candidate may win, because a leader inquires
+    /// before it serves. So there is no log comparison as in §5.4.1.
     pub(super) fn on_request_vote(
         state: &mut State<Self>,
         from: NodeId,
@@ -72,7 +72,7 @@ impl Store {
         }
         if state.durable.vote.is_none() {
             state.durable.vote = Some(from);
-            // Gives the candidate time to win.
+            // Restart the timeout, to give the candidate time to win.
             out.set_timer(Timer::Election);
         }
         out.send(from, Message::Vote { term });

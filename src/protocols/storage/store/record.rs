@@ -12,36 +12,39 @@ use crate::values::kv::Records;
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Term(pub u64);
 
-/// Short debug form, for traces.
+/// Prints a compact form, which keeps traces readable.
 impl fmt::Debug for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "t{}", self.0)
     }
 }
 
-/// The last write of a key, as a disk has it.
+/// The last write of a key, as a member stores it.
 ///
-/// Records are ordered by term, then by version. A leader builds on everything that was decided in older
-/// terms, so its records are newer than all of those, even than an undecided one with a larger version. Two
-/// records with one term and version have the same value; the committed one is newer.
+/// Records are ordered by term, then by version. A leader builds on everything that was decided in
+/// older terms, so its records supersede all records of those terms, even an undecided one with a
+/// larger version. Two records with the same term and version have the same value, and the
+/// committed one counts as newer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Record {
-    /// Term in which it was prepared.
+    /// The term in which the record was prepared.
     pub term: Term,
-    /// Number of writes of this key. A later leader that prepares the record again keeps the version.
+    /// Number of writes of this key. A later leader that prepares the record again keeps the
+    /// version.
     pub version: u64,
-    /// Prepared or committed.
+    /// Whether the write is known to be decided.
     pub status: Status,
     /// The value; `None` if the key is absent.
     pub value: Option<String>,
-    /// Completion records of the commands on this key. Their moments are versions.
+    /// The completion records of the commands on this key. The `moment` of each is a version
+    /// number.
     pub sessions: Records<u64>,
 }
 
 /// The content of a write: the value, together with the completion records.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Write {
-    /// Version number of the key.
+    /// The key's version number after this write.
     pub version: u64,
     /// The value; `None` deletes the key.
     pub value: Option<String>,
@@ -88,9 +91,9 @@ fn write_sessions(sessions: &Records<u64>, f: &mut fmt::Formatter<'_>) -> fmt::R
 /// Status of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Status {
-    /// Perhaps decided.
+    /// The write may or may not have been decided.
     Prepared,
-    /// Decided.
+    /// The write is known to be decided.
     Committed,
 }
 
@@ -150,7 +153,7 @@ impl fmt::Debug for Record {
     }
 }
 
-/// True if the record exceeds a limit, which no member's record does.
+/// True if the record exceeds a limit, which a correct member's record never does.
 pub(super) fn is_forged(key: &str, record: &Record, clients_max: u32) -> bool {
     let value = record.value.as_deref().unwrap_or_default();
     too_long(key, value) || (clients_max as usize) < record.sessions.len()

@@ -1,4 +1,4 @@
-//! Requests of the leader at a member.
+//! The handling of a leader's requests at the other members.
 
 use alloc::string::String;
 
@@ -7,7 +7,8 @@ use super::{Durable, Message, Record, Role, Store, Term};
 use quorate_machine::{NodeId, Outbox, State};
 
 impl Durable {
-    /// Stores `record` unless the present one is at least as new: messages may arrive late or twice.
+    /// Stores `record` unless the present one is at least as new: messages may arrive late or
+    /// twice.
     pub(crate) fn keep(&mut self, key: String, record: Record) {
         if self.records.get(&key) < Some(&record) {
             self.records.insert(key, record);
@@ -16,9 +17,9 @@ impl Durable {
 }
 
 impl Store {
-    /// Reports the record of a key. The majority that elected the leader rejects older terms, so a record
-    /// that no report has cannot be decided any more. The report also confirms that this member has promised
-    /// no later term.
+    /// Answers an inquiry with this member's record of the key. The members that report also reject
+    /// older terms, so an older record that none of a majority has reported can no longer be
+    /// decided. The report also confirms that this member has promised no later term.
     pub(super) fn on_inquire(
         state: &mut State<Self>,
         from: NodeId,
@@ -31,7 +32,7 @@ impl Store {
             return;
         }
         if too_long(&key, "") {
-            return; // Invalid: no answer could carry it.
+            return; // No correct leader sends this, and it would not fit in an answer.
         }
         let record = state.durable.records.get(&key).cloned();
         let report = Message::Report {
@@ -58,7 +59,7 @@ impl Store {
             return;
         }
         if is_forged(&key, &record, self.clients_max) {
-            return; // Invalid: no report could carry it.
+            return; // No correct leader sends this, and it would not fit in a report.
         }
         state.durable.keep(key.clone(), record);
         // `Sealed` releases the acknowledgement once the record is on disk.
@@ -77,7 +78,7 @@ impl Store {
             return;
         }
         if is_forged(&key, &record, self.clients_max) {
-            return; // Invalid: no report could carry it.
+            return; // No correct leader sends this, and it would not fit in a report.
         }
         state.durable.keep(key, record);
     }

@@ -1,16 +1,20 @@
-//! The strong store as it is deployed: a follower forwards calls to its leader, and passes on the answers.
+//! The strong store as it is deployed: a follower forwards calls to its leader, and passes on the
+//! answers.
 //!
-//! The network repeats messages, and a put has no request id. So a forwarded call takes a *slot* of its member,
-//! with the serial number after that of the slot's last call. The leader executes only a call with the next number,
-//! and keeps one answer for each slot: the sessions of NFS 4.1 (RFC 8881, §2.10.6.1). A member that has restarted,
-//! or has given up a call, learns the number from that answer. Slots last for a term, as no member leads one twice.
-//! When the term ends, a forwarded get is forwarded again, and the outcome of a forwarded write is unknown, as it is
-//! to a deposed leader.
+//! The network may duplicate messages, and a put has no request id. So forwarding uses the sessions
+//! of NFS 4.1 (RFC 8881, §2.10.6.1). A forwarded call occupies one of its member's *slots*, and
+//! gets the serial number after that of the slot's previous call. The leader executes a call only
+//! if it has the slot's next number, and keeps the last answer for each slot. A member that has
+//! restarted, or has given up on a call, learns the current number from that answer.
 //!
-//! A server also asks for pre-votes before it campaigns, and steps down as a leader that no
-//! majority answers. So a member with broken links neither blocks the others nor deposes their
-//! leader. Its election timeout grows after failed elections, so that slow links and disks do
-//! not prevent all of them.
+//! Slots last for one term, since no member leads a term twice. When the term ends, a forwarded get
+//! is forwarded again. The outcome of a forwarded write is then unknown, just as it is for a write
+//! at a deposed leader.
+//!
+//! A server also asks for pre-votes before it campaigns, and as a leader it steps down if no
+//! majority answers it. So a member with broken links neither blocks the others nor deposes their
+//! leader. Its election timeout grows after failed elections, so that slow links and disks do not
+//! make every election fail.
 //!
 //! Call ids must differ between members and between boots.
 
@@ -32,10 +36,11 @@ mod leadership;
 
 pub use growth::Growth;
 
-/// The number of slots of a member. A call that finds none free is refused.
+/// The number of slots of a member, and so the maximum number of calls that it forwards at once.
+/// Further calls are refused with [`Refusal::Busy`].
 pub const SLOTS: u16 = 1024;
 
-/// One member.
+/// One member of a deployed store: a [`Store`] with call forwarding, pre-votes and quorum checks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Server(pub Store);
 
@@ -44,13 +49,16 @@ pub struct Server(pub Store);
 pub struct Volatile {
     /// The role in the store.
     pub role: Role,
-    /// The unanswered calls by slot, each with whether it went to the leader of this term.
+    /// The unanswered calls by slot, each with a flag that is true if the call has been sent to a
+    /// leader.
     pub pending: Map<u16, (Call, bool)>,
     /// The last serial number of each slot that the leader of this term has answered.
     pub serials: Map<u16, u64>,
-    /// At a leader, the last call in each slot of each member: its serial number, its id, and its answer.
+    /// At a leader, the last call in each slot of each member: its serial number, its id, and its
+    /// answer.
     pub slots: Map<(NodeId, u16), (u64, CallId, Option<Event>)>,
-    /// The members that have granted a pre-vote, this one included. Empty unless it asks for them.
+    /// The members that have granted a pre-vote, this one included. The set is empty unless this
+    /// member is asking for pre-votes.
     pub pre_votes: NodeSet,
     /// At a leader, the members that have answered a heartbeat since the last quorum check.
     pub heard: NodeSet,
@@ -120,7 +128,8 @@ impl Machine for Server {
             Message::Commit { term, key, write }
                 if term < state.durable.term && self.leader(state) == Some(from) =>
             {
-                // See `catch_up`. The store would reject it, but a decision holds in later terms.
+                // The leader has sent an old decision: see `catch_up`. The store would reject its
+                // term, but a decision remains valid in later terms.
                 let record = Record::prepared(term, write).committed();
                 if !is_forged(&key, &record, self.0.clients_max) {
                     state.durable.keep(key, record);
@@ -210,7 +219,8 @@ impl Server {
         }
     }
 
-    /// Executes the next call of a slot as the leader. Any other gets the slot's last answer.
+    /// At the leader, executes a forwarded call if it has its slot's next serial number. Otherwise
+    /// resends the slot's last answer, if there is one.
     fn execute(
         &self,
         state: &mut State<Self>,
@@ -231,8 +241,9 @@ impl Server {
         }
     }
 
-    /// Passes on an answer. That of another call shows that the pending one was not executed under its number, and
-    /// never will be.
+    /// Handles the leader's answer for a slot. If the answer belongs to a different call, then the
+    /// pending call was not executed under that serial number and never will be, so it is forwarded
+    /// again with the next number.
     fn on_answer(
         &self,
         state: &mut State<Self>,
@@ -288,8 +299,9 @@ fn inner(state: &State<Server>) -> State<Store> {
     State { durable, volatile }
 }
 
-/// Sends the record of a key to a member that chose a request id by so old a version that the command is refused.
-/// Otherwise it would do so until the next write.
+/// Sends a key's record to a member whose request id is based on so old a version that the command
+/// will be refused. Without the record, that member would keep choosing expired ids until the key's
+/// next write.
 fn catch_up(durable: &Durable, to: NodeId, call: &Call, out: &mut Outbox<Server>) {
     if let Call::Command {
         request_id,
@@ -312,7 +324,8 @@ fn release(volatile: &mut Volatile, slot: u16, out: &mut Outbox<Server>) -> Opti
     volatile.pending.remove(&slot)
 }
 
-/// Refuses a pending call, or says that its outcome is unknown if it may have an effect.
+/// Ends a pending call. A write that has been sent to a leader has an unknown outcome; any other
+/// call is refused.
 fn give_up(volatile: &mut Volatile, slot: u16, out: &mut Outbox<Server>) {
     if let Some((call, is_sent)) = release(volatile, slot, out) {
         let (call_id, refusal) = (call.id(), Refusal::NotLeader { leader: None });
@@ -324,7 +337,8 @@ fn give_up(volatile: &mut Volatile, slot: u16, out: &mut Outbox<Server>) {
     }
 }
 
-/// Passes on the outputs of the store. Answers to the calls that were forwarded in this term go to their members.
+/// Passes on the outputs of the store. An answer to a forwarded call is sent to the member that
+/// forwarded it, instead of being emitted here.
 fn pass_on(
     volatile: &mut Volatile,
     term: super::Term,
@@ -333,7 +347,8 @@ fn pass_on(
 ) {
     for output in inner.drain() {
         if let Output::SetTimer(Timer::Election) | Output::CancelTimer(Timer::Election) = output {
-            // The member has heard of a leader or a candidate, or its role has changed.
+            // The store restarts or cancels the election timer when it hears from a leader or a
+            // candidate, or changes its role. An extension of that timer must end too.
             volatile.growth.end_extension(out);
         }
         match output {

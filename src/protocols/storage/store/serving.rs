@@ -44,8 +44,9 @@ impl Store {
         }
     }
 
-    /// Starts the first request. A write of a key that this term has already written needs no inquiry: no
-    /// newer record can exist, and the prepare confirms the term.
+    /// Starts the first of `requests`. A write needs no inquiry if this leader has already
+    /// committed a write of the key in this term: no newer record can exist in this term, and the
+    /// prepare phase confirms that the term is still current.
     fn begin(
         &self,
         state: &mut State<Self>,
@@ -83,8 +84,8 @@ impl Store {
         self.end_inquiry(state, &key, out);
     }
 
-    /// Starts the prepare phase. The leader persists the record before it sends it; once the write is
-    /// decided, that record is the log of the decision.
+    /// Starts the prepare phase. The leader persists the record before it sends it; once the write
+    /// is decided, that record is the log of the decision.
     fn prepare(
         &self,
         state: &mut State<Self>,
@@ -139,10 +140,10 @@ impl Store {
     ) {
         let term = state.durable.term;
         let Some(work) = work_of_round(state, round, key) else {
-            return; // An older round.
+            return; // The report is for a round that has ended.
         };
         let Phase::Inquiring { answered, newest } = &mut work.phase else {
-            return; // Invalid: this round was no inquiry.
+            return; // Invalid: this round is not an inquiry.
         };
         let forged =
             |record: &Record| term < record.term || is_forged(key, record, self.clients_max);
@@ -156,8 +157,9 @@ impl Store {
         self.end_inquiry(state, key, out);
     }
 
-    /// Ends an inquiry once a majority has reported. The newest record holds: condition B3 of *The Part-Time
-    /// Parliament*, §2.1. For a get, the reports also serve as the heartbeats of Ongaro's thesis, §6.4.
+    /// Ends an inquiry once a majority has reported, and adopts the newest record (condition B3 of
+    /// *The Part-Time Parliament*, §2.1). For a get, the reports also confirm the leadership, like
+    /// the heartbeats in Ongaro's thesis, §6.4.
     fn end_inquiry(&self, state: &mut State<Self>, key: &String, out: &mut Outbox<Self>) {
         let Some(work) = leader(state).and_then(|leader| leader.work.get(key)) else {
             return;
@@ -170,7 +172,7 @@ impl Store {
         }
         match newest.clone() {
             Some(prepared) if prepared.status == Status::Prepared => {
-                // Perhaps decided, so it must be finished, in this term.
+                // The record may have been decided, so it must be finished in this term.
                 let requests = work.requests.clone();
                 let write = prepared.write();
                 self.prepare(state, key.clone(), requests, write, Purpose::Finish, out);
@@ -193,10 +195,10 @@ impl Store {
         out: &mut Outbox<Self>,
     ) {
         let Some(work) = work_of_round(state, round, key) else {
-            return; // An older round.
+            return; // The acknowledgement is for a round that has ended.
         };
         let Phase::Preparing { prepared, .. } = &mut work.phase else {
-            return; // Invalid: this round was no prepare.
+            return; // Invalid: this round is not a prepare.
         };
         prepared.insert(from);
         self.end_prepare(state, key, out);
@@ -244,8 +246,8 @@ impl Store {
         }
     }
 
-    /// Executes the first request, or starts its write. The key's record is decided, and a majority has
-    /// confirmed the term since the request arrived.
+    /// Executes the first request, or starts its write. The key's record is decided, and a majority
+    /// has confirmed the term since the request arrived.
     fn answer(&self, state: &mut State<Self>, key: &String, out: &mut Outbox<Self>) {
         let Some(work) = leader(state).and_then(|leader| leader.work.get(key)) else {
             return;

@@ -34,20 +34,20 @@ pub struct Work {
 pub struct Request {
     /// Identifies the call.
     pub call_id: CallId,
-    /// The action.
+    /// The operation to perform on the key.
     pub action: Action,
 }
 
 /// Actions on a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Action {
-    /// Reads.
+    /// Reads the key's value.
     Get,
     /// Writes this value.
     Put(String),
     /// Writes `new` if the current value is `expected`.
     CompareAndSwap {
-        /// The expected value.
+        /// The value that the key must have; `None` requires an absent key.
         expected: Option<String>,
         /// The new value.
         new: String,
@@ -56,7 +56,7 @@ pub enum Action {
     Once {
         /// Request id of the command.
         request_id: RequestId,
-        /// The operation.
+        /// The command to execute.
         operation: Operation,
     },
 }
@@ -73,25 +73,27 @@ pub enum Phase {
     },
     /// Waiting for a majority to persist the leader's record.
     Preparing {
-        /// Members that have it on disk.
+        /// The members that have the record on disk.
         prepared: NodeSet,
-        /// Origin of the write.
+        /// The reason why the record is being prepared.
         purpose: Purpose,
     },
 }
 
-/// Origin of a prepared write.
+/// The reason why a leader prepares a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Purpose {
-    /// Left prepared by a leader of an older term. The request follows it.
+    /// To finish a write that the leader of an older term left prepared. The pending request is
+    /// executed afterwards.
     Finish,
-    /// The request itself.
+    /// To execute the pending request itself.
     Request,
 }
 
 impl Action {
-    /// The write that this action makes on a key with this record, if any. A command is written whatever its
-    /// reply, as the write records the reply for retries.
+    /// Returns the write that this action makes on a key whose record is `current`, or `None` if it
+    /// writes nothing. A new command always writes, even if it leaves the value unchanged, because
+    /// the write records the reply for retries.
     pub fn writes(&self, current: Option<&Record>, clients_max: u32) -> Option<Write> {
         let value = current.and_then(|record| record.value.as_ref());
         let version = current.map_or(0, |record| record.version).saturating_add(1);
@@ -128,7 +130,9 @@ impl Action {
         })
     }
 
-    /// Reply to a command that is not executed because of an earlier one, according to the key's record.
+    /// Returns the reply to a command that must not be executed, because the key's completion
+    /// records show it to be a duplicate, a conflict or expired. Returns `None` for any other
+    /// action.
     pub(super) fn recorded_reply(&self, record: &Record) -> Option<Reply> {
         let Self::Once {
             request_id,

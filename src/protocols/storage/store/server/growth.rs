@@ -4,10 +4,11 @@
 //! campaign before the votes arrive. So the timeout doubles with each failed election. It also
 //! doubles when a leader is lost, because that leader may only have been slow.
 //!
-//! The timers for the election and the quorum check keep their delays, and an *extension* follows
-//! when they run out. So a member notices whether it still needs the longer timeout, and returns to
-//! the shortest only after a long time without an extension. If the first heartbeat did that, the
-//! members would depose each leader whose heartbeats wait for a slow disk.
+//! The election timer and the quorum check keep their normal delays, and an *extension* timer
+//! follows when they expire. So a member can tell whether it still needs the longer timeout, and
+//! returns to the shortest one only after a long time without an extension. If the first heartbeat
+//! reset the timeout instead, the members would depose every leader whose heartbeats wait for a
+//! slow disk.
 
 use quorate_machine::Outbox;
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,8 @@ use crate::storage::store::Timer;
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Growth {
-    /// The number of times that the timeout was doubled. [`Timer::Shrink`] runs unless it is 0.
+    /// The number of times that the timeout has been doubled. While it is not 0, [`Timer::Shrink`]
+    /// is set.
     pub doublings: u32,
     /// True while [`Timer::Extension`] runs in place of the election timer or the quorum check.
     pub is_extended: bool,
@@ -35,7 +37,8 @@ impl Growth {
         }
     }
 
-    /// Begins an extension. Returns false if the timeout has not grown, so that it is over now.
+    /// Starts an extension and returns true. Returns false if the timeout has not grown, in which
+    /// case it has already expired.
     pub(super) fn extend(&mut self, out: &mut Outbox<Server>) -> bool {
         let doublings = self.doublings;
         if doublings == 0 {
@@ -55,7 +58,8 @@ impl Growth {
         }
     }
 
-    /// Returns to the shortest timeout if a leader is known and punctual, and otherwise waits on.
+    /// Returns to the shortest timeout if a leader is known and no extension is running. Otherwise
+    /// sets the timer to check again later.
     pub(super) fn shrink(&mut self, has_leader: bool, out: &mut Outbox<Server>) {
         if has_leader && !self.is_extended {
             self.doublings = 0;

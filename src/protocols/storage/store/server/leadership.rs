@@ -2,10 +2,11 @@
 //!
 //! Three rules of Ongaro's thesis work together. A leader that no majority answers steps down
 //! (§6.2), or its heartbeats would hold off elections for ever. A member asks for pre-votes before
-//! it raises its term (§9.6), or a deaf member would depose every leader. And a member that has a
-//! leader grants no pre-vote (§4.2.3), or the two ends of a broken link would depose each other.
+//! it raises its term (§9.6), or a member that cannot receive would depose every leader. And a
+//! member that has a leader grants no pre-vote (§4.2.3), or the two ends of a broken link would
+//! depose each other.
 //!
-//! Safety depends on none of them: they only delay campaigns, and end leaderships early.
+//! Safety depends on none of these rules: they only delay campaigns, and end leaderships early.
 
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 
@@ -23,7 +24,8 @@ impl Server {
         }
     }
 
-    /// Does what the election timer or the quorum check has put off.
+    /// Handles the end of an extension, by doing what the election timer or the quorum check had
+    /// postponed.
     pub(super) fn on_extension(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         if !core::mem::take(&mut state.volatile.growth.is_extended) {
             return; // This timer is not set.
@@ -37,8 +39,9 @@ impl Server {
 
     /// Forgets the silent leader, or gives up a campaign, and asks for pre-votes.
     fn seek_election(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        // Unanswered requests for pre-votes are no failed election: a late pre-vote counts in the
-        // next round. So a member that was cut off for long does not return with a long timeout.
+        // Unanswered pre-vote requests do not count as a failed election, because a late pre-vote
+        // still counts in the next round. So a member that was isolated for a long time does not
+        // return with a long timeout.
         let was_asking = !state.volatile.pre_votes.is_empty();
         if !was_asking && (self.leader(state).is_some() || state.durable.vote.is_some()) {
             (state.volatile.growth).double(self.0.election_doublings_max, out);
@@ -50,8 +53,8 @@ impl Server {
         self.count_pre_votes(state, self.0.me.into(), out);
     }
 
-    /// Grants a pre-vote unless this member has a leader. Nothing changes here, so a member that
-    /// asks again and again disturbs nobody.
+    /// Grants a pre-vote unless this member has a leader. No state changes, so a member that asks
+    /// repeatedly disturbs nobody.
     pub(super) fn on_request_pre_vote(
         &self,
         state: &State<Self>,
@@ -74,9 +77,10 @@ impl Server {
     ) {
         let mut pre_votes = state.volatile.pre_votes;
         if pre_votes.is_empty() || term < state.durable.term {
-            return; // This member does not ask any more, or asked in an earlier term.
+            return; // This member is no longer asking, or asked in an earlier term.
         }
-        // The voter would reject a campaign for a term that it has left behind.
+        // Catch up with the voter's term, because the voter would reject a campaign for an older
+        // one.
         self.learn_term(state, term, out);
         pre_votes.insert(from);
         self.count_pre_votes(state, pre_votes, out);
@@ -105,8 +109,9 @@ impl Server {
         self.run(state, out, |state, out| {
             Store::on_heartbeat(state, from, term, out);
         });
-        // A leader of an earlier term is answered too. This member can neither follow it nor get
-        // pre-votes from its followers, and so would stay without a leader for ever.
+        // Answer a leader of an earlier term too, so that it learns of the later term. Otherwise
+        // this member, which can neither follow that leader nor get pre-votes from its followers,
+        // would stay without a leader forever.
         if !self.leads(state) {
             let term = state.durable.term;
             out.send(from, Message::HeartbeatReply { term });
@@ -152,7 +157,8 @@ impl Server {
         self.0.is_majority(heard.union(self.0.me.into()))
     }
 
-    /// Ends the counts of the previous term or leader, and lets exactly a leader check its quorum.
+    /// Resets the pre-votes and heartbeat replies after a change of term or leader, and keeps the
+    /// quorum check's timer set exactly while this member leads.
     pub(super) fn on_leader_change(
         &self,
         state: &mut State<Self>,
