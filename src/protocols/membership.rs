@@ -1,42 +1,48 @@
 //! # Membership
 //!
-//! A service that runs on one of a few nodes, which detect each other's failures: the composition to deploy.
-//! Each *worker* runs [SWIM](swim) and, on top of it, the [singleton service](singleton). Whenever SWIM's
-//! view of the live members changes, the service gets the new view. A [resolver](split_brain) decides which
-//! side of a partition goes on, the lowest worker of that side acquires a [lease], and each write carries the
-//! lease's token. Two more nodes do not take part in SWIM: the authority that grants leases, and the resource
-//! that is written to. A worker that does not reach both of them gives way to the next worker.
+//! A service that runs on one of several nodes at a time, and fails over when that node fails. This
+//! module combines the other membership protocols into the machine that is deployed. Each *worker*
+//! runs [SWIM](swim) and, on top of it, the [singleton service](singleton). Whenever SWIM's view of
+//! the live members changes, the service gets the new view. A [resolver](split_brain) decides which
+//! side of a partition stays active, the worker with the lowest id on that side acquires a [lease],
+//! and each write carries the lease's fencing token. Two further nodes do not take part in SWIM:
+//! the *authority*, which grants leases, and the *resource*, which the service writes to. A worker
+//! that cannot reach both of them *gives way*: it leaves the service to the worker with the next
+//! higher id.
 //!
-//! SWIM takes up to 1,000 workers. Those with the ids 0 to 63 are *candidates*: only they may run the service,
-//! and only they count when the resolver compares sides. The others detect failures, and know who is alive.
+//! SWIM supports up to 1,000 workers. Those with the ids 0 to 63 are *candidates*: only they may
+//! run the service, and only they count when the resolver compares sides. The other workers only
+//! take part in failure detection.
 //!
-//! The module adds only the wrapping: two machines side by side, each with its own messages, timers and part
-//! of the disk, and one input from the first to the second.
+//! The module itself only connects the two machines. Each keeps its own messages, timers and
+//! durable state, and SWIM's view is passed to the service as an input.
 //!
-//! - **Source.** The parts have their own. The composition is that of Akka's cluster singleton.
-//! - **Guarantees.** *one writer per epoch* and *accepted tokens never decrease*, whatever SWIM believes.
-//!   *the service has the view of SWIM*: from the step on in which SWIM's view changes. *the service runs
-//!   again*: once faults end and every node is up, the lowest worker runs and holds the lease, whichever
-//!   nodes had crashed or were believed dead. With the settings of [`Membership::new`], *the
-//!   majority runs the service*: once its view has settled, a worker runs exactly if it is the
-//!   lowest of more than half of the candidates, or of the half with the first one. Workers that
-//!   give way count towards that majority, but are passed over. *serves while a cut lasts*: while
-//!   one link is down in one direction or both, or one worker is deaf, mute or cut off, a worker
-//!   of the majority runs the service and keeps it. *a pending write is freed*, even if no worker
-//!   reaches the resource. *a healthy
-//!   cluster is stable*: without a fault, the first lease is renewed and no worker is suspected.
-//!   *only workers take part in SWIM*.
-//! - **Assumes.** The assumptions of the parts. For the first two guarantees, only that disks keep what they
-//!   acknowledged.
-//! - **Leaves out.** Workers that join later, and workers that leave for good: a dead one still
-//!   counts towards the majority. Reachability between other workers: a node assumes that every
-//!   worker it believes alive sees the same workers. Where this is wrong two sides may decide to
-//!   run, and the lease admits one. Replicas of the authority and of the resource: the service
-//!   runs nowhere while no worker of the majority reaches both.
+//! - **Source.** Each part names its own sources. The composition is that of Akka's cluster
+//!   singleton.
+//! - **Guarantees.** *one writer per epoch* and *accepted tokens never decrease*, whatever SWIM
+//!   believes. *the service has the view of SWIM*: the service gets each new view in the step in
+//!   which SWIM's view changes. *the service runs again*: once faults end and every node is up, the
+//!   lowest worker runs and holds the lease, whichever nodes had crashed or were believed dead.
+//!   With the settings of [`Membership::new`], *the majority runs the service*: once its view has
+//!   settled, a worker runs the service if and only if it has the lowest id on a side that has more
+//!   than half of the candidates, or exactly half including the first candidate. Workers that give
+//!   way count towards that majority, but are never chosen. *serves while a cut lasts*: while one
+//!   link is down in one direction or both, or one worker cannot receive, cannot send or is
+//!   isolated, a worker of the majority runs the service and keeps it. *a pending write is freed*,
+//!   even if no worker reaches the resource. *a healthy cluster is stable*: without a fault, the
+//!   first lease is renewed and no worker is suspected. *only workers take part in SWIM*.
+//! - **Assumes.** The assumptions of the parts. The first two guarantees assume only that disks
+//!   keep what they acknowledged.
+//! - **Leaves out.** Workers that join later, and workers that leave permanently: a dead worker
+//!   still counts towards the majority. Reachability between other workers: a node assumes that
+//!   every worker it believes alive sees the same workers. Where this is wrong two sides may decide
+//!   to run, and the lease then admits only one of them. Replicas of the authority and of the
+//!   resource: the service runs nowhere while no worker of the majority reaches both.
 //! - **Limits of the check.** The worlds `membership/served-*` have the settings of
-//!   [`Membership::new`] and two or three workers. At most one probe fails in them, and those with
-//!   three workers begin after it has. No world has a worker that is not a candidate. Workers ping
-//!   the authority and the resource before a recovery only in `membership/served-giving-way`.
+//!   [`Membership::new`] and two or three workers. At most one probe fails in them, and the worlds
+//!   with three workers begin after that failure. No world has a worker that is not a candidate.
+//!   Only in `membership/served-giving-way` do workers ping the authority and the resource before
+//!   faults have ended.
 //!
 //! # What is stored, and what frees it
 //!
@@ -82,12 +88,12 @@ pub struct Membership {
 pub enum Call {
     /// Reads this worker's view of the members.
     Members {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
     /// Writes to the resource, as the service.
     Write {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The value, at most [`lease::VALUE_BYTES_MAX`] bytes long.
         value: String,
@@ -124,9 +130,9 @@ pub enum Event {
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
-    /// SWIM's part.
+    /// The state of the SWIM failure detector.
     pub swim: swim::Durable,
-    /// The service's part: its leases.
+    /// The durable state of the singleton service, which is that of its lease protocol.
     pub lease: lease::Durable,
 }
 
@@ -161,9 +167,9 @@ impl quorate_machine::Durable for Durable {
 /// State lost in a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
-    /// SWIM's part.
+    /// The state of the SWIM failure detector.
     pub swim: swim::Volatile,
-    /// The service's part.
+    /// The state of the singleton service.
     pub singleton: singleton::Volatile,
 }
 
@@ -190,7 +196,7 @@ impl Machine for Membership {
             durable: durable.clone(),
             volatile: Volatile { swim, singleton },
         };
-        // The first view of the service: every worker is alive.
+        // Give the service its first view, in which every worker counts as alive.
         self.update_service(&mut state, out);
         *durable = state.durable;
         state.volatile
@@ -267,16 +273,18 @@ impl Machine for Membership {
 }
 
 impl Membership {
-    /// A node with the settings of a deployment. The last of the `members` is the resource, the
-    /// last but one is the authority, and the others are workers. A cluster has at least three.
+    /// Creates a node with the settings of a deployment. Of the `members`, the one with the highest
+    /// id is the resource, the one with the next highest id is the authority, and the others are
+    /// workers. A cluster needs at least three members.
     ///
-    /// The side with the majority of the candidates runs the service. A lease lasts a second, and
-    /// a holder's clock may lose a tenth of that. SWIM has the settings of [`Swim::new`].
+    /// The side with the majority of the candidates runs the service. A lease lasts a second, and a
+    /// holder's clock may run slow by up to 100 ms in that time. SWIM has the settings of
+    /// [`Swim::new`].
     ///
     /// If the running worker loses its link to the authority or to the resource, the next worker
-    /// runs within 3.1 s and a few round trips. Five pings go out in 1.1 s, and the decision takes
-    /// 0.4 s. The lease that was granted last then ends within 1.1 s, and the next worker asks for
-    /// it every 0.5 s at most.
+    /// takes over within 3.1 s plus a few round trips. That time consists of 1.1 s for five
+    /// unanswered pings, 0.4 s for the view to settle, at most 1.1 s for the last lease to expire,
+    /// and at most 0.5 s until the next worker asks for the lease again.
     pub fn new(me: NodeId, members: &Group) -> Self {
         let mut workers = members.ids().to_vec();
         let resource = workers.pop().unwrap_or(me);
@@ -291,7 +299,7 @@ impl Membership {
                     holders: workers.into_iter().collect(),
                     term_ms: 1_000,
                     drift_ms: 100,
-                    // The service asks again on its own timer.
+                    // One attempt per call suffices, because the service retries on its own timer.
                     attempts: 1,
                 },
                 strategy: Strategy::KeepMajority,
@@ -303,9 +311,10 @@ impl Membership {
         }
     }
 
-    /// All timeouts by name, to list or to change them.
+    /// Returns every timeout with its name, so that a caller can list or change the timeouts.
     ///
-    /// [`Singleton::turn_ms`] is left out, because the deployed strategy has no second side.
+    /// [`Singleton::turn_ms`] is omitted, because the deployed strategy never lets two sides
+    /// compete for the lease.
     pub fn timeouts_by_name(&mut self) -> Vec<Timeout<'_>> {
         let lease = &mut self.singleton.lease;
         let mut all = alloc::vec![
@@ -352,12 +361,14 @@ impl Membership {
         all
     }
 
-    /// The reason why the timeouts do not work together, if there is one.
+    /// Returns an explanation if the timeouts are inconsistent with each other, and otherwise
+    /// `None`.
     pub fn conflict(&self) -> Option<&'static str> {
         let term_ms = self.singleton.lease.term_ms;
         let drift_ms = self.singleton.lease.drift_ms;
-        // A holder stops up to a tenth of the term before the drift obliges it to, and asks to
-        // renew after half of the term at the latest.
+        // A holder's timer may end the lease up to a tenth of the term earlier than the drift
+        // requires. The holder asks for a renewal after half of the term at the latest, and must
+        // still hold the lease then.
         let early_ms = drift_ms.saturating_add((term_ms / 10).max(1));
         let held_ms = term_ms.saturating_sub(early_ms);
         if self.swim.period_ms < 5 {
@@ -399,6 +410,8 @@ impl Membership {
             return; // Not a candidate.
         }
         let seen = self.seen(&state.volatile.swim);
+        // SWIM does not say whom the other workers can reach, so assume that each live worker sees
+        // the same workers as this one.
         let reports: Map<NodeId, NodeSet> = seen.iter().map(|node| (node, seen)).collect();
         let last = state.volatile.singleton.view.as_ref();
         if last.is_some_and(|(_, last)| *last == reports) {

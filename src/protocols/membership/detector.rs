@@ -1,29 +1,31 @@
 //! # Failure detectors
 //!
-//! Each node sends heartbeats to all others, and suspects a node whose heartbeats stay away for longer than a
-//! timeout. No node knows the right timeout beforehand. So after each mistake, when a suspected node turns
-//! out to be alive, the timeout for that node grows. If there is any bound on the delay of heartbeats, the
-//! number of mistakes is bounded.
+//! Each node sends heartbeats to all others, and suspects a node from which no heartbeat has
+//! arrived within a timeout. No node knows the right timeout in advance. So after each *mistake*,
+//! when a suspected node turns out to be alive, the timeout for that node grows. If the delay of
+//! heartbeats has any bound, the number of mistakes is bounded too.
 //!
 //! [`phi`] gives a level of suspicion instead of a verdict, computed from the regularity of earlier
 //! heartbeats.
 //!
-//! - **Source.** Chandra, Toueg, *Unreliable Failure Detectors for Reliable Distributed Systems*, JACM 43(2),
-//!   1996: §3 completeness and accuracy, figure 10 the timeout that grows with each mistake; Hayashibara,
-//!   Défago, Yared, Katayama, *The φ Accrual Failure Detector*, SRDS 2004. The tail of the normal
-//!   distribution as in Akka's `PhiAccrualFailureDetector`.
-//! - **Guarantees.** *strong completeness*: every other node suspects a crashed node for ever, once its last
-//!   heartbeat has arrived and the timeout has passed. *mistakes are bounded*: no node suspects a live one
-//!   more often than it takes to raise the timeout above the interval between two heartbeats; this is
-//!   eventual strong accuracy, as a bound. *mistakes are revoked*: once faults end, every live node trusts
+//! - **Source.** Chandra, Toueg, *Unreliable Failure Detectors for Reliable Distributed Systems*,
+//!   JACM 43(2), 1996: §3 completeness and accuracy, figure 10 the timeout that grows with each
+//!   mistake; Hayashibara, Défago, Yared, Katayama, *The φ Accrual Failure Detector*, SRDS 2004.
+//!   The tail of the normal distribution as in Akka's `PhiAccrualFailureDetector`.
+//! - **Guarantees.** *strong completeness*: every other node suspects a crashed node permanently,
+//!   once that node's last heartbeat has arrived and the timeout has passed. *mistakes are
+//!   bounded*: a node wrongly suspects a live peer at most as many times as are needed to raise the
+//!   timeout above the longest gap between that peer's heartbeats. This states eventual strong
+//!   accuracy as a safety property. *mistakes are revoked*: once faults end, every live node trusts
 //!   every live node.
-//! - **Assumes.** An unknown bound on the delay of messages, and no lost messages; without them mistakes are
-//!   revoked but not bounded. Clocks that run at one rate. Nodes crash, restart in another incarnation, and
-//!   are not Byzantine. A message is duplicated finitely often.
+//! - **Assumes.** An unknown bound on the delay of messages, and no lost messages; without these
+//!   two assumptions, mistakes are still revoked, but their number is not bounded. Clocks that run
+//!   at the same rate. Nodes crash, restart in another incarnation, and are not Byzantine. A
+//!   message is duplicated finitely often.
 //! - **Leaves out.** Sharing suspicions, and probing through other nodes first: see
-//!   [`swim`](crate::membership::swim). Clocks that run at different rates: only the ratio of timeout to
-//!   heartbeat interval matters. Broken links: a node is suspected for as long as the link from it
-//!   is down.
+//!   [`swim`](crate::membership::swim). Clocks that run at different rates: only the ratio of
+//!   timeout to heartbeat interval matters. Broken links: a node is suspected for as long as the
+//!   link from it is down.
 //!
 //! # What is stored, and what frees it
 //!
@@ -42,24 +44,25 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 pub mod phi;
 
-/// One node.
+/// One node of the heartbeat failure detector.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Detector {
     /// This node.
     pub me: NodeId,
     /// All nodes.
     pub members: NodeSet,
-    /// The interval between two heartbeats, in milliseconds. Less costs traffic, and more needs a
-    /// longer timeout.
+    /// The interval between two heartbeats, in milliseconds. A shorter interval costs more traffic,
+    /// and a longer one needs a longer timeout.
     pub heartbeat_ms: u32,
-    /// The first timeout of a silent node, in milliseconds. With less than the interval of
-    /// heartbeats and the variation of their delay, live nodes are suspected. More detects a crash
-    /// later.
+    /// The initial time without a heartbeat after which a peer is suspected, in milliseconds. If it
+    /// is less than the heartbeat interval plus the network's jitter, live nodes are suspected. A
+    /// larger value detects crashes later.
     pub timeout_ms: u32,
     /// The increase of the timeout after each mistake, in milliseconds. Small steps take many
     /// mistakes to adapt to a slow network, and large ones overshoot.
     pub step_ms: u32,
-    /// The most increases of the timeout. 0 fixes it.
+    /// The maximum number of times that the timeout for a peer is increased. With 0, the timeout is
+    /// fixed.
     pub steps_max: u32,
 }
 
@@ -68,7 +71,7 @@ pub struct Detector {
 pub enum Call {
     /// Reads the suspected nodes.
     Suspects {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
 }
@@ -81,7 +84,8 @@ pub enum Message {
         /// The sender's number of earlier boots.
         incarnation: u64,
     },
-    /// Answers a heartbeat that did not count: this later incarnation of the receiver is known.
+    /// Rejects a heartbeat, because the sender has already seen this later incarnation of the
+    /// receiver.
     Outdated(u64),
 }
 
@@ -94,7 +98,7 @@ pub enum Timer {
     Silence {
         /// The silent node.
         peer: NodeId,
-        /// The number of earlier mistakes about it, on which the timeout depends.
+        /// The number of times this peer was wrongly suspected, which determines the timeout.
         mistakes: u32,
     },
 }
@@ -114,7 +118,7 @@ pub enum Event {
     },
     /// The reply to [`Call::Suspects`].
     Suspects {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The suspected nodes.
         suspects: NodeSet,
@@ -155,13 +159,14 @@ pub enum Verdict {
 pub struct Peer {
     /// The present verdict.
     pub verdict: Verdict,
-    /// The latest incarnation that sent a heartbeat.
+    /// The latest incarnation of the peer that has sent a heartbeat, or `None` if no heartbeat has
+    /// arrived.
     pub incarnation: Option<u64>,
-    /// Number of mistakes about the node, at most `steps_max`.
+    /// The number of times the peer was wrongly suspected, capped at [`Detector::steps_max`].
     pub mistakes: u32,
 }
 
-/// State lost in a crash. A restarted node begins with the first timeout again.
+/// State lost in a crash. A restarted node uses the initial timeout for every peer again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
     /// The other nodes.
@@ -191,7 +196,7 @@ impl Machine for Detector {
         let incarnation = durable.starts;
         durable.starts = incarnation.saturating_add(1);
         out.set_timer(Timer::Heartbeat);
-        // A node without any heartbeat yet gets a full timeout too.
+        // Each peer starts out trusted, and gets a full timeout to send its first heartbeat.
         let peer = Peer {
             verdict: Verdict::Trusted,
             incarnation: None,
@@ -228,7 +233,8 @@ impl Machine for Detector {
         };
         let incarnation = match message {
             Message::Heartbeat { incarnation } => incarnation,
-            // Only a node that lost its disk has had a later incarnation than its own.
+            // A peer can know a later incarnation of this node only if this node has lost its disk.
+            // Skip past that incarnation, so that heartbeats count again.
             Message::Outdated(known) if state.volatile.incarnation < known => {
                 state.volatile.incarnation = known.saturating_add(1);
                 state.durable.starts = known.saturating_add(2);
@@ -245,8 +251,8 @@ impl Machine for Detector {
             mistakes,
         });
         if peer.verdict == Verdict::Suspected {
-            // Figure 10, task 3: the suspicion was a mistake, so the timeout grows. If the node has
-            // restarted, the suspicion may have been right.
+            // Chandra and Toueg, figure 10, task 3: the suspicion was a mistake, so the timeout
+            // grows. If the peer has restarted, however, the suspicion may have been right.
             let same_run = peer.incarnation.is_none_or(|known| known == incarnation);
             if same_run && mistakes < self.steps_max {
                 peer.mistakes = mistakes + 1;

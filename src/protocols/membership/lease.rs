@@ -1,41 +1,45 @@
 //! # Leases and fencing
 //!
-//! An *authority* grants a lease for a term, and grants no other until the term is over. A *holder* counts
-//! the term on its own clock, from before it sent the request, and stops earlier than the authority by as
-//! much as the two clocks may differ. So no two nodes hold at once, as long as the clocks differ by no more.
+//! An *authority* grants a lease for a fixed duration, its *term*, and grants no lease to another
+//! node until the term is over. A *holder* measures the term on its own clock, starting before it
+//! sent the request. The holder also stops early by the maximum amount by which the two clocks may
+//! drift apart. So no two nodes hold the lease at once, as long as the drift stays within that
+//! bound.
 //!
-//! Holders need more than that: a write may still be in flight when its sender stops, and a clock may be
-//! worse than assumed. So each lease has a *fencing token*, an epoch that rises with every lease. Each write
-//! carries the token, and the *resource* refuses a write with a smaller token than one it has accepted.
-//! Fencing depends on no clock.
+//! A lease alone does not protect the data: a write may still be in flight when its sender stops,
+//! and a clock may be worse than assumed. So each lease has a *fencing token*, an epoch that rises
+//! with every lease. Each write carries the token, and the *resource* refuses a write with a
+//! smaller token than one it has accepted. Fencing depends on no clock.
 //!
-//! - **Source.** Gray and Cheriton, *Leases: An Efficient Fault-Tolerant Mechanism for Distributed File Cache
-//!   Consistency*, SOSP 1989, §2 and §5; Lampson, *How to Build a Highly Available System Using Consensus*,
-//!   WDAG 1996, §8; Burrows, *The Chubby Lock Service for Loosely-Coupled Distributed Systems*, OSDI 2006,
-//!   §2.4 (sequencers); Kleppmann, *How to do distributed locking*, 2016 (fencing).
-//! - **Guarantees.** *one holder at a time*: no two nodes hold the lease at once, while no holder's clock
-//!   loses more than the allowed drift on the authority's in a term. *each lease has a larger token* than all
-//!   before it. *accepted tokens never decrease*: the resource never accepts a smaller token than one it has
-//!   accepted. *holders do not interleave*: once a later holder has written, no write of an earlier one is
-//!   accepted. *only stale tokens are refused*: the resource refuses a write only if it has accepted a larger
-//!   token. *a lease passes on*: once faults end, a node that alone asks for the lease gets it, whichever
-//!   node held it before, crashed or not. *calls return*: once faults end, every call at a live node returns.
-//!   *serves while a cut lasts*: under any cut all calls and leases end, and a node that still
-//!   reaches the authority in both directions then gets the lease.
+//! - **Source.** Gray and Cheriton, *Leases: An Efficient Fault-Tolerant Mechanism for Distributed
+//!   File Cache Consistency*, SOSP 1989, §2 and §5; Lampson, *How to Build a Highly Available
+//!   System Using Consensus*, WDAG 1996, §8; Burrows, *The Chubby Lock Service for Loosely-Coupled
+//!   Distributed Systems*, OSDI 2006, §2.4 (sequencers); Kleppmann, *How to do distributed
+//!   locking*, 2016 (fencing).
+//! - **Guarantees.** *one holder at a time*: no two nodes hold the lease at once, while no holder's
+//!   clock falls behind the authority's by more than the allowed drift during a term. *each lease
+//!   has a larger token* than all before it. *accepted tokens never decrease*: the resource never
+//!   accepts a smaller token than one it has accepted. *holders do not interleave*: once a later
+//!   holder has written, no write of an earlier one is accepted. *only stale tokens are refused*:
+//!   the resource refuses a write only if it has accepted a larger token. *a lease passes on*: once
+//!   faults end, if only one node asks for the lease, that node gets it, whichever node held it
+//!   before, crashed or not. *calls return*: once faults end, every call at a live node returns.
+//!   *serves while a cut lasts*: under any partition, all calls and leases end, and a node that
+//!   still reaches the authority in both directions then gets the lease.
 //!
-//!   Of each step: *outcomes are truthful*: each call is answered once, as [`Outcome`] says.
-//!   *requests are repeated until answered*. *grants and writes follow the specification* of
-//!   [`Message`], and messages of other nodes than holders are ignored. *timers match the state*: a
-//!   timer is set exactly while a node waits.
-//! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not Byzantine. Only
-//!   *one holder at a time* depends on clocks: while the authority's clock counts a term `T`, a holder's
-//!   counts at least `T` less the allowed drift, and a timer fires no later than its range. A process that
-//!   pauses past its timer has a worse clock than that.
+//! Further properties constrain each single step. *outcomes are truthful*: each call is answered
+//! once, as [`Outcome`] says. *requests are repeated until answered*. *grants and writes follow the
+//! specification* of [`Message`], and messages from nodes that are not holders are ignored. *timers
+//! match the state*: a timer is set exactly while a node waits.
+//! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not
+//!   Byzantine. Only *one holder at a time* depends on clocks: while the authority's clock counts a
+//!   term `T`, a holder's counts at least `T` less the allowed drift, and a timer fires no later
+//!   than its range. A process that is paused beyond its timer's deadline violates this assumption.
 //! - **Leaves out.** Releasing a lease before its term is over; reads of the resource; a replicated
 //!   authority, which would be a replicated log with the messages of this machine as its commands.
 //! - **Limits of the check.** The worlds have two holders. *one holder at a time* is checked with a
-//!   term of three ticks and a drift of one. Of the deployed term it is only checked that the timer
-//!   of a holder ends earlier than that of the authority, by at least the drift.
+//!   term of three ticks and a drift of one. For the deployed term, the worlds check only that the
+//!   timer of a holder ends earlier than that of the authority, by at least the drift.
 //!
 //! # What is stored, and what frees it
 //!
@@ -69,7 +73,7 @@ pub use authority::{Authority, Grant};
 pub use holder::{Acquiring, Holder, Holding, Renewing, Writing};
 pub use resource::Resource;
 
-/// The longest value, in bytes, so that a write fits one datagram.
+/// The maximum length of a value, in bytes, which lets a write fit in one datagram.
 pub const VALUE_BYTES_MAX: usize = 768;
 
 /// A fencing token: the number of a lease. Each lease has a larger one than all before it.
@@ -93,18 +97,20 @@ pub struct Lease {
     pub resource: NodeId,
     /// The nodes that may hold the lease. Neither the authority nor the resource is one of them.
     pub holders: NodeSet,
-    /// The term `T` of a lease on the authority's clock, in milliseconds. With too short a term, a
-    /// lease ends before it is renewed. A long one delays the successor of a crashed holder. *one
-    /// holder at a time* needs the same term at all nodes.
+    /// The duration `T` of a lease on the authority's clock, in milliseconds. With too short a
+    /// term, a lease ends before it can be renewed. A long term delays the successor of a crashed
+    /// holder. All nodes must use the same term, or two of them may hold the lease at once.
     pub term_ms: u32,
-    /// The allowed drift `ρT`: a holder's clock may count so much less in a term, in milliseconds.
-    /// Less than the term. Too little lets two nodes hold at once, and more shortens each lease.
+    /// The allowed drift `ρT`, in milliseconds: how far a holder's clock may fall behind the
+    /// authority's during one term. It must be less than the term. Too small a value lets two nodes
+    /// hold the lease at once, and a larger one shortens each lease for its holder.
     pub drift_ms: u32,
-    /// The most requests that one call to acquire makes.
+    /// The maximum number of requests that one [`Call::Acquire`] makes before it gives up. A call
+    /// always makes at least one.
     pub attempts: u32,
 }
 
-/// The part of a node in the protocol.
+/// The role that a node plays in the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     /// Grants leases.
@@ -113,7 +119,7 @@ pub enum Part {
     Resource,
     /// May hold the lease.
     Holder,
-    /// None of these. Ignores every input.
+    /// Plays no role. The node ignores messages and refuses calls.
     Other,
 }
 
@@ -122,17 +128,17 @@ pub enum Part {
 pub enum Call {
     /// Acquires the lease.
     Acquire {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
     /// Renews the lease for another term.
     Renew {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
     /// Writes to the resource, under the lease.
     Write {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The value, at most [`VALUE_BYTES_MAX`] bytes long.
         value: String,
@@ -144,21 +150,22 @@ pub enum Call {
 pub enum Message {
     /// To the authority: a request for a lease.
     Request {
-        /// The request.
+        /// The id of the holder's request.
         request: RequestId,
         /// The token of the lease to renew; `None` for a new lease.
         renews: Option<Epoch>,
     },
     /// From the authority: a lease. Its term began when the authority first handled the request.
     Granted {
-        /// The request.
+        /// The id of the holder's request.
         request: RequestId,
-        /// The token.
+        /// The fencing token of the lease.
         epoch: Epoch,
     },
-    /// From the authority: a refusal, because another node holds the lease.
+    /// From the authority: a refusal, because another node holds the lease, or because the lease to
+    /// renew has ended.
     Denied {
-        /// The request.
+        /// The id of the holder's request.
         request: RequestId,
     },
     /// To the resource: a write.
@@ -167,17 +174,17 @@ pub enum Message {
         epoch: Epoch,
         /// The number of the write under that lease, from 1.
         number: u64,
-        /// The value.
+        /// The value to write.
         value: String,
     },
     /// From the resource: the write is accepted.
     Written {
-        /// The token.
+        /// The fencing token of the lease.
         epoch: Epoch,
         /// The number of the write.
         number: u64,
     },
-    /// From the resource: a refusal, because it has accepted a larger token.
+    /// From the resource: a refusal, because the resource has already accepted a larger token.
     Fenced {
         /// The token of the refused write.
         epoch: Epoch,
@@ -189,7 +196,8 @@ pub enum Message {
 pub enum Timer {
     /// At the authority: ends the term.
     Expire,
-    /// At a holder: ends the term of the request with this number. Set when the request is first sent.
+    /// At a holder: ends the term of the request with this number. Set when the request is first
+    /// sent.
     Stop(u64),
     /// At a holder: sends unanswered messages again.
     Retry,
@@ -200,42 +208,43 @@ pub enum Timer {
 /// Events for observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Event {
-    /// A holder begins to count a term, and asks for it.
+    /// A holder started the timer for a term, and asked the authority for that term.
     Requested {
-        /// The request.
+        /// The id of the holder's request.
         request: RequestId,
     },
     /// A holder got the lease, or a new term of it.
     Held {
-        /// The request.
+        /// The id of the holder's request.
         request: RequestId,
-        /// The token.
+        /// The fencing token of the lease.
         epoch: Epoch,
     },
-    /// A holder has ended the term of a request.
+    /// A holder stopped relying on the term of this request, because the term expired or was
+    /// refused, abandoned or replaced by a renewal.
     Stopped {
-        /// The request.
+        /// The id of the holder's request.
         request: RequestId,
     },
     /// The authority granted a lease.
     Leased {
-        /// The holder.
+        /// The node that holds the lease.
         to: NodeId,
-        /// The request.
+        /// The id of the holder's request.
         request: RequestId,
-        /// The token.
+        /// The fencing token of the lease.
         epoch: Epoch,
     },
     /// The authority renewed a lease.
     Extended {
-        /// The holder.
+        /// The node that holds the lease.
         to: NodeId,
-        /// The request.
+        /// The id of the holder's request.
         request: RequestId,
     },
     /// The term ended at the authority.
     Expired {
-        /// The token.
+        /// The fencing token of the lease.
         epoch: Epoch,
     },
     /// The resource accepted a write.
@@ -252,9 +261,9 @@ pub enum Event {
     },
     /// The reply to a call.
     Done {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The outcome.
+        /// The result of the call.
         outcome: Outcome,
     },
 }
@@ -270,8 +279,8 @@ pub enum Outcome {
     GaveUp,
     /// The resource accepted the write.
     Written,
-    /// The resource refused the write, because a later holder has written. An earlier copy of the same write
-    /// may have been accepted.
+    /// The resource refused the write, because a later holder has written. An earlier copy of the
+    /// same write may have been accepted.
     Fenced,
     /// The lease ended before the resource answered. The write may have been accepted.
     Unknown,
@@ -281,14 +290,14 @@ pub enum Outcome {
     Busy,
     /// Nothing was done: the value is longer than [`VALUE_BYTES_MAX`].
     TooLong,
-    /// Nothing was done: this node may not hold the lease.
+    /// Nothing was done: this node is not one of the configured [`Lease::holders`].
     NoHolder,
 }
 
-/// State that survives a crash. Each part of the protocol uses its own field.
+/// State that survives a crash. Each role uses only its own field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
-    /// A holder's number of boots. Makes its request ids unique.
+    /// The number of times a holder has booted. It keeps request ids unique across restarts.
     pub incarnation: u64,
     /// The authority's state.
     pub authority: Authority,
@@ -299,7 +308,7 @@ pub struct Durable {
 /// One change of the durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// A holder booted, in this incarnation.
+    /// A holder booted, and this is its new incarnation number.
     Booted(u64),
     /// A lease was granted, renewed or ended.
     Lease(Epoch, Option<Grant>),
@@ -344,7 +353,8 @@ impl quorate_machine::Durable for Durable {
     }
 }
 
-/// State lost in a crash: all of a holder's. Authority and resource have none.
+/// State lost in a crash. Only holders have such state; the authority and the resource keep
+/// everything on disk.
 pub type Volatile = Holder;
 
 impl Machine for Lease {
@@ -357,8 +367,8 @@ impl Machine for Lease {
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         match self.part() {
-            // The authority does not know how much of a term had passed before the crash, so it counts a
-            // whole one.
+            // The authority does not know how much of the term had passed before the crash, so it
+            // waits for a whole term.
             Part::Authority if durable.authority.grant.is_some() => out.set_timer(Timer::Expire),
             Part::Holder => durable.incarnation = durable.incarnation.saturating_add(1),
             Part::Authority | Part::Resource | Part::Other => {}
@@ -415,7 +425,8 @@ impl Machine for Lease {
             (Part::Holder, Message::Fenced { epoch }) if from == self.resource => {
                 Self::on_fenced(state, epoch, out);
             }
-            // Addressed to another part, or from a node that does not play the sender's.
+            // The message is meant for another role, or its sender does not have the role that
+            // sends it.
             (
                 Part::Authority | Part::Resource | Part::Holder | Part::Other,
                 Message::Request { .. }
@@ -441,8 +452,8 @@ impl Machine for Lease {
         let term = u64::from(self.term_ms.max(1));
         let moment = (term / 10).max(1);
         let (from, to) = match timer {
-            // The authority waits for at least T, the holder for at most T less the drift. A timer that fires
-            // late breaks the second bound: the holder's range ends before it for that reason.
+            // The authority waits for at least T, and the holder for at most T minus the drift. The
+            // holder's range therefore ends at that bound instead of starting there.
             Timer::Expire => (term, term.saturating_add(moment)),
             Timer::Stop(_) => {
                 let end = term.saturating_sub(self.drift_ms.into()).max(1);
@@ -466,7 +477,7 @@ impl Machine for Lease {
 }
 
 impl Lease {
-    /// The part of this node.
+    /// The role of this node, as its settings determine it.
     pub fn part(&self) -> Part {
         if self.me == self.authority {
             Part::Authority

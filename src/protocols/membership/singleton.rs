@@ -1,35 +1,40 @@
 //! # A singleton service
 //!
-//! A service that runs on one node at a time and writes to one resource. A failure detector gives each node a
-//! view of the others. Once the view is stable the node decides alone whether it is to run
-//! ([`split_brain`](crate::membership::split_brain)). The node that is to run acquires a [`lease`] and renews
-//! it. Its writes carry the lease's token, so that the resource refuses those of earlier holders.
+//! A service that runs on one node at a time and writes to one resource. A failure detector gives
+//! each node a view of the others. Once that view is stable, each node decides locally whether it
+//! should run the service ([`split_brain`](crate::membership::split_brain)). A node that should run
+//! it acquires a [`lease`] from an *authority*, and keeps renewing the lease. The node's writes
+//! carry the lease's fencing token, so that the resource refuses writes of earlier holders.
 //!
-//! The node that is to run is the lowest of its side that reaches both the authority and the
-//! resource. Workers find that out by pings: see [`Singleton::ping_ms`].
+//! The node that should run is the one with the lowest id, on its side of a partition, that reaches
+//! both the authority and the resource. Workers test those links by pings: see
+//! [`Singleton::ping_ms`].
 //!
-//! Each part makes the next one's work rarer, and only the last one is needed for safety at the resource: the
+//! There are thus three defences: the resolver, the lease and the fencing token. Each makes it
+//! rarer that the next one is needed. Safety at the resource depends only on the token, so the
 //! detectors may be wrong in any way.
 //!
-//! - **Source.** Akka's cluster singleton with its lease (*Cluster Singleton*, *Split Brain Resolver*, Akka
-//!   documentation), of which this is the composition. The parts have their own sources.
-//! - **Guarantees.** *one writer per epoch*: the resource accepts writes with one token from one node alone.
-//!   *accepted tokens never decrease*. *no service after stepping aside*: a node that has decided not to run
-//!   accepts no writes of its application from then on. *the service runs again*: once the detectors see
-//!   every node, the lowest node runs, whatever they reported before and whichever node crashed.
-//!   *a survivor takes over* from a node that stays down. *roles follow the view*: a node runs only
-//!   as the lowest of a side that goes on by its [`Strategy`], not counting the nodes that give
-//!   way. *only a running node asks for the lease*, and it asks until it has used up
-//!   [`Singleton::requests_max`]. *serves while a cut lasts*: with pings, a node that does not
-//!   reach the authority or the resource in both directions gives way to a node that does, and
-//!   the service then stays where it is.
-//! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not Byzantine. Nothing
-//!   is assumed of time or of the detectors, except that for *the service runs again* the detectors are right
-//!   eventually.
-//! - **Leaves out.** The detector. Any one will do that calls [`Call::ViewChanged`] whenever its view
-//!   changes: that of [`split_brain`](crate::membership::split_brain), or SWIM, as composed in
-//!   [`membership`](crate::membership). Releasing the lease: a node that steps aside lets it run out.
-//!   Links that work only now and then: the service may move each time that one fails or returns.
+//! - **Source.** Akka's cluster singleton with its lease (*Cluster Singleton*, *Split Brain
+//!   Resolver*, Akka documentation), whose composition this module follows. Each part names its own
+//!   sources.
+//! - **Guarantees.** *one writer per epoch*: the resource accepts writes with a given token from
+//!   only one node. *accepted tokens never decrease*. *no service after stepping aside*: a node
+//!   that has decided not to run accepts no writes of its application from then on. *the service
+//!   runs again*: once the detectors see every node, the lowest node runs, whatever they reported
+//!   before and whichever node crashed. *a survivor takes over* from a node that stays down. *roles
+//!   follow the view*: a node runs only if it has the lowest id on a side that its [`Strategy`]
+//!   keeps active, not counting the nodes that give way. *only a running node asks for the lease*,
+//!   and it asks until it has used up [`Singleton::requests_max`]. *serves while a cut lasts*: with
+//!   pings, a node that does not reach the authority or the resource in both directions gives way
+//!   to a node that does, and the service then stays where it is.
+//! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not
+//!   Byzantine. Nothing is assumed of time or of the detectors, except that for *the service runs
+//!   again* the detectors are right eventually.
+//! - **Leaves out.** The detector. Any detector will do if it calls [`Call::ViewChanged`] whenever
+//!   its view changes: that of [`split_brain`](crate::membership::split_brain), or SWIM, as
+//!   composed in [`membership`](crate::membership). Releasing the lease: a node that steps aside
+//!   lets it run out. Links that work only now and then: the service may move each time that one
+//!   fails or returns.
 //!
 //! # What is stored, and what frees it
 //!
@@ -59,16 +64,18 @@ pub use links::{Links, UNANSWERED_MAX};
 pub struct Singleton {
     /// The configuration of leases. Their holders are the workers.
     pub lease: Lease,
-    /// The rule by which a side goes on.
+    /// The rule that decides which side of a partition stays active.
     pub strategy: Strategy,
-    /// The time without a change after which the detector's view is stable, in milliseconds. Too
-    /// little moves the service on views that are about to change. More delays each takeover.
+    /// The time for which the detector's view must stay unchanged before the node acts on it, in
+    /// milliseconds. Too short a time moves the service because of views that are about to change.
+    /// A longer time delays each takeover.
     pub settle_ms: u32,
-    /// The delay of a side that asks for the lease second, in milliseconds. Too little lets that
-    /// side overtake the first. More delays it when the first side is gone.
+    /// The time that a side with the second turn ([`Turn::Second`]) waits before it asks for the
+    /// lease, in milliseconds. Too short a time lets that side overtake the preferred one. A longer
+    /// time delays the takeover when the preferred side is down.
     pub turn_ms: u32,
-    /// The most requests to acquire or renew the lease for one view of the detector, or
-    /// [`REQUESTS_UNBOUNDED`].
+    /// The maximum number of requests to acquire or renew the lease after each decision, or
+    /// [`REQUESTS_UNBOUNDED`]. A bound keeps models finite; once it is reached, the lease expires.
     pub requests_max: u32,
     /// The interval at which a worker pings the authority and the resource, in milliseconds. A
     /// worker gives way to the next one if more than [`UNANSWERED_MAX`] pings in a row are not
@@ -84,14 +91,14 @@ pub struct Singleton {
 pub enum Call {
     /// From the detector: a changed view.
     ViewChanged {
-        /// The members.
+        /// The members of the cluster, as the detector knows them.
         roster: Roster,
         /// The reachable nodes, this one included, each with the nodes that it reaches.
         reports: Map<NodeId, NodeSet>,
     },
     /// Writes to the resource, as the service.
     Write {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The value, at most [`lease::VALUE_BYTES_MAX`] bytes long.
         value: String,
@@ -122,9 +129,9 @@ pub enum Message {
 /// Timers of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    /// Decides, because the detector's view is stable.
+    /// Decides the node's role, because the detector's view has been stable for long enough.
     Settle,
-    /// Runs, because the delay of the second side is over.
+    /// Changes the role from [`Role::Second`] to [`Role::Runs`], because the node's delay is over.
     Turn,
     /// Acquires or renews the lease.
     KeepLease,
@@ -132,7 +139,8 @@ pub enum Timer {
     Lease(lease::Timer),
     /// At a worker: pings the authority and the resource.
     Ping,
-    /// At the authority: counts a worker as unable, because it has not reported working links.
+    /// At the authority: marks this worker as unable to run the service, because the worker has not
+    /// recently reported working links.
     Silence(NodeId),
 }
 
@@ -150,10 +158,11 @@ pub enum Event {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum Role {
-    /// The node does not run the service. The role at boot.
+    /// The node does not run the service. Every node boots in this role.
     #[default]
     Aside,
-    /// The node will run the service after a delay, in which a larger side asks for the lease first.
+    /// The node will run the service after a delay, during which the preferred side can acquire the
+    /// lease first.
     Second,
     /// The node runs the service while it holds the lease.
     Runs,
@@ -162,11 +171,12 @@ pub enum Role {
 /// State lost in a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
-    /// The detector's last view.
+    /// The detector's last view: the `roster` and `reports` of [`Call::ViewChanged`].
     pub view: Option<(Roster, Map<NodeId, NodeSet>)>,
     /// The node's role.
     pub role: Role,
-    /// The number of further requests for the lease.
+    /// The number of requests for the lease that the node may still make: see
+    /// [`Singleton::requests_max`].
     pub requests_left: u32,
     /// The state of the lease protocol.
     pub lease: Holder,
@@ -174,7 +184,7 @@ pub struct Volatile {
     pub links: Links,
 }
 
-/// A value of [`Singleton::requests_max`]: no bound.
+/// The value of [`Singleton::requests_max`] that means no limit.
 pub const REQUESTS_UNBOUNDED: u32 = u32::MAX;
 
 /// Identifies the calls that a node makes to its own lease machine.
@@ -263,7 +273,7 @@ impl Machine for Singleton {
         let (from, to) = match timer {
             Timer::Settle => exactly(self.settle_ms),
             Timer::Turn => exactly(self.turn_ms),
-            // Well before the term is over.
+            // Renew well before the term is over, to leave time for retransmissions.
             Timer::KeepLease => (term_ms / 4, term_ms / 2),
             Timer::Lease(timer) => return self.lease.delay(timer),
             Timer::Ping => with_slack(ping_ms),
@@ -285,7 +295,7 @@ impl Machine for Singleton {
 }
 
 impl Singleton {
-    /// Withdraws what the last view led to, and waits until the new one is stable.
+    /// Cancels a pending second turn, and waits for the new view to become stable.
     fn begin_settling(out: &mut Outbox<Self>) {
         out.cancel_timer(Timer::Turn);
         out.set_timer(Timer::Settle);
@@ -301,14 +311,14 @@ impl Singleton {
         })
     }
 
-    /// True if this node is the lowest of its side that is not passed over. The nodes that are
-    /// passed over still count towards the size of the side.
+    /// True if this node has the lowest id on its side, ignoring the nodes in `passed_over`. Those
+    /// nodes still count towards the size of the side.
     fn is_chosen(view: &View, passed_over: NodeSet) -> bool {
         let side = view.side().unwrap_or_default();
         side.difference(passed_over).iter().next() == Some(view.me)
     }
 
-    /// Decides from the detector's view, because it is stable.
+    /// Decides this node's role from the detector's view, which has become stable.
     fn on_settle(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Some(view) = self.view(&state.volatile) else {
             return;
@@ -383,7 +393,8 @@ impl Singleton {
     }
 }
 
-/// Stops acquiring the lease, which would keep it from the node that is to run.
+/// Abandons an attempt to acquire the lease. If the attempt went on, it could take the lease away
+/// from the node that should run.
 fn stop_acquiring(state: &mut State<Singleton>, out: &mut Outbox<Singleton>) {
     out.cancel_timer(Timer::KeepLease);
     if let Some(acquiring) = state.volatile.lease.acquiring.take() {

@@ -1,42 +1,49 @@
 //! # Split-brain prevention
 //!
-//! A partition makes each side believe the other dead. If both go on, there are two of what must be one. Here
-//! every node decides alone whether its side goes on, from the heartbeats it receives and from the
-//! reachability that they report. A *resolver* is that decision, a pure function of one node's view:
-//! [`resolve`].
+//! A partition makes each side believe that the other is dead. If both sides stay active, there are
+//! two copies of a service that must be unique. Here every node decides locally whether its side
+//! stays active, from the heartbeats that it receives and from the reachability that they report.
+//! The rule for that decision is the *resolver*, a pure function of one node's view: [`resolve`]. A
+//! node that stops serving is said to *step aside*.
 //!
-//! The machine builds the view and gives it time. Its nodes send heartbeats that name the nodes they receive
-//! heartbeats from. A node whose view is incomplete goes on at first. Once the view has been stable for the
-//! *settling time* the node decides to step aside or to stay. A node whose view does not settle within the
-//! *limit* steps aside too. A node that stays *takes over* from the unreachable ones, but only after a
-//! *margin* in which all of them have stepped aside. When all nodes reach each other again, those that
-//! stepped aside serve again.
+//! The machine builds the view and times the decisions. Each node sends heartbeats that list the
+//! nodes from which it receives heartbeats. A node that loses contact with some member keeps
+//! serving at first. Once its view has been stable for the *settling time*, the node decides to
+//! step aside or to stay. A node whose view does not settle within the *limit* steps aside too. A
+//! node that stays *takes over* from the unreachable nodes, but only after a *margin* that is long
+//! enough for all of them to have stepped aside. When all nodes reach each other again, those that
+//! stepped aside resume serving.
 //!
-//! Members join and leave one step at a time (see [`Stage`]), and only while all known members reach each
-//! other. Heartbeats carry each member's stage. Two nodes may differ by one step in whether a joining or
-//! leaving member counts, so a side goes on only if it would in either case.
+//! Members join and leave one step at a time (see [`Stage`]), and only while all known members
+//! reach each other. Heartbeats carry each member's stage. Two nodes may differ by one step in
+//! whether a joining or leaving member counts, so a side stays active only if it would do so in
+//! both cases.
 //!
-//! - **Source.** Akka's and Pekko's split brain resolver (*Split Brain Resolver*, Pekko documentation, and
-//!   `DowningStrategy.scala`): strategies, stability window, down-all-when-unstable, removal margin; Davčev
-//!   and Burkhard, *Consistency and Recovery Control for Replicated Files*, SOSP 1985, for a majority with a
-//!   tie-break; Akka's membership lifecycle, for steps that need every member to have seen the one before;
-//!   corosync's `votequorum(5)` for the same in practice, [except for one option](#corosync).
-//! - **Guarantees.** Of the resolvers, for all views of up to five members: of several sides that cannot
-//!   reach each other at most one goes on, and none does only where [`Strategy`] says so. Of the machine:
-//!   *one side*: once a node has taken over, no node outside its side serves. *no service after stepping
-//!   aside*: a node that has stepped aside does not serve. *a side goes on*: if a partition lasts, the side
-//!   that is to take over does. *rejoin*: once all nodes reach each other, every member serves, and no member
-//!   is joining or leaving any more.
-//! - **Assumes.** Time. A heartbeat arrives within one heartbeat interval or never, clocks agree, and timers
-//!   fire in their ranges. [`Timing::is_sound`] says what follows for the margin. Where time cannot be
-//!   trusted, a takeover needs a [lease](crate::membership::lease) with a token. Nodes crash and restart, and
-//!   are not Byzantine. A disk keeps the members.
-//! - **Leaves out.** Removing members that are gone for good: a member leaves while it is up. Contending for
-//!   a lease: under [`Strategy::LeaseMajority`] this machine steps aside, and
-//!   [`singleton`](crate::membership::singleton) contends. Choosing between nodes that reach each
-//!   other only indirectly: as in Akka, both ends of a broken link step aside, so one broken link
-//!   stops all of three nodes until it heals. [`membership`](crate::membership) has no such limit,
-//!   because SWIM probes around the link and a lease excludes a second side.
+//! - **Source.** Akka's and Pekko's split brain resolver (*Split Brain Resolver*, Pekko
+//!   documentation, and `DowningStrategy.scala`): strategies, stability window,
+//!   down-all-when-unstable, removal margin; Davčev and Burkhard, *Consistency and Recovery Control
+//!   for Replicated Files*, SOSP 1985, for a majority with a tie-break; Akka's membership
+//!   lifecycle, in which each step waits until every member has seen the previous step; corosync's
+//!   `votequorum(5)` for comparable rules in practice, [except for one option](#corosync).
+//! - **Guarantees.** The resolvers are checked for all views of up to five members: of several
+//!   sides that cannot reach each other, at most one stays active, and all of them stop only where
+//!   [`Strategy`] says so. The machine has the following properties. *one side*: once a node has
+//!   taken over, no node outside its side serves. *no service after stepping aside*: a node that
+//!   has stepped aside does not serve. *a side goes on*: if a partition lasts, the side that the
+//!   strategy selects takes over. *rejoin*: once all nodes reach each other, every member serves,
+//!   and no member is joining or leaving any more.
+//! - **Assumes.** Synchrony: a heartbeat arrives within one heartbeat interval or never, clocks
+//!   agree, and timers fire in their ranges. [`Timing::is_sound`] tests whether the margin is long
+//!   enough under these assumptions. Where time cannot be trusted, a takeover needs a
+//!   [lease](crate::membership::lease) with a fencing token. Nodes crash and restart, and are not
+//!   Byzantine. Each node's disk keeps the list of members.
+//! - **Leaves out.** Removing members that are gone permanently: a member can leave only while it
+//!   is running. Contending for a lease: under [`Strategy::LeaseMajority`] this machine steps
+//!   aside, and [`singleton`](crate::membership::singleton) contends. Choosing between nodes that
+//!   reach each other only indirectly: as in Akka, both ends of a broken link step aside, so one
+//!   broken link stops a whole cluster of three nodes until it heals.
+//!   [`membership`](crate::membership) has no such limit, because SWIM probes around the link and a
+//!   lease excludes a second side.
 //! - **Limits of the check.** `cargo test` checks crashes and repeated cuts with two nodes, and a
 //!   single cut with three. A crash or a second cut among three nodes, and four nodes, are only in
 //!   deep worlds, which need `DEEP=1`.
@@ -55,14 +62,16 @@
 //! |---|---|
 //! | [`Strategy::StaticQuorum`] | the default: more than half of a fixed `expected_votes` |
 //! | [`Strategy::KeepMajority`] | `auto_tie_breaker`, with `auto_tie_breaker_node: lowest` |
-//! | [`Strategy::KeepOldest`] | none by age; more `quorum_votes` for one node than for all others act as [`Alone::Stays`] |
+//! | [`Strategy::KeepOldest`] | none by age; giving one node more `quorum_votes` than all others together acts as [`Alone::Stays`] |
 //! | [`Strategy::DownAll`] | none: `wait_for_all` needs every node only until the first quorum |
 //! | [`Strategy::LeaseMajority`] | a quorum device, `corosync-qdevice(8)`: an arbiter outside the cluster picks one side |
 //! | the mutant `majority-of-the-reachable` | `last_man_standing`: `expected_votes` shrinks to the nodes that are left |
 //! | the mutant `tie-undecided` | `two_node`: both halves keep the quorum, and fencing must decide |
 //!
-//! Five nodes of corosync 3.1.7 with `last_man_standing` and `wait_for_all`, cut into 1 2 3 and 4 5, and later
-//! into 1 2 and 3 4 5, were seen to report a quorum on both sides: two of three, and three of five.
+//! We observed a split brain with five nodes of corosync 3.1.7 that used `last_man_standing` and
+//! `wait_for_all`. The nodes were first partitioned into {1, 2, 3} and {4, 5}, and later into {1,
+//! 2} and {3, 4, 5}. Both sides then reported a quorum: one with two votes of three, the other with
+//! three of five.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -77,47 +86,51 @@ mod view;
 pub use roster::{Change, Durable, MEMBERS_MAX, Stage, Stages};
 pub use view::{Alone, CHANGES_MAX, Roster, Strategy, Turn, Verdict, View, resolve};
 
-/// One node.
+/// One node of a cluster that resolves partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SplitBrain {
     /// This node.
     pub me: NodeId,
     /// The initial members. A node that joins later is not among them.
     pub members: NodeSet,
-    /// The rule by which a side goes on.
+    /// The rule that decides which side of a partition stays active.
     pub strategy: Strategy,
-    /// The durations.
+    /// The heartbeat interval and the timeouts, on which safety depends.
     pub timing: Timing,
 }
 
 /// The durations of the protocol, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
-    /// The interval between two heartbeats. Safety assumes that none is under way for longer. More
-    /// needs a longer margin.
+    /// The interval between two heartbeats. Safety assumes that no heartbeat is in flight for
+    /// longer than this. A longer interval needs a longer margin.
     pub heartbeat_ms: u64,
-    /// The time without a heartbeat after which a node counts as unreachable. Too little takes a
-    /// lost heartbeat for a partition. More needs a longer margin.
+    /// The time without a heartbeat after which a node counts as unreachable. Too short a time
+    /// mistakes a lost heartbeat for a partition. A longer time needs a longer margin.
     pub missing_ms: u64,
-    /// The settling time: a view that has not changed for so long is stable. Too little decides on
-    /// half of a partition. More delays each decision.
+    /// The settling time: a view that has not changed for this long is stable. Too short a time
+    /// makes nodes decide before they have seen the whole partition. A longer time delays each
+    /// decision.
     pub settle_ms: u64,
-    /// The longest time that a node with an incomplete view serves without a decision. Too little
-    /// stops all nodes while the network flaps. More needs a longer margin.
+    /// The longest time for which a node with an incomplete view serves without a decision. Too
+    /// short a limit stops all nodes while the network flaps. A longer limit needs a longer margin.
     pub limit_ms: u64,
-    /// The time from the decision to stay until the takeover. With less than [`Timing::is_sound`]
-    /// accepts, two sides may serve. More delays each takeover.
+    /// The time from the decision to stay until the takeover. If the margin is shorter than
+    /// [`Timing::is_sound`] requires, two sides may serve at once. A longer margin delays each
+    /// takeover.
     pub margin_ms: u64,
 }
 
 impl Timing {
-    /// True if every unreachable node has stepped aside before it is taken over from.
+    /// True if these durations ensure that every unreachable node has stepped aside before another
+    /// node takes over from it.
     ///
-    /// A node takes over when it has had no heartbeat from another one for the settling time and the margin.
-    /// The other may have received its last heartbeat one interval later. From then on it takes at most
-    /// `missing_ms` and an interval, since a timer may fire an interval late, to miss the next one or to
-    /// learn that it is unreachable, and at most the limit and another interval to decide. It cannot decide
-    /// to stay: that takes a node that both reach, whose heartbeats would have shown it.
+    /// Node A takes over from node B no sooner than the settling time plus the margin after A last
+    /// heard from B. B may have received A's last heartbeat one heartbeat interval later. Since
+    /// each timer may fire one interval late, B then needs at most `missing_ms` plus an interval to
+    /// notice the partition, and at most `limit_ms` plus another interval to decide. B cannot
+    /// decide to stay, because its side would have to share a node with A's side, and that node's
+    /// heartbeats would have revealed the overlap.
     pub fn is_sound(&self) -> bool {
         let intervals = self.heartbeat_ms.saturating_mul(3);
         let until_aside = (self.missing_ms.saturating_add(self.limit_ms)).saturating_add(intervals);
@@ -132,21 +145,21 @@ impl Timing {
 pub enum Call {
     /// Asks whether this node may serve now.
     MayServe {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
     /// Adds a member.
     Admit {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The new member, with a number that no member ever had.
+        /// The new member. Its id must be below 64, and must never have been used by a member.
         node: NodeId,
     },
     /// Removes a member.
     Retire {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The member.
+        /// The member to remove.
         node: NodeId,
     },
 }
@@ -154,7 +167,7 @@ pub enum Call {
 /// Messages between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
-    /// A heartbeat.
+    /// A periodic sign of life, which carries the sender's view.
     Heartbeat {
         /// The nodes that the sender receives heartbeats from, itself included.
         reachable: NodeSet,
@@ -185,9 +198,9 @@ pub enum Event {
     StatusChanged(Status),
     /// The reply to a call.
     Answered {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The answer.
+        /// The result of the call.
         answer: Answer,
     },
 }
@@ -199,31 +212,31 @@ pub enum Answer {
     Serve,
     /// The node may not serve.
     Refuse,
-    /// The member begins to join or to leave.
+    /// The member has begun to join or to leave.
     Begun,
-    /// Nothing was done: not all members reach each other and agree on every stage, or the member is past
-    /// that step.
+    /// Nothing was done. Either the members do not all reach each other and agree on every stage,
+    /// or the node is not at the stage from which it could join or leave.
     NotNow,
     /// Nothing was done, because no member would be left to serve. Admit another member first.
     IsLastMember,
-    /// Nothing was done, because every member would step aside until the new one answers. Raise a
-    /// [static quorum](Strategy::StaticQuorum) first. To a single member, add one with a greater
-    /// number, so that the present member wins a tie.
+    /// Nothing was done, because every member would step aside until the new member answers. With a
+    /// [static quorum](Strategy::StaticQuorum), raise the quorum first. If the cluster has a single
+    /// member, give the new one a greater id, so that the existing member wins a tie.
     WouldStopService,
 }
 
-/// The status of a node. It serves in all of them but the last.
+/// The status of a node. The node serves in every status except [`Status::Aside`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Status {
     /// All members reach each other, and this node is one of them.
     Whole,
     /// The view is incomplete, and the node has not decided yet.
     Undecided,
-    /// The node has decided that its side goes on, and waits for the margin.
+    /// The node has decided that its side stays active, and waits for the margin to pass.
     Stays,
     /// The node has taken over from all nodes outside this set.
     TookOver(NodeSet),
-    /// The node has stepped aside. The status at boot.
+    /// The node has stepped aside, and does not serve. Every node boots in this status.
     Aside,
 }
 
@@ -232,8 +245,8 @@ pub enum Status {
 pub struct Volatile {
     /// The node's status.
     pub status: Status,
-    /// For each reachable node, the nodes that it reaches, by its last heartbeat. This node is not among the
-    /// keys.
+    /// For each other reachable node, the nodes that it reported as reachable in its last
+    /// heartbeat.
     pub reports: Map<NodeId, NodeSet>,
     /// The nodes whose last heartbeat had exactly the stages that this node knows.
     pub agreeing: NodeSet,
@@ -293,14 +306,14 @@ impl Machine for SplitBrain {
     ) {
         let Message::Heartbeat { reachable, stages } = message;
         let is_known = state.durable.roster().known().contains(from);
-        // A node that is to join learns it from the heartbeats of the members.
+        // A new node learns that it is joining from the heartbeats of the members.
         let is_invited = state.durable.stages.is_empty() && stages.contains_key(&self.me);
         if from == self.me || from.0 >= MEMBERS_MAX || !(is_known || is_invited) {
             return; // Not a member.
         }
         self.merge_stages(state, &stages, out);
         if !state.durable.roster().known().contains(from) {
-            return; // Removed, as this heartbeat has shown.
+            return; // This heartbeat has shown that its sender was removed.
         }
         out.set_timer(Timer::Missing(from));
         if state.volatile.reports.insert(from, reachable) != Some(reachable) {
@@ -349,7 +362,7 @@ impl Machine for SplitBrain {
             margin_ms,
         } = self.timing;
         let heartbeat_ms = heartbeat_ms.max(1);
-        // Every timer but that of the heartbeat may fire one interval late.
+        // Every timer except the heartbeat timer may fire up to one heartbeat interval late.
         let one_interval_late = heartbeat_ms.saturating_add(1);
         let (from, width) = match timer {
             Timer::Heartbeat => (heartbeat_ms, 1),
@@ -389,12 +402,12 @@ impl SplitBrain {
         reachable
     }
 
-    /// The node's view.
+    /// Returns this node's view of the cluster, which is the input of [`resolve`].
     pub fn view(&self, state: &State<Self>) -> View {
         let roster = state.durable.roster();
         let known = roster.known();
         let reports = state.volatile.reports.iter();
-        // Reachability of nodes that are no members here does not matter.
+        // Ignore reported nodes that this node does not know as members.
         let of_members =
             |(node, reachable): (&NodeId, &NodeSet)| (*node, reachable.intersection(known));
         let mut reports: Map<NodeId, NodeSet> = reports.map(of_members).collect();
@@ -420,7 +433,7 @@ impl SplitBrain {
         }
     }
 
-    /// Decides, because the view is stable.
+    /// Decides whether this node stays or steps aside, now that its view is stable.
     fn on_settle(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let view = self.view(state);
         out.cancel_timer(Timer::Limit);

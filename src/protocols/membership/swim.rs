@@ -1,61 +1,70 @@
 //! # SWIM
 //!
-//! Membership and failure detection: each member keeps its own view of the others. Once a period a member
-//! *pings* one other, in round-robin order. If no answer arrives it asks a few others to ping in its place,
-//! because the link may be broken and not the member. If no answer arrives either way it *suspects* the
-//! member and spreads the suspicion, which the suspected member can refute. A suspicion that is not refuted
-//! in time becomes a death. Each further member whose probe fails *confirms* it, and halves that time.
-//! [`Swim::new`] has the parameters for each size.
+//! Group membership and failure detection, in which each member keeps its own *view* of the others.
+//! Once per protocol period, a member *pings* one other member, in round-robin order. If no answer
+//! arrives, it asks a few *helpers* to ping the target on its behalf, because the fault may lie
+//! with the link and not with the target. The direct and indirect pings together are one *probe*.
+//! If the probe gets no answer, the member *suspects* the target and spreads the suspicion, which
+//! the target can refute. A member that does not refute in time is declared dead. Each further
+//! member whose probe fails *confirms* the suspicion, which halves that time. [`Swim::new`] chooses
+//! the parameters for each group size.
 //!
-//! The state of a member is an incarnation and a status: alive, suspect, dead or left. States are ordered, by
-//! incarnation first, and the greater one overrides the smaller, in whatever order they arrive. Only the
-//! member itself begins an incarnation: at each boot, and to refute. Updates are piggybacked on pings and
-//! answers, a few on each. A member announces itself now and then to members it believes dead, because the
-//! two sides of a healed partition would otherwise believe each other dead for ever. It also
-//! *inquires* about them at a live member, because the direct link may stay broken.
+//! The state of a member is an incarnation number and a status: alive, suspect, dead or left.
+//! States are ordered, by incarnation first, and a greater state overrides a smaller one, in
+//! whatever order they arrive. Only a member itself raises its incarnation, which it does at each
+//! boot and to refute a suspicion. Changed states (*updates*) are piggybacked on pings and answers,
+//! a few on each. A member periodically *announces* itself to the members that it believes dead,
+//! because otherwise the two sides of a healed partition would believe each other dead forever. It
+//! also *inquires* about those members at a live member, because the direct link may stay broken.
 //!
-//! In a large group a member has a *partial view*: it pings only O(log N) [neighbours](Swim::neighbours), and
-//! replaces those that die. It learns of the others from updates. In case it misses one, it fetches the states
-//! of its first neighbour now and then, and on the same timer announces itself to one dead member, each in
-//! turn. The list of all members and their states remains O(N): it is the service that SWIM gives.
+//! In a large group, a member has a *partial view*: it pings only O(log N)
+//! [neighbours](Swim::neighbours), and replaces those that die. It learns about the other members
+//! from updates. In case it has missed an update, it periodically fetches all states from its first
+//! neighbour, and on the same timer announces itself to one dead member, taking the dead members in
+//! turn. Each member still stores the states of all N members, since that list is the service that
+//! SWIM provides.
 //!
-//! - **Source.** Das, Gupta, Motivala, *SWIM: Scalable Weakly-consistent Infection-style Process Group
-//!   Membership Protocol*, DSN 2002: §3.1 pings, §4.1 piggybacked updates, §4.2 suspicion, §4.3 round-robin
-//!   order; Dadgar, Phillips, Currey, *Lifeguard: Local Health Awareness for More Accurate Failure
-//!   Detection*, 2017: local health, confirmations, and pings that carry the suspicion to the suspected member.
-//!   Chandra, Toueg, *Unreliable Failure Detectors for Reliable Distributed Systems*, JACM 43(2), 1996:
-//!   completeness. Suresh et al., *Stable and Consistent Membership at Scale with Rapid*, ATC 2018, §4.1: each
-//!   member monitors a few, in an overlay that follows from the list of members.
-//! - **Guarantees.** *member states never go back*: the state that one member holds of another only grows. *only
-//!   its owner raises an incarnation*: no member holds an incarnation that its owner has not begun. *no two
-//!   runs share an incarnation*: each boot and each refutation begins a new one, even with a restart in
-//!   between. *a refutation overrides its suspicion*, even if the disk lost the incarnation. *no revival by a
-//!   stale alive*: a member believed dead is believed alive again only in a later incarnation. *indirect
-//!   probes precede suspicion*: no member suspects another before it has asked a third one to ping, if it
-//!   knows one. *answers match the emitted view*: a call returns at once, with the states that the member has
-//!   emitted. *strong completeness*: once faults end, every member believes a member dead that crashed for
-//!   good. *views converge*: once faults end, every running member is believed alive, in its present
-//!   incarnation, by every other, whatever they believed before.
-//!   *helpers relay*: a member reaches another through a third, even after it has lost its disk, and with it
-//!   the numbers of its probes. *confirmations are independent*: between restarts, a member counts once.
-//!   *failures are detected in time*: within [`Swim::detection_ms_max`].
+//! - **Source.** Das, Gupta, Motivala, *SWIM: Scalable Weakly-consistent Infection-style Process
+//!   Group Membership Protocol*, DSN 2002: §3.1 pings, §4.1 piggybacked updates, §4.2 suspicion,
+//!   §4.3 round-robin order; Dadgar, Phillips, Currey, *Lifeguard: Local Health Awareness for More
+//!   Accurate Failure Detection*, 2017: local health, confirmations, and pings that carry the
+//!   suspicion to the suspected member. Chandra, Toueg, *Unreliable Failure Detectors for Reliable
+//!   Distributed Systems*, JACM 43(2), 1996: completeness. Suresh et al., *Stable and Consistent
+//!   Membership at Scale with Rapid*, ATC 2018, §4.1: each member monitors a few others, in an
+//!   overlay that is computed from the list of members.
+//! - **Guarantees.** *member states never go back*: the state that one member holds of another only
+//!   grows. *only its owner raises an incarnation*: no member holds an incarnation that its owner
+//!   has not begun. *no two runs share an incarnation*: each boot and each refutation begins a new
+//!   one, even with a restart in between. *a refutation overrides its suspicion*, even if the disk
+//!   lost the incarnation. *no revival by a stale alive*: a member believed dead is believed alive
+//!   again only in a later incarnation. *indirect probes precede suspicion*: no member suspects
+//!   another before it has asked a third one to ping, if it knows one. *answers match the emitted
+//!   view*: a call returns at once, with the states that the member has emitted. *strong
+//!   completeness*: once faults end, every member believes that a permanently crashed member is
+//!   dead. *views converge*: once faults end, every running member is believed alive, in its
+//!   present incarnation, by every other, whatever they believed before. *helpers relay*: a member
+//!   reaches another through a third, even after it has lost its disk, and with it the numbers of
+//!   its probes. *confirmations are independent*: unless it restarts, a member counts only once
+//!   towards a suspicion. *failures are detected in time*: within [`Swim::detection_ms_max`].
 //!   *views are right while a cut lasts*: with full views, members that reach each other in both
 //!   directions, directly or through a third, come to believe each other alive and keep doing so.
-//!   They believe a member dead that is deaf, mute or cut off. *updates and suspicions are freed*.
+//!   They believe that a member which cannot receive, cannot send or is isolated is dead. *updates
+//!   and suspicions are freed*.
 //!
-//!   Of each step: *views follow the evidence*: a view changes exactly by received states, failed
-//!   probes and suspicions that run out. *probes go round*: each neighbour is pinged once a round,
-//!   with as many helpers as there are. *each message has its reason*: requests are answered, and
-//!   nothing else is sent but on a timer. *updates are passed on*, each on [`Swim::update_pings`]
-//!   pings. *timers match the state*: a timer is set exactly while a member waits.
+//! Further properties constrain each single step. *views follow the evidence*: a view changes only
+//! as received states, failed probes and expired suspicions require. *probes go round*: each
+//! neighbour is pinged once per round, with as many helpers as are configured and available. *each
+//! message has its reason*: requests are answered, and other messages are sent only when a timer
+//! fires. *updates are passed on*, each on [`Swim::update_pings`] pings. *timers match the state*:
+//! a timer is set exactly while the member waits for something.
 //! - **Assumes.** Members are numbered from 0 to 999, and are not Byzantine. A disk keeps what it
-//!   acknowledged. Safety assumes nothing of the network or of time. Live members stay alive in the views
-//!   only if answers arrive before the timers fire.
-//! - **Leaves out.** Accuracy: any member may be suspected and declared dead by mistake. The paper's final
-//!   deaths (§4.2, where `Confirm` overrides every incarnation): here a later incarnation refutes a death, as
-//!   in memberlist. Lifeguard's negative answers from helpers. Addresses, and forgetting dead members.
-//!   Inquiries with partial views: a member that wrongly believes another one dead, and has no link
-//!   to it, may keep that belief until the link heals.
+//!   acknowledged. Safety assumes nothing of the network or of time. Live members remain marked
+//!   alive only if answers arrive before the timers fire.
+//! - **Leaves out.** Accuracy: any member may be suspected and declared dead by mistake. The
+//!   paper's final deaths (§4.2, where `Confirm` overrides every incarnation): here a later
+//!   incarnation refutes a death, as in memberlist. Lifeguard's negative answers from helpers.
+//!   Addresses, and forgetting dead members. Inquiries with partial views: a member that wrongly
+//!   believes another one dead, and has no link to it, may keep that belief until the link heals.
 //! - **Limits of the check.** The worlds `swim/served-*` have the parameters of [`Swim::new`], most
 //!   with shorter suspicions. Those in which probes can be answered have at most four members and
 //!   two helpers. Among six members with partial views, messages arrive only once faults have
@@ -107,7 +116,8 @@ mod view;
 pub use probe::{Probe, RELAYS_MAX, Relay};
 pub use view::Suspicion;
 
-/// The size from which a group confirms suspicions and has local health, and restarted members ask for a view.
+/// The group size from which suspicions are confirmed, local health is tracked, and restarted
+/// members ask others for their views.
 const LARGE: usize = 10;
 
 /// One member.
@@ -117,40 +127,50 @@ pub struct Swim {
     pub me: NodeId,
     /// The members believed alive at boot. May be empty.
     pub members: Group,
-    /// The members to contact in order to join, until one of them answers. Their ids are below 64.
+    /// The members to contact in order to join the group. Each is contacted until its state is
+    /// known. Their ids must be below 64.
     pub seeds: NodeSet,
-    /// The size of the partial view, at least 1. Without one, a member pings all others.
+    /// The number of neighbours that this member pings, at least 1. With `None`, the member has a
+    /// full view and pings all others.
     pub neighbours_max: Option<usize>,
-    /// The number of members that are asked to ping in this member's place.
+    /// The number of members that are asked to ping a target indirectly (k in the paper). More
+    /// helpers make false suspicions rarer, and cost more messages for each unanswered ping.
     pub helpers: u32,
-    /// The most updates on a ping or an answer, besides the states of sender and receiver.
+    /// The maximum number of updates piggybacked on a ping or an answer, not counting the states of
+    /// the sender and the receiver.
     pub updates_max: u32,
-    /// The number of pings that carry each update. Answers carry it meanwhile too.
+    /// The number of this member's pings that carry each update. Until those pings have been sent,
+    /// its answers carry the update too.
     pub update_pings: u32,
-    /// The worst local health. There all timeouts are `health_max + 1` times as long.
+    /// The maximum of Lifeguard's local health score, which rises when this member may itself be
+    /// slow. At the maximum, the probe interval and probe timeouts are `health_max + 1` times as
+    /// long. With 0, local health is disabled.
     pub health_max: u8,
     /// The length of a period, in milliseconds; at least 5. All timeouts are multiples of it. If a
     /// round trip takes more than three fifths of a period, live members are suspected. A longer
     /// period detects crashes later.
     pub period_ms: u32,
-    /// The number of periods from a fully confirmed suspicion to a death.
+    /// The number of periods after which a fully confirmed suspect is declared dead, from 1 to
+    /// 1,000. Too few leave a live member no time to refute; more delay the detection of a crash.
     pub suspicion_periods: u32,
-    /// The most confirmations that count. Each missing one doubles the time to a death.
+    /// The number of confirmations after which a suspicion is fully confirmed. Each missing
+    /// confirmation doubles the time until the suspect is declared dead.
     pub confirmations_max: u8,
-    /// The fewest periods between two announcements to a member believed dead.
+    /// The minimum number of periods between two announcements to a member that is believed dead.
+    /// It determines how soon the sides of a healed partition find each other.
     pub announce_periods: u32,
 }
 
-/// The status of a member. A later one in this order overrides an earlier one.
+/// The status of a member. Within one incarnation, a later variant overrides an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Status {
-    /// The member takes part.
+    /// The member is believed to be running.
     Alive,
     /// The member did not answer, and can still refute the suspicion.
     Suspect,
     /// The member was suspected for too long.
     Dead,
-    /// The member left.
+    /// The member left the group voluntarily.
     Left,
 }
 
@@ -161,7 +181,8 @@ pub struct MemberState {
     pub incarnation: u64,
     /// The status in that incarnation.
     pub status: Status,
-    /// Of a suspect, the number of further members whose probes failed. Concurrent ones count as one.
+    /// For a suspect, the number of further members whose probes of it have failed. Concurrent
+    /// confirmations count as one.
     pub confirmations: u8,
 }
 
@@ -180,7 +201,7 @@ impl MemberState {
         }
     }
 
-    /// True if the member takes part: neither dead nor left.
+    /// True if the member is alive or only suspected.
     pub fn is_live(self) -> bool {
         match self.status {
             Status::Alive | Status::Suspect => true,
@@ -189,7 +210,7 @@ impl MemberState {
     }
 }
 
-/// One word, for traces.
+/// Prints a compact form for traces, with a `+` for each confirmation.
 impl fmt::Debug for MemberState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}#{}", self.status, self.incarnation)?;
@@ -205,27 +226,28 @@ pub type MemberStates = BTreeMap<NodeId, MemberState>;
 pub enum Call {
     /// Reads this member's view.
     Members {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
-    /// Leaves the group. A restart joins it again.
+    /// Leaves the group. The member joins again when it restarts.
     Leave {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
 }
 
-/// Messages between members. Each carries the state of its sender, the state of its receiver if the receiver
-/// may have to refute it, and updates.
+/// Messages between members. Each carries the state of its sender, the state of its receiver if the
+/// receiver may have to refute it, and updates.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
-    /// A ping.
+    /// Asks the receiver to answer with a [`Message::Ack`].
     Ping {
-        /// The member that wants to know: the sender, or the member that asked it to ping.
+        /// The member that started the probe: the sender, or the member on whose behalf the sender
+        /// pings.
         origin: NodeId,
         /// The number of the origin's probe.
         number: u64,
-        /// States that the sender knows.
+        /// The member states that the sender piggybacks on this message.
         states: MemberStates,
     },
     /// A request to ping another member.
@@ -234,54 +256,59 @@ pub enum Message {
         target: NodeId,
         /// The number of the sender's probe.
         number: u64,
-        /// States that the sender knows.
+        /// The member states that the sender piggybacks on this message.
         states: MemberStates,
     },
     /// The answer to a ping.
     Ack {
         /// The pinged member.
         target: NodeId,
-        /// The member that wants to know.
+        /// The member that started the probe, to which a helper forwards this answer.
         origin: NodeId,
         /// The number of the origin's probe.
         number: u64,
-        /// States that the sender knows.
+        /// The member states that the sender piggybacks on this message.
         states: MemberStates,
     },
-    /// An announcement to a seed, to a member believed dead, or to a helper in an inquiry.
+    /// Announces the sender, and asks for the receiver's whole view. It is sent to seeds, to
+    /// members believed dead, and to live members in an inquiry, in an exchange or after a restart.
     Announce {
-        /// The state that the sender holds of the receiver.
+        /// The receiver's state in the sender's view, or `None` if the sender does not know the
+        /// receiver.
         held: Option<MemberState>,
-        /// States that the sender knows.
+        /// The member states that the sender piggybacks on this message.
         states: MemberStates,
     },
     /// The whole view of the sender: the answer to an announcement.
     View {
-        /// The state that the receiver held of the sender when it announced itself.
+        /// The `held` field of the announcement, by which the receiver recognizes an outdated
+        /// answer.
         held: Option<MemberState>,
-        /// States that the sender knows.
+        /// The states of all members that the sender knows.
         states: MemberStates,
     },
     /// The sender leaves.
     Leave {
-        /// States that the sender knows.
+        /// The member states that the sender piggybacks on this message.
         states: MemberStates,
     },
-    /// The answer to a ping request that is older than another one of its sender.
+    /// Rejects a ping request, because the helper has already seen a higher probe number from the
+    /// requester.
     Outdated {
         /// The greatest number of the receiver's probes that the sender knows.
         latest: u64,
     },
 }
 
-/// Timers of a member. A race of two decides which member is pinged next.
+/// Timers of a member. To choose the next ping's target at random, a member sets up to two `Probe`
+/// timers, and pings the peer whose timer fires first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    /// Pings this member.
+    /// Starts a probe of `peer`.
     Probe {
-        /// The member.
+        /// The member that this timer concerns.
         peer: NodeId,
-        /// Local health; 0 is best.
+        /// The local health score when the timer was set, which lengthens the delay. 0 is healthy.
         health: u8,
     },
     /// Asks others to ping, because the answer to a ping is late.
@@ -289,14 +316,15 @@ pub enum Timer {
         /// Local health when the ping was sent.
         health: u8,
     },
-    /// Suspects the member, because no answer arrived through others either.
+    /// Suspects the probe's target, because no answer has arrived through the helpers either.
     Indirect {
         /// Local health when the others were asked.
         health: u8,
     },
-    /// Declares a suspected member dead, unless confirmations are missing and time is left.
+    /// Declares a suspect dead, or waits another interval if the suspicion is not fully confirmed
+    /// and its longer deadline has not passed.
     Suspicion {
-        /// The member.
+        /// The member that this timer concerns.
         peer: NodeId,
     },
     /// Announces this member again.
@@ -304,9 +332,10 @@ pub enum Timer {
         /// The receiver.
         peer: NodeId,
     },
-    /// With a partial view: announces this member to its first neighbour, and to the next dead member.
+    /// With a partial view: announces this member to its first neighbour, and to the next dead
+    /// member.
     Exchange {
-        /// The dead member of the last time.
+        /// The dead member that was contacted last time, or this member at first.
         after: NodeId,
     },
     /// Without a partial view: asks a live member about one that is believed dead.
@@ -324,7 +353,8 @@ pub enum Event {
         /// The new incarnation.
         incarnation: u64,
     },
-    /// The member refuted a state that others hold of it, and began another incarnation.
+    /// The member learned that others suspect it or believe it dead, and refuted that by beginning
+    /// a new incarnation.
     Refuted {
         /// The refuted state.
         accusation: MemberState,
@@ -347,14 +377,14 @@ pub enum Event {
     },
     /// The reply to [`Call::Members`].
     Members {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The member's view, with itself and dead members.
+        /// The member's view, which includes the member itself and dead members.
         states: MemberStates,
     },
     /// The reply to [`Call::Leave`].
     Left {
-        /// The call.
+        /// The id of the call, as the application chose it.
         call_id: CallId,
     },
 }
@@ -379,32 +409,35 @@ impl quorate_machine::Durable for Durable {
     }
 }
 
-/// State lost in a crash. The other members send it again.
+/// State lost in a crash. A restarted member learns the view again from the other members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
     /// The known states of all members, this one included.
     pub view: MemberStates,
-    /// The members whose states are updates to spread, each with its number of remaining pings.
+    /// The members whose states are still being spread as updates, each with the number of pings
+    /// that must still carry the update.
     pub updates: BTreeMap<NodeId, u32>,
     /// The probe in progress.
     pub probe: Option<Probe>,
     /// The neighbours that the present round has yet to ping.
     #[serde(with = "unordered")]
     pub round: BTreeSet<NodeId>,
-    /// Those of them whose timers race for the next probe.
+    /// The neighbours in `round`, at most two, that have a [`Timer::Probe`] set.
     #[serde(with = "unordered")]
     pub race: BTreeSet<NodeId>,
-    /// This member's part in each suspicion, if confirmations count.
+    /// This member's own record of each current suspicion.
     pub suspicions: Map<NodeId, Suspicion>,
-    /// The number of the last probe. Unique across restarts, as it begins with the incarnation.
+    /// The number of the last probe. Its high 32 bits start as the incarnation at boot, which keeps
+    /// it unique across restarts.
     pub number: u64,
-    /// Local health; 0 is best.
+    /// Lifeguard's local health score, from 0 (healthy) to [`Swim::health_max`].
     pub health: u8,
-    /// The last ping request of each other member, for at most 64 of them.
+    /// The last ping request from each other member, for at most [`RELAYS_MAX`] members.
     pub relays: BTreeMap<NodeId, Relay>,
 }
 
-/// Encodes a set as a map, so that the checker's symmetry reduction takes its order for meaningless.
+/// Serializes a set as a map, so that the checker's symmetry reduction treats its elements as
+/// unordered.
 mod unordered {
     use super::{BTreeSet, Map, NodeId};
     use serde::{Deserialize as _, Deserializer, Serializer};
@@ -456,7 +489,8 @@ impl Machine for Swim {
             out.set_timer(Timer::Exchange { after: self.me });
         }
         if incarnation > 0 && LARGE <= self.members.ids().len() {
-            // Earlier deaths are on no ping any more, and a round of its own would take long to find them.
+            // Deaths from before the restart are no longer being spread, and this member would take
+            // long to find them by its own probes. So it asks a few members for their views.
             for peer in self.pick_helpers(&volatile, self.me, volatile.number) {
                 self.announce(&volatile, peer, out);
             }
@@ -514,7 +548,7 @@ impl Machine for Swim {
                 out.send(from, Message::View { held, states });
             }
             Message::View { held, states } => {
-                // If the state has changed since the announcement, the view is no longer needed.
+                // If the sender's state has changed since the announcement, this view is outdated.
                 if held == state.volatile.view.get(&from).copied() {
                     self.merge(state, &states, out);
                 }
@@ -542,7 +576,8 @@ impl Machine for Swim {
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         let period = Duration::from_millis(u64::from(self.period_ms.max(5)));
-        // Lifeguard §III.A: a member that may be slow itself waits longer before it suspects others.
+        // Lifeguard §III.A: a member that may be slow itself waits longer before it suspects
+        // others.
         let stretched = |health: &u8| period * (u32::from(*health) + 1);
         let (start, width) = match timer {
             Timer::Probe { health, .. } => (stretched(health), stretched(health) / 5),
@@ -550,7 +585,8 @@ impl Machine for Swim {
             Timer::Indirect { health } => (stretched(health) * 2 / 5, period / 5),
             Timer::Suspicion { .. } => (period * self.suspicion_periods.clamp(1, 1_000), period),
             Timer::Announce { .. } | Timer::Exchange { .. } | Timer::Inquire { .. } => {
-                // Spread out, so that a dead member gets a few announcements a period from all together.
+                // The delays are spread out so that a dead member gets only a few announcements per
+                // period from the whole group.
                 let spread = u32::try_from(self.members.ids().len() / 2)
                     .unwrap_or(1)
                     .max(1);
@@ -590,21 +626,27 @@ impl Machine for Swim {
 }
 
 impl Swim {
-    /// A member with the deployed parameters, which grow with L = ⌈log₂ N⌉ for N members, on a network with
-    /// round trips below 40 ms. They are fixed from then on: for a group that grows, pass the expected members,
-    /// and then set [`Self::members`] and [`Self::seeds`].
+    /// Creates a member with the parameters of a deployment, for a network with round trips below
+    /// 40 ms.
     ///
-    /// The shape is that of memberlist (`retransmitLimit` and `suspicionTimeout` in `util.go`, and
-    /// `suspicion.go`). The factors are larger, because updates travel on probes alone. From Das et al.:
+    /// The parameters grow with L = ⌈log₂ N⌉ (but at least 3) for N members, and are fixed from
+    /// then on. For a group that will grow, pass the expected members, and then set
+    /// [`Self::members`] and [`Self::seeds`].
+    ///
+    /// The formulas follow memberlist (`retransmitLimit` and `suspicionTimeout` in `util.go`, and
+    /// `suspicion.go`). The factors are larger, because updates here travel only on probes. The
+    /// reasoning is from Das et al.:
     ///
     /// - Some member probes a crashed one within e / (e − 1) periods on average, whatever N (§3.1).
-    /// - An update reaches all in O(log N) periods, with high probability (§4.1). It travels on 2 L pings. A
-    ///   suspicion must outlast two updates, itself and its refutation: it lasts 3 L periods, unconfirmed 12 L.
-    /// - If messages arrive with probability q, a probe with k helpers fails with (1 − q²)(1 − q⁴)ᵏ. So one more
-    ///   helper for four times the members keeps false suspicions in the whole group as rare, at q = 0.95.
+    /// - An update reaches all members in O(log N) periods, with high probability (§4.1). It
+    ///   travels on 2 L pings. A suspicion must last long enough for both itself and its refutation
+    ///   to spread. It lasts 3 L periods, or 12 L if it needs confirmations and gets none.
+    /// - If messages arrive with probability q, a probe with k helpers fails with probability (1 −
+    ///   q²)(1 − q⁴)ᵏ. At q = 0.95, adding one helper whenever the group quadruples therefore keeps
+    ///   the whole group's rate of false suspicions from growing.
     ///
-    /// Beyond 64 members it has at most (k + 1) · ⌈log N / log (k + 2)⌉ neighbours, 27 of 1,000, and is the
-    /// neighbour of as many.
+    /// In a group of more than 64, a member has at most (k + 1) · ⌈log N / log (k + 2)⌉ neighbours,
+    /// which is 27 for 1,000 members. Each member is also the neighbour of that many others.
     pub fn new(me: NodeId, members: Group) -> Self {
         let count = members.ids().len();
         let log = count.next_power_of_two().ilog2().max(3);
@@ -624,27 +666,31 @@ impl Swim {
             helpers,
             updates_max: 6 * log,
             update_pings: 2 * log,
-            // Poor health slows probes, but not suspicions. In a small group too few would carry a refutation.
+            // Poor health slows probes, but not suspicions. In a small group, too few messages
+            // would then be left to carry a refutation in time.
             health_max: if count < LARGE { 0 } else { 2 },
             period_ms: 200,
             suspicion_periods: 3 * log,
-            // In a small group too few are left to confirm, after those that suspect concurrently.
+            // In a small group, most members suspect concurrently, and too few remain to confirm.
             confirmations_max: if count < LARGE { 0 } else { 2 },
             announce_periods: 5,
         }
     }
 
-    /// An upper bound on the time, in milliseconds, until each of `others` running members believes a crashed
-    /// one dead, if all timers fire in their ranges. Each member detects the crash by itself, whether or not
-    /// an update arrives. With partial views this holds only for those whose neighbour it is.
+    /// Returns an upper bound on the time, in milliseconds, until every running member believes
+    /// that a crashed member is dead. `others` is the number of members that each member pings. The
+    /// bound assumes that timers fire within their ranges. It does not rely on updates, since each
+    /// member detects the crash by itself. With partial views, the bound holds only for the members
+    /// that have the crashed one as a neighbour.
     ///
-    /// A round pings each member once, so the crashed one may have been first in one round and last in the
-    /// next. A probe takes longest at the worst local health and without an answer: see [`Machine::delay`].
-    /// Then the suspicion has to run out.
+    /// A round pings each member once, so the crashed one may have been first in one round and last
+    /// in the next. A probe takes longest at the worst local health and without an answer: see
+    /// [`Machine::delay`]. Then the suspicion has to run out.
     pub fn detection_ms_max(&self, others: u64) -> u64 {
         let period = u64::from(self.period_ms.max(5));
         let stretched = period.saturating_mul(u64::from(self.health_max) + 1);
-        // The waits for the period, for the answer, and for an answer through others.
+        // The longest waits for the period, the direct answer and the indirect answer, in fifths of
+        // a stretched period.
         let waits = stretched.saturating_mul(6 + 1 + 2) / 5;
         let turn = waits.saturating_add(period.saturating_mul(2) / 5);
         let turns = others.saturating_mul(2).saturating_sub(1);
@@ -678,7 +724,7 @@ impl Swim {
         out.emit(Event::Left { call_id });
     }
 
-    /// True once this member has left. It still answers pings, and sends none.
+    /// True if this member has left the group. It then still answers pings, but starts no probes.
     fn has_left(&self, volatile: &Volatile) -> bool {
         let mine = volatile.view.get(&self.me);
         mine.is_some_and(|mine| mine.status == Status::Left)

@@ -10,23 +10,24 @@ use super::{
 pub struct Authority {
     /// The token of the last lease.
     pub epoch: Epoch,
-    /// The last lease, until its term is over.
+    /// The current lease, or `None` once its term is over.
     pub grant: Option<Grant>,
-    /// The last granted request of each node. A node's requests are granted in order, and each once.
+    /// The last granted request of each node. A node's requests are granted in order, and each
+    /// once.
     pub latest: Map<NodeId, RequestId>,
 }
 
 /// A lease whose term is not over.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Grant {
-    /// The holder.
+    /// The node that holds the lease.
     pub to: NodeId,
     /// The request that began the present term.
     pub request: RequestId,
 }
 
 impl Authority {
-    /// True if the state is consistent.
+    /// True if this part of the state satisfies its invariant.
     pub(super) fn holds(&self) -> bool {
         self.grant
             .as_ref()
@@ -47,20 +48,22 @@ impl Lease {
         let owner = authority.grant.as_ref().map(|grant| grant.to);
         let latest = authority.latest.get(&from);
         if owner == Some(from) && latest == Some(&request) {
-            // A repeated request, because the answer may be lost. The term stays as it is.
+            // The request is a retransmission, so the answer may have been lost. Answer again,
+            // without extending the term.
             let epoch = authority.epoch;
             out.send(from, Message::Granted { request, epoch });
             return;
         }
         if latest.is_some_and(|latest| *latest >= request) {
-            return; // Delayed: its term is no longer counted.
+            return; // A delayed request, for which the holder no longer waits.
         }
         let is_renewal = renews == Some(authority.epoch) && owner == Some(from);
         let may = match (renews, owner) {
-            // A holder that asks for a new lease has stopped or crashed, so its old one is over.
+            // A holder that asks for a new lease has stopped or crashed, so it no longer uses its
+            // old lease.
             (None, Some(owner)) => owner == from,
             (None, None) => true,
-            // The lease to renew may be over.
+            // Only the current lease can be renewed, and only by its holder.
             (Some(_), _) => is_renewal,
         };
         if !may {
@@ -72,7 +75,7 @@ impl Lease {
         } else {
             // Each lease has a new token, even if the holder is the same.
             let Some(next) = authority.epoch.0.checked_add(1) else {
-                return; // No token is left.
+                return; // The tokens are exhausted.
             };
             authority.epoch = Epoch(next);
             out.emit(Event::Leased {
@@ -89,8 +92,8 @@ impl Lease {
         out.send(from, Message::Granted { request, epoch });
     }
 
-    /// Ends the term on the authority's clock. The holder's clock has ended it before, if the drift is within
-    /// its bound.
+    /// Ends the term on the authority's clock. If the drift is within its bound, the holder has
+    /// already stopped.
     pub(super) fn on_expire(state: &mut State<Self>, out: &mut Outbox<Self>) {
         let authority = &mut state.durable.authority;
         if authority.grant.take().is_some() {

@@ -1,4 +1,5 @@
-//! The holder: counts each term from before its request, and stops in time.
+//! The holder, which times each term from before it sent the request, and stops before the
+//! authority ends the term.
 
 use alloc::vec::Vec;
 
@@ -8,63 +9,64 @@ use super::{
 };
 use quorate_machine::CallId;
 
-/// A holder's state. A crash loses it, and the lease with it.
+/// A holder's state. A crash loses this state, and so the node no longer holds the lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Holder {
     /// The number of requests since boot.
     pub requests: u64,
-    /// The call to acquire in progress.
+    /// The [`Acquire`](super::Call::Acquire) call in progress, if any.
     pub acquiring: Option<Acquiring>,
     /// The lease that the node holds.
     pub holding: Option<Holding>,
 }
 
-/// A call to acquire.
+/// A call that is waiting to acquire the lease.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Acquiring {
-    /// The call.
+    /// The id of the call, as the application chose it.
     pub call_id: CallId,
     /// The number of further requests that the call may make.
     pub attempts: u32,
-    /// The number of the request whose term is counted; `None` while the call waits to ask again.
+    /// The number of the outstanding request, whose term is being timed. `None` while the call
+    /// waits before it asks again.
     pub number: Option<u64>,
 }
 
 /// A lease, while the node holds it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Holding {
-    /// The token.
+    /// The fencing token of the lease.
     pub epoch: Epoch,
-    /// The number of the request whose term is counted.
+    /// The number of the request that began the current term.
     pub number: u64,
-    /// The call to renew in progress.
+    /// The [`Renew`](super::Call::Renew) call in progress, if any.
     pub renewing: Option<Renewing>,
-    /// The number of writes under the lease.
+    /// The number of writes begun under this lease, which is also the number of the latest write.
     pub writes: u64,
-    /// The write in progress: the last one.
+    /// The latest write, until the resource answers it.
     pub writing: Option<Writing>,
 }
 
-/// A call to renew.
+/// A call that is waiting for a renewal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Renewing {
-    /// The call.
+    /// The id of the call, as the application chose it.
     pub call_id: CallId,
-    /// The number of its request.
+    /// The number of the request that asks for the renewal.
     pub number: u64,
 }
 
-/// A call to write.
+/// A call that is waiting for the resource to answer a write.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Writing {
-    /// The call.
+    /// The id of the call, as the application chose it.
     pub call_id: CallId,
-    /// The value.
+    /// The value to write.
     pub value: String,
 }
 
 impl Holder {
-    /// True if the state is consistent.
+    /// True if this part of the state satisfies its invariant.
     pub(super) fn holds(&self) -> bool {
         let is_made = |number: u64| (1..=self.requests).contains(&number);
         let acquiring = self.acquiring.as_ref();
@@ -83,7 +85,7 @@ impl Holder {
 }
 
 impl Lease {
-    /// Begins a call to acquire.
+    /// Starts acquiring the lease, or returns the reason to refuse the call.
     pub(super) fn acquire(
         &self,
         state: &mut State<Self>,
@@ -102,8 +104,8 @@ impl Lease {
         Ok(())
     }
 
-    /// Asks for the lease with a new request id. An answer to an earlier request must not count: its term
-    /// began earlier.
+    /// Asks for the lease with a new request id. A grant of an earlier request must not be taken
+    /// for a grant of this one, because its term began earlier.
     fn request_lease(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let request = Self::begin_term(state, out);
         let Some(acquiring) = &mut state.volatile.acquiring else {
@@ -115,7 +117,8 @@ impl Lease {
         out.send(self.authority, Message::Request { request, renews });
     }
 
-    /// Begins to count a term, before the request is sent.
+    /// Creates a request id and starts the timer for its term. The timer starts before the request
+    /// is sent, so the holder's term cannot begin later than the authority's.
     fn begin_term(state: &mut State<Self>, out: &mut Outbox<Self>) -> RequestId {
         state.volatile.requests = state.volatile.requests.saturating_add(1);
         let request = request_id(state, state.volatile.requests);
@@ -124,7 +127,7 @@ impl Lease {
         request
     }
 
-    /// Begins a call to renew.
+    /// Starts renewing the lease, or returns the reason to refuse the call.
     pub(super) fn renew(
         &self,
         state: &mut State<Self>,
@@ -147,7 +150,7 @@ impl Lease {
         Ok(())
     }
 
-    /// Begins a write.
+    /// Starts a write, or returns the reason to refuse the call.
     pub(super) fn write(
         &self,
         state: &mut State<Self>,
@@ -178,7 +181,7 @@ impl Lease {
 }
 
 impl Lease {
-    /// Takes the lease or the renewal, if the term of its request is still counted.
+    /// Takes up a granted lease or renewal, unless the holder has stopped waiting for that request.
     pub(super) fn on_granted(
         state: &mut State<Self>,
         request: RequestId,
@@ -205,10 +208,10 @@ impl Lease {
             return;
         }
         let Some(holding) = &mut state.volatile.holding else {
-            return; // No longer counted: the term may be over.
+            return; // The request was abandoned, and its term may be over.
         };
         if epoch != holding.epoch {
-            return; // No correct authority renews another lease.
+            return; // A correct authority never changes the token in a renewal.
         }
         let renewing = holding.renewing.take_if(|one| Some(one.number) == number);
         if let Some(Renewing { call_id, number }) = renewing {
@@ -248,7 +251,7 @@ impl Lease {
             Self::end_attempt(state, out);
             return;
         }
-        // A renewal's timer ends the lease too: the term before the renewal ended even earlier.
+        // A renewal's timer also ends the lease, since the preceding term ended even earlier.
         let is_counted = |holding: &Holding| {
             let renewing = holding.renewing.as_ref();
             holding.number == number || renewing.is_some_and(|one| one.number == number)
@@ -258,7 +261,8 @@ impl Lease {
         }
     }
 
-    /// Ends one request to acquire without a lease. Asks again later, or gives up.
+    /// Ends an unsuccessful attempt to acquire the lease. Schedules another attempt, or gives up if
+    /// none is left.
     fn end_attempt(state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Some(acquiring) = &mut state.volatile.acquiring else {
             return;
@@ -281,8 +285,8 @@ impl Lease {
         }
     }
 
-    /// Sends unanswered messages again. A repeated request keeps its id, and its term counts from the first
-    /// sending.
+    /// Resends unanswered messages. A resent request keeps its id, and its term is still timed from
+    /// when it was first sent.
     pub(super) fn on_retry(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Holder {
             acquiring, holding, ..
@@ -331,7 +335,8 @@ impl Lease {
         }
     }
 
-    /// Stops holding: a later holder has written, so a clock has drifted by more than was allowed.
+    /// Stops holding the lease, because a later holder has written. This happens only if a clock
+    /// has drifted by more than is allowed.
     pub(super) fn on_fenced(state: &mut State<Self>, epoch: Epoch, out: &mut Outbox<Self>) {
         let holding = state.volatile.holding.as_ref();
         if holding.is_some_and(|holding| holding.epoch == epoch) {
@@ -340,7 +345,7 @@ impl Lease {
     }
 }
 
-/// Stops holding, and ends a write in progress with this outcome.
+/// Stops holding the lease, and answers a write in progress with `outcome`.
 fn stop_holding(state: &mut State<Lease>, outcome: Outcome, out: &mut Outbox<Lease>) {
     let renewing = (state.volatile.holding.as_ref()).and_then(|one| one.renewing.clone());
     if let Some(Renewing { number, .. }) = renewing {

@@ -43,7 +43,8 @@ impl Lease {
             };
             out.emit(Event::Accepted { from, epoch });
         }
-        // A duplicate has no effect and is answered too, because the last answer may be lost.
+        // A duplicate has no effect, but is answered too, because the first answer may have been
+        // lost.
         out.send(from, Message::Written { epoch, number });
     }
 }

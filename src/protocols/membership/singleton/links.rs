@@ -1,11 +1,11 @@
 //! Giving way: a worker that does not reach the authority and the resource leaves the service to
 //! the next worker.
 //!
-//! The detector cannot tell, because it watches only the links between workers. So each worker
-//! pings the authority and the resource, and tells the authority whether both answer. The
-//! authority's answer names the workers that are *unable* to run the service. This news travels
-//! through the authority because every worker that could take over reaches the authority,
-//! whichever links between workers are down.
+//! The failure detector cannot notice such a fault, because it watches only the links between
+//! workers. So each worker pings the authority and the resource, and tells the authority whether
+//! both answer. The authority's answer lists the workers that are *unable* to run the service. The
+//! list is spread by the authority because every worker that could take over can reach the
+//! authority, whichever links between workers are down.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,14 +25,14 @@ pub struct Links {
     pub answered_by_authority: u64,
     /// The number of the last ping that the resource has answered.
     pub answered_by_resource: u64,
-    /// The workers that are unable to run the service. At the authority, these have not reported
-    /// working links for a while. A worker has the set from the authority's last answer, and adds
-    /// itself while one of its own links is down.
+    /// The workers that are unable to run the service. At the authority, these are the workers that
+    /// have not recently reported working links. A worker copies the set from the authority's last
+    /// answer, and adds itself while one of its own links is down.
     pub passed_over: NodeSet,
 }
 
 impl Links {
-    /// The number of the last ping that the authority and the resource have both kept up with.
+    /// The lower of the last ping numbers that the authority and the resource have answered.
     fn answered(&self) -> u64 {
         self.answered_by_authority.min(self.answered_by_resource)
     }
@@ -44,8 +44,9 @@ impl Links {
 }
 
 impl Singleton {
-    /// Sets the first timers. Until one fires, every worker counts as able, so that a restart of
-    /// the authority does not move the service away from the lowest worker.
+    /// Starts the timers that watch the links. Until a worker's silence timer fires, the authority
+    /// counts that worker as able, so that a restart of the authority does not move the service
+    /// away from the lowest worker.
     pub(super) fn watch_links(&self, out: &mut Outbox<Self>) {
         if self.ping_ms.is_none() {
             return;
@@ -72,7 +73,8 @@ impl Singleton {
         let links = &state.volatile.links;
         let ping = Message::Ping {
             number: links.pings,
-            // A worker that restarts behind a cut must not depose its successor by a mere guess.
+            // Require an actual answer. Otherwise a worker that restarts while it is cut off from
+            // the resource would claim to be able, and depose its successor.
             is_able: 0 < links.answered() && !links.is_down(),
         };
         out.set_timer(Timer::Ping);
@@ -101,7 +103,7 @@ impl Singleton {
         out.send(from, Message::Pong { number, unable });
     }
 
-    /// Notes an answer, unless the answer to a later ping has overtaken it.
+    /// Records the answer to a ping, unless the answer to a later ping has already arrived.
     pub(super) fn on_pong(
         &self,
         state: &mut State<Self>,
@@ -123,7 +125,8 @@ impl Singleton {
         });
     }
 
-    /// Changes a worker's knowledge of the links, and decides again if that concerns its own role.
+    /// Applies `change` to a worker's knowledge of the links. If that changes whether this worker
+    /// is the chosen one, the worker decides again after the settling time.
     ///
     /// Other changes must not restart the settling time. Otherwise the flapping links of workers
     /// that are not chosen anyway could postpone a decision without end.
@@ -136,8 +139,8 @@ impl Singleton {
         let links = &mut state.volatile.links;
         let before = links.passed_over;
         change(links);
-        // A worker that does not hear the authority must judge itself. Its requests may still
-        // arrive, and would keep the lease from every other worker.
+        // A worker that does not hear the authority must exclude itself. Its requests may still
+        // arrive there, and would keep the lease from every other worker.
         if links.is_down() {
             links.passed_over.insert(self.lease.me);
         }

@@ -1,9 +1,9 @@
 //! The members, and how they join and leave.
 //!
-//! A member's stages have one order: joining, up, leaving, removed. A node advances a member only if all
-//! known members reach each other and have reported exactly the stages that this node knows. So no member
-//! advances twice before all nodes know of the first step: two nodes differ by at most one step of each
-//! member, whatever the partition. [`resolve`](super::resolve) relies on this.
+//! A member's stages have one order: joining, up, leaving, removed. A node advances a member only
+//! if all known members reach each other and have reported exactly the stages that this node knows.
+//! So no member advances twice before all nodes know of the first step: two nodes differ by at most
+//! one step of each member, whatever the partition. [`resolve`](super::resolve) relies on this.
 
 use alloc::vec::Vec;
 
@@ -12,26 +12,27 @@ use serde::{Deserialize, Serialize};
 use super::{Answer, Roster, SplitBrain, Status, Strategy, Timer, Verdict, resolve, set_status};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
-/// The exclusive upper bound of the members' numbers.
+/// The number of possible member ids. Every member's id must be below it.
 pub const MEMBERS_MAX: u64 = 64;
 
-/// The stage of a member. Stages only advance.
+/// A member's stage in its life cycle. A member moves through the stages only in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Stage {
-    /// Joining. The member does not count yet.
+    /// The member is joining, and does not count towards the size of a side yet.
     Joining,
-    /// Up. The member counts.
+    /// The member is a full member, and counts towards the size of a side.
     Up,
-    /// Leaving. The member still counts.
+    /// The member is leaving, and still counts towards the size of a side.
     Leaving,
-    /// Removed. The number is not used again.
+    /// The member has been removed. Its id is never used again.
     Removed,
 }
 
 /// Stages, by member.
 pub type Stages = Map<NodeId, Stage>;
 
-/// State that survives a crash. A node that forgot the members would count by its initial configuration.
+/// State that survives a crash. A node that forgot its members would fall back on its initial
+/// configuration, and could miscount a majority.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
     /// The stages that this node knows. Empty if the node was never a member and is to join.
@@ -41,7 +42,7 @@ pub struct Durable {
 /// One change of the durable state: a member advanced, perhaps by several stages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Change {
-    /// The member.
+    /// The member whose stage advanced.
     pub node: NodeId,
     /// The new stage.
     pub stage: Stage,
@@ -78,7 +79,7 @@ impl Durable {
         }
     }
 
-    /// True if `node` counts as a member here.
+    /// True if `node` counts towards the size of a side, as far as this node knows.
     pub(super) fn counts(&self, node: NodeId) -> bool {
         match self.stages.get(&node) {
             Some(Stage::Up | Stage::Leaving) => true,
@@ -115,12 +116,12 @@ impl SplitBrain {
         Answer::Begun
     }
 
-    /// True if the present members would go on although a joining node never answers. A join cannot
-    /// be withdrawn, so a mistyped number would otherwise stop the cluster permanently.
+    /// True if the current members would stay active even if the joining node never answered. A
+    /// join cannot be withdrawn, so a mistyped id would otherwise stop the cluster permanently.
     fn goes_on_without(&self, state: &State<Self>, joining: NodeId) -> bool {
         let mut view = self.view(state);
         view.roster.joining.insert(joining);
-        // These strategies stop for any missing member, so they could never admit one otherwise.
+        // These strategies stop whenever a member is missing, so the test would reject every join.
         matches!(self.strategy, Strategy::DownAll | Strategy::LeaseMajority)
             || resolve(&self.strategy, &view) == Verdict::Stay
     }
@@ -140,7 +141,8 @@ impl SplitBrain {
         }
     }
 
-    /// Advances every joining and leaving member, if all nodes know of its last step.
+    /// Advances every joining or leaving member to its next stage, once all nodes know its current
+    /// stage.
     pub(super) fn advance(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Roster {
             joining, leaving, ..
@@ -156,7 +158,8 @@ impl SplitBrain {
         }
     }
 
-    /// True if all known members reach each other and have reported exactly the stages that this node knows.
+    /// True if all known members reach each other and have reported exactly the stages that this
+    /// node knows.
     fn is_settled(&self, state: &State<Self>) -> bool {
         let mut agreeing = state.volatile.agreeing;
         agreeing.insert(self.me);

@@ -6,16 +6,17 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::{Map, NodeId, NodeSet};
 
-/// The most members that may be joining or leaving at once in one view. With more, no side goes on.
+/// The maximum number of members that may be joining or leaving at once. [`resolve`] tries every
+/// subset of them, and with more than this many it finds no side that may stay.
 pub const CHANGES_MAX: usize = 8;
 
-/// The members that one node knows. The sets are disjoint. Two nodes that cannot reach each other differ by
-/// at most one [`Stage`](super::Stage) of each member.
+/// The members that one node knows, in three disjoint sets. The rosters of two nodes differ by at
+/// most one [`Stage`](super::Stage) for each member, even across a partition.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Roster {
-    /// The members that count.
+    /// The full members, which count towards the size of a side.
     pub up: NodeSet,
     /// The joining members. Other nodes may count them already.
     pub joining: NodeSet,
@@ -29,8 +30,8 @@ impl Roster {
         self.up.union(self.joining).union(self.leaving)
     }
 
-    /// Every set of counting members that this node, or one that differs by a step, may have. `None` if there
-    /// are too many to enumerate.
+    /// Enumerates the sets of counted members that this node or any other may be using: `up`, plus
+    /// any subset of the joining and leaving members. Returns `None` if there are too many.
     fn possible(&self) -> Option<impl Iterator<Item = NodeSet> + use<>> {
         let unsure: Vec<NodeId> = self.joining.union(self.leaving).iter().collect();
         let up = self.up;
@@ -46,20 +47,21 @@ impl Roster {
 /// The view of one node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct View {
-    /// The node.
+    /// The node whose view this is.
     pub me: NodeId,
-    /// The members.
+    /// The members that the node knows.
     pub roster: Roster,
-    /// The reachable nodes, this one included, each with the nodes that it reaches by its last heartbeat.
+    /// The reachable nodes, this one included. Each maps to the nodes that it reported as reachable
+    /// in its last heartbeat.
     pub reports: Map<NodeId, NodeSet>,
 }
 
 impl View {
-    /// This node's side: the nodes that all reach one another, this node among them. `None` if the node
-    /// reaches some nodes only through others.
+    /// This node's side: the nodes that all reach one another, this node among them. `None` if the
+    /// node reaches some nodes only through others.
     ///
-    /// A node that reaches only some of the reachable nodes is on no side. Two sides with a common member are
-    /// the same side, because the common member would have reported the difference.
+    /// A node that reaches only some of the reachable nodes is on no side. Two sides with a common
+    /// member are the same side, because the common member would have reported the difference.
     pub fn side(&self) -> Option<NodeSet> {
         let heard: NodeSet = self.reports.keys().copied().collect();
         let (mut all, mut by_all, mut hear_all) = (NodeSet::EMPTY, heard, NodeSet::EMPTY);
@@ -85,60 +87,65 @@ impl View {
     }
 }
 
-/// The rule by which a side goes on.
+/// The rule that decides which side of a partition stays active.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Strategy {
-    /// A side of at least `q` members. No side goes on if none is so large, or if there are more than `2q -
-    /// 1` members, since two sides could be so large.
+    /// A side with at least the given number `q` of members stays active. Every side stops if none
+    /// is that large. Every side also stops if the cluster has more than `2q - 1` members, since
+    /// two sides could then be that large.
     StaticQuorum(u32),
-    /// A side with more than half of the members, or with half of them and the lowest of all. No side goes on
-    /// if none is so large, as with three equal sides.
+    /// A side stays active if it has more than half of the members, or exactly half including the
+    /// member with the lowest id. Every side stops if none is that large, as with three equal
+    /// sides.
     KeepMajority,
-    /// The side of the oldest member. The list is ordered by age, the oldest first. No side goes on if the
-    /// oldest [leaves when it is alone](Alone::Leaves) and the others are not on one side.
+    /// The side of the oldest member stays active. The list orders the members by age, oldest
+    /// first. Every side stops if the oldest member [leaves when it is alone](Alone::Leaves) and
+    /// the other members are not all on one side.
     KeepOldest(Vec<NodeId>, Alone),
-    /// No side, if any member is missing.
+    /// Every side stops as soon as any member is unreachable.
     DownAll,
-    /// The side that acquires a lease from an external authority. A majority asks first. No side goes on if
-    /// none acquires it.
+    /// The side that acquires a lease from an external authority stays active. A side with a
+    /// majority asks first. Every side stops if none acquires the lease.
     LeaseMajority,
 }
 
 /// The rule for an oldest member that is alone on its side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Alone {
-    /// The oldest member goes on alone.
+    /// The oldest member stays active even when it is alone.
     Stays,
-    /// The oldest member stops, and the others go on if they are all on one side.
+    /// The oldest member stops, and the others stay active if they are all on one side.
     Leaves,
 }
 
 /// The decision of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// The node's side goes on.
+    /// The node's side stays active.
     Stay,
     /// The node stops.
     Leave,
-    /// The node's side goes on if it acquires the lease.
+    /// The node's side stays active if it acquires the lease, for which it asks in this turn.
     Contend(Turn),
 }
 
 /// The order in which sides ask for the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Turn {
-    /// At once.
+    /// The side asks at once.
     First,
-    /// After a delay in which a larger side, if there is one, asks first.
+    /// The side asks after a delay, during which a side with a majority can acquire the lease.
     Second,
 }
 
-/// Decides from a stable view whether this node's side goes on. A node on no side stops under every strategy;
-/// so no side goes on if every node reaches some others only indirectly.
+/// Decides, from a stable view, whether this node's side stays active. A node that is on no side
+/// stops under every strategy. So the whole cluster stops if every node reaches some others only
+/// indirectly.
 ///
-/// The side goes on only if it would for every set of members that the unreachable nodes may know. Two sides
-/// differ by at most one step of each member, so there is one set that both consider possible, and for a
-/// single set no strategy keeps both.
+/// A side stays active only if it would do so for every set of members that the unreachable nodes
+/// might be using. The rosters of two sides differ by at most one stage for each member, so there
+/// is a set that both sides consider possible. For any single set of members, no strategy keeps two
+/// sides.
 pub fn resolve(strategy: &Strategy, view: &View) -> Verdict {
     let Some(side) = view.side() else {
         return Verdict::Leave;
@@ -165,7 +172,7 @@ pub fn resolve(strategy: &Strategy, view: &View) -> Verdict {
     }
 }
 
-/// True if this side goes on, given these members.
+/// True if `strategy` keeps `side` active in a cluster with exactly these members.
 fn keeps(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
     let (ours, theirs) = (members.intersection(side), members.difference(side));
     match strategy {
@@ -195,7 +202,7 @@ fn keeps(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
     }
 }
 
-/// True if the side has more than half of the members, or half of them and the lowest of all.
+/// True if the side has more than half of the members, or exactly half including the lowest id.
 fn has_majority(members: NodeSet, side: NodeSet) -> bool {
     let (ours, theirs) = (members.intersection(side), members.difference(side));
     let lowest = members.iter().next();

@@ -10,7 +10,7 @@ use super::{MemberStates, Message, Swim, Timer, Volatile};
 use crate::values::group::hash;
 use quorate_machine::{NodeId, Outbox, State};
 
-/// Limit on [`Volatile::relays`].
+/// The maximum number of entries in [`Volatile::relays`].
 pub const RELAYS_MAX: usize = 64;
 
 /// The probe in progress. A member has at most one.
@@ -24,12 +24,12 @@ pub struct Probe {
     pub asked: BTreeSet<NodeId>,
 }
 
-/// A ping on behalf of another member.
+/// A helper's record of an indirect ping that it sent on behalf of another member.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Relay {
     /// The number of the other member's probe.
     pub number: u64,
-    /// The pinged member, until it answers.
+    /// The pinged member, or `None` once that member's answer has been forwarded.
     pub target: Option<NodeId>,
 }
 
@@ -41,12 +41,14 @@ impl Relay {
 }
 
 impl Swim {
-    /// The members that this one pings. Without a partial view, all live ones.
+    /// Returns the members that this one pings. With a full view, these are all other live members.
     ///
-    /// With one, it puts the n live members on a circle. For r = `helpers` + 2, a *line* is the r − 1 members
-    /// at 1, 2, … strides ahead, and the strides are 1, n / r, n / r², … So news takes O(log N) hops, and every
-    /// member has a predecessor that pings it. The helpers of a probe are the others on the line of its target,
-    /// who are linked to the target, too.
+    /// With a partial view, the n live members are arranged on a circle in the order of their ids.
+    /// Let r = `helpers` + 2. A *line* with stride s consists of the r − 1 members that are s, 2s,
+    /// … places ahead of this member. The neighbours are the lines with the strides 1, n / r, n /
+    /// r², … So an update spreads in O(log N) hops, and every member is pinged by its predecessor.
+    /// The helpers of a probe are the other members on the target's line, which are linked to the
+    /// target too.
     pub fn neighbours(&self, volatile: &Volatile) -> Vec<NodeId> {
         match self.neighbours_max {
             Some(count) => self
@@ -59,7 +61,7 @@ impl Swim {
         }
     }
 
-    /// Lines with `count` members together, or a few more.
+    /// Returns as many lines (see [`Self::neighbours`]) as are needed to hold `count` members.
     fn lines(&self, volatile: &Volatile, count: usize) -> Vec<Vec<NodeId>> {
         let mut circle: Vec<NodeId> = self.live(volatile).collect();
         let lower = circle.partition_point(|node| *node < self.me);
@@ -80,13 +82,15 @@ impl Swim {
             .collect()
     }
 
-    /// An id up to the greatest known one, scattered by this member and `number`.
+    /// Returns a pseudo-random id, no greater than the greatest known one, by hashing this member's
+    /// id with `number`.
     pub(super) fn scatter(&self, volatile: &Volatile, number: u64) -> NodeId {
         let last = volatile.view.last_key_value().map_or(0, |(node, _)| node.0);
         NodeId(hash(self.me, number) % last.saturating_add(1))
     }
 
-    /// Enters members into the race for the next probe, until it has two. §4.3: each member once a round.
+    /// Sets probe timers for up to two of the neighbours that this round has not pinged yet. The
+    /// first timer to fire selects the next target. Each neighbour is pinged once per round (§4.3).
     pub(super) fn set_probe_timers(&self, volatile: &mut Volatile, out: &mut Outbox<Self>) {
         if volatile.probe.is_some() {
             return;
@@ -108,7 +112,7 @@ impl Swim {
         }
     }
 
-    /// Cancels the race for the next probe.
+    /// Cancels the timers that would select the next probe's target.
     pub(super) fn cancel_race(&self, volatile: &mut Volatile, out: &mut Outbox<Self>) {
         while let Some(peer) = volatile.race.pop_first() {
             self.cancel_probe_timer(peer, out);
@@ -130,7 +134,7 @@ impl Swim {
         self.set_probe_timers(&mut state.volatile, out);
     }
 
-    /// Stops probing a member that no longer takes part.
+    /// Stops probing a member that is dead or has left.
     pub(super) fn stop_probing(
         &self,
         state: &mut State<Self>,
@@ -150,7 +154,7 @@ impl Swim {
         }
     }
 
-    /// Pings a member whose timer won the race.
+    /// Starts a probe of the member whose probe timer fired first.
     pub(super) fn ping(&self, state: &mut State<Self>, target: NodeId, out: &mut Outbox<Self>) {
         let volatile = &mut state.volatile;
         if volatile.probe.is_some() || !volatile.round.remove(&target) {
@@ -225,7 +229,8 @@ impl Swim {
         out.set_timer(Timer::Indirect { health });
     }
 
-    /// The members to ask. They change from probe to probe if there are more than needed.
+    /// Selects the helpers for an indirect ping of `target`. With a full view, the selection varies
+    /// from probe to probe.
     pub(super) fn pick_helpers(
         &self,
         volatile: &Volatile,
@@ -271,10 +276,10 @@ impl Swim {
             if number < latest {
                 out.send(from, Message::Outdated { latest });
             }
-            return; // A duplicate, or of an earlier probe: a member has one at a time.
+            return; // A duplicate, or a request for a probe that has already ended.
         }
         if RELAYS_MAX <= relays.len() && !relays.contains_key(&from) {
-            relays.clear(); // As in a restart. Most are of members whose views have changed.
+            relays.clear(); // This is as safe as a restart, and most entries are stale by now.
         }
         relays.insert(from, Relay::open(number, target));
         let (origin, states) = (from, self.about(&state.volatile, target));
@@ -288,9 +293,12 @@ impl Swim {
         );
     }
 
-    /// Continues beyond a number that this member used before it lost its disk, and asks its helpers again.
+    /// Handles a helper's report that it has seen a higher probe number from this member, which
+    /// happens after this member has lost its disk. Skips past that number, and asks the helpers
+    /// again.
     ///
-    /// A refutation would not tell it so in every case: its incarnation may be the same as before the loss.
+    /// A refutation does not always reveal the loss, because the member's incarnation may be the
+    /// same as before the loss.
     pub(super) fn on_outdated(&self, state: &mut State<Self>, latest: u64, out: &mut Outbox<Self>) {
         let volatile = &mut state.volatile;
         if latest <= volatile.number {
@@ -340,8 +348,9 @@ impl Swim {
         let is_awaited =
             (probe.as_ref()).is_some_and(|probe| (probe.target, probe.number) == (target, number));
         if !is_awaited {
-            // Late, or a duplicate. Its states are old, and the next ping carries the present ones. Ignoring
-            // them bounds the time in which an answer has any effect.
+            // The answer is late or a duplicate. Its states are old, and the next ping will fetch
+            // current ones. Ignoring them bounds the time during which an answer can have any
+            // effect.
             return;
         }
         self.merge(state, states, out);
@@ -359,7 +368,8 @@ impl Swim {
         self.suspect(state, target, asked, out);
     }
 
-    /// Lowers local health after a failure that this member may have caused itself.
+    /// Worsens local health by one (raises the score), after a failure that this member's own
+    /// slowness may have caused.
     pub(super) fn lower_health(&self, volatile: &mut Volatile) {
         volatile.health = volatile.health.saturating_add(1).min(self.health_max);
     }

@@ -10,25 +10,25 @@ use super::{
 };
 use quorate_machine::{NodeId, Outbox, State};
 
-/// A member's part in the suspicion of another one.
+/// One member's own record of a suspicion of another member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Suspicion {
-    /// True if it has raised or confirmed the suspicion.
+    /// True if this member has raised or confirmed the suspicion, so that it must not count again.
     pub is_counted: bool,
-    /// The number of times that its timer has fired.
+    /// The number of times that the suspicion's timer has fired.
     pub timeouts: u8,
 }
 
 impl Swim {
-    /// The other members that take part, as far as this one knows.
+    /// The other members that this one believes alive or only suspects.
     pub fn live(&self, volatile: &Volatile) -> impl Iterator<Item = NodeId> {
         let view = volatile.view.iter();
         let live = view.filter(|(node, member)| **node != self.me && member.is_live());
         live.map(|(node, _)| *node)
     }
 
-    /// True if `peer` has a timer for announcements: a seed without a known state, or, unless the view is
-    /// partial, a member believed dead.
+    /// True if this member periodically announces itself to `peer`. It does so to a seed whose
+    /// state it does not know, and, with a full view, to a member that it believes dead.
     pub(super) fn is_announced_to(&self, volatile: &Volatile, peer: NodeId) -> bool {
         match volatile.view.get(&peer) {
             Some(member) => member.status == Status::Dead && self.neighbours_max.is_none(),
@@ -48,15 +48,16 @@ impl Swim {
         Message::Announce { held, states }
     }
 
-    /// Asks a live member for its view, and tells it of the doubt about `peer`, which is believed
-    /// dead. An announcement to `peer` itself cannot correct that belief across a broken link.
+    /// Asks a live member for its view, and tells that member that `peer`, which this member
+    /// believes dead, is suspect. An announcement to `peer` itself cannot correct a false belief if
+    /// the direct link is broken.
     pub(super) fn inquire(&self, volatile: &Volatile, peer: NodeId, out: &mut Outbox<Self>) {
         let dead = volatile.view.get(&peer);
         let Some(dead) = dead.filter(|it| it.status == Status::Dead) else {
             return;
         };
         out.set_timer(Timer::Inquire { peer });
-        // The helper changes with the number of the probe, so one of them will be reachable.
+        // The helper changes with the probe number, so a reachable one is chosen eventually.
         let start = self.scatter(volatile, volatile.number);
         let helper = self.live(volatile).min_by_key(|it| (*it < start, *it));
         let Some(helper) = helper else {
@@ -70,7 +71,8 @@ impl Swim {
         out.send(helper, Message::Announce { held, states });
     }
 
-    /// Asks for the states of the next live member, and of the next dead one after `after`.
+    /// Asks for the views of the first neighbour, and of the next dead member whose id follows
+    /// `after`.
     pub(super) fn exchange(&self, volatile: &Volatile, after: NodeId, out: &mut Outbox<Self>) {
         if self.has_left(volatile) {
             return;
@@ -104,14 +106,15 @@ impl Swim {
         }
     }
 
-    /// Refutes a state of this member that is greater than its own.
+    /// Refutes `accusation`, a state of this member that others hold, if it would override the
+    /// member's own state.
     fn refute(&self, state: &mut State<Self>, accusation: MemberState, out: &mut Outbox<Self>) {
         let mine = state.volatile.view.get(&self.me);
         if mine.is_some_and(|mine| accusation <= *mine) {
-            return; // Not greater, or refuted before.
+            return; // The accusation overrides nothing, or has already been refuted.
         }
-        // §4.2: one above the accusation, and so above the member's own incarnation even if its disk lost
-        // that.
+        // §4.2: the new incarnation is one above the accusation's. It thus overrides the accusation
+        // even if this member's disk has lost its earlier incarnations.
         let Some(incarnation) = accusation.incarnation.checked_add(1) else {
             return; // No incarnation is greater.
         };
@@ -125,7 +128,8 @@ impl Swim {
         });
     }
 
-    /// Stores a state of another member if it is greater than the known one, and makes it an update.
+    /// Stores another member's state if it overrides the known one, and queues it to be spread as
+    /// an update.
     pub(super) fn learn(
         &self,
         state: &mut State<Self>,
@@ -160,7 +164,8 @@ impl Swim {
         if known
             .is_some_and(|it| (it.incarnation, it.status) == (member.incarnation, member.status))
         {
-            return; // A confirmation: the time counts from the suspicion.
+            // Only a confirmation was added. The deadline still counts from the first suspicion.
+            return;
         }
         state.volatile.suspicions.remove(&peer);
         if member.status == Status::Suspect {
@@ -223,12 +228,13 @@ impl Swim {
         }
     }
 
-    /// The number of timeouts from a suspicion with these confirmations to a death.
+    /// Returns how many times the suspicion timer must fire before a suspect with this many
+    /// confirmations is declared dead.
     pub(super) fn timeouts(&self, confirmations: u8) -> u8 {
         2_u8.saturating_pow(self.confirmations_max.saturating_sub(confirmations).into())
     }
 
-    /// Declares a suspected member dead if its time is over.
+    /// Handles the suspicion timer: declares the suspect dead if its deadline has passed.
     pub(super) fn on_suspicion(
         &self,
         state: &mut State<Self>,
@@ -252,15 +258,16 @@ impl Swim {
         }
     }
 
-    /// The states of this member and of `node`. Every message about `node` carries them, so that it can
-    /// refute its own.
+    /// Returns the states of this member and of `node`. Every message to or about `node` carries
+    /// them, so that `node` can refute a suspicion of itself.
     pub(super) fn about(&self, volatile: &Volatile, node: NodeId) -> MemberStates {
         let both = [self.me, node].into_iter();
         both.filter_map(|node| Some((node, *volatile.view.get(&node)?)))
             .collect()
     }
 
-    /// The states of [`Self::about`], and updates. §4.1: the updates sent least often go first.
+    /// Returns the states of [`Self::about`] plus updates. The updates that have been sent least
+    /// often go first (§4.1).
     pub(super) fn with_updates(&self, volatile: &Volatile, to: NodeId) -> MemberStates {
         let mut states = self.about(volatile, to);
         for updated in self.next_updates(volatile, to) {
@@ -286,7 +293,8 @@ impl Swim {
         first.map(|(_, node)| node)
     }
 
-    /// Counts one ping for each update on it.
+    /// Records that a ping to `to` has carried the next updates, and drops those that have been
+    /// sent often enough.
     pub(super) fn count_ping(&self, volatile: &mut Volatile, to: NodeId) {
         for node in self.next_updates(volatile, to) {
             match volatile.updates.get(&node).copied() {
