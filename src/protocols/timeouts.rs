@@ -1,16 +1,16 @@
 //! The timeouts of a protocol, as settings that a deployment can list and change by name.
 //!
-//! Most protocols with timers declare a struct `Timeouts` with the macro here. Others, such as
-//! those of membership, keep their delays among their other settings.
+//! Most protocols with timers declare a struct `Timeouts` with the macro of this module. Others,
+//! such as the membership protocols, keep their delays among their other settings.
 //!
-//! The searches for safety let a timer fire at any moment, so they hold for any timeouts, unless a
-//! protocol says that it relies on clocks. Nothing checks progress for values that a deployment
-//! chooses.
+//! When the checker checks safety, it lets a timer fire at any moment. The safety results therefore
+//! hold for any timeouts, unless a protocol says that it relies on clocks. Progress is not checked
+//! for the values that a deployment chooses.
 
 use core::ops::Range;
 use core::time::Duration;
 
-/// One timeout of a machine.
+/// One timeout of a machine, with its name, its description and mutable access to its value.
 #[derive(Debug)]
 pub struct Timeout<'a> {
     /// The name of the setting, which ends in `_ms`.
@@ -21,14 +21,16 @@ pub struct Timeout<'a> {
     pub ms: &'a mut u32,
 }
 
-/// The delays from `ms` milliseconds up to `percent` percent more, for a timer.
+/// Returns a range of timer delays that starts at `ms` milliseconds and ends `percent` percent
+/// later.
 ///
 /// The range is never empty. Its width keeps the timers of different nodes from firing together.
 pub fn spread(ms: u32, percent: u32) -> Range<Duration> {
     spread_by_fraction(ms, percent, 100)
 }
 
-/// As [`spread`], for a width that is no whole percentage. The denominator must not be 0.
+/// Like [`spread`], but the width of the range is `ms` times `numerator / denominator`. The
+/// denominator must not be 0.
 pub(crate) fn spread_by_fraction(ms: u32, numerator: u32, denominator: u32) -> Range<Duration> {
     let shortest = Duration::from_millis(ms.into());
     let width = shortest.saturating_mul(numerator) / denominator;
@@ -58,7 +60,8 @@ macro_rules! timeouts {
             /// The timeouts with which the protocol is checked and served.
             pub const DEFAULT: Self = Self { $($field: $default,)+ };
 
-            /// The timeouts by name, to list or to change them.
+            /// Returns every timeout with its name, so that a caller can list or change the
+            /// timeouts.
             pub fn by_name(&mut self) -> alloc::vec::Vec<$crate::timeouts::Timeout<'_>> {
                 alloc::vec![$($crate::timeouts::Timeout {
                     name: stringify!($field),
