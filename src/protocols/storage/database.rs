@@ -269,7 +269,7 @@ impl Placement {
         self.writers(key).all()
     }
 
-    /// Replicas of the key by the old and the new ring.
+    /// The key's replicas in the old ring and in the new ring.
     fn writers(&self, key: &str) -> Writers {
         match self {
             Self::Full(members) => Writers {
@@ -356,7 +356,7 @@ pub enum Hints {
     /// Every write is kept from before it is sent until all replicas acknowledged it or it expires.
     /// Batches are kept in any case and never expire.
     Kept {
-        /// Most hints that one node keeps.
+        /// The maximum number of hints that one node keeps. Further single-key writes get none.
         max: u32,
     },
 }

@@ -422,7 +422,7 @@ pub struct Volatile {
     pub stream: Stream,
     /// At the log: nodes that have done their part of the stage.
     pub ready: NodeSet,
-    /// Call that waits for the next step.
+    /// A call whose proposed change is waiting for the next step to be chosen.
     pub call: Option<PendingChange>,
     /// Progress of this node's ballot, while it knows of no later one.
     pub round: Option<Round>,

@@ -57,7 +57,7 @@ pub use crate::values::operation_id::OperationId as Operation;
 /// The maximum length of a key, in bytes. The longest key and the longest value together fit in one
 /// datagram.
 pub const KEY_BYTES_MAX: usize = 128;
-/// Limit on the length of a value, in bytes.
+/// The maximum length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 768;
 /// The maximum number of operations that one node coordinates at once. Further calls are refused
 /// with [`Refusal::Busy`].

@@ -113,7 +113,7 @@ pub use work::{Action, Leader, Phase, Purpose, Request, Work};
 /// The maximum length of a key, in bytes. The longest key and the longest value together fit in one
 /// datagram, not counting completion records.
 pub const KEY_BYTES_MAX: usize = 128;
-/// Limit on the length of a value, in bytes.
+/// The maximum length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 768;
 /// The maximum number of keys with pending requests at a leader. Calls for further keys are refused
 /// with [`Refusal::Busy`].

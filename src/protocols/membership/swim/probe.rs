@@ -206,7 +206,7 @@ impl Swim {
         );
     }
 
-    /// Asks others to ping, because the answer is late.
+    /// Asks helpers to ping the probe's target, because its direct answer is late.
     pub(super) fn on_direct_timeout(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Some(Probe { target, number, .. }) = state.volatile.probe else {
             return; // Answered.

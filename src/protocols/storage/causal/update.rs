@@ -11,7 +11,7 @@ use quorate_machine::{NodeId, NodeSet};
 /// The maximum length of a key, in bytes. The longest key, value and stamp together fit in one
 /// datagram.
 pub const KEY_BYTES_MAX: usize = 128;
-/// Limit on the length of a value, in bytes.
+/// The maximum length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 512;
 /// Limit on the updates that one node makes. A count then takes at most six bytes on the wire, so
 /// that the stamp of 64 members fits a datagram, and the sum of 64 counts cannot overflow.

@@ -111,7 +111,7 @@ pub struct Transaction {
 pub enum Request {
     /// Linearizable read.
     Read,
-    /// Compare-and-set.
+    /// A write that takes effect only if the key has the expected value.
     CompareAndSet(CompareAndSet),
     /// Command with a request id, to execute once.
     Command {

@@ -163,7 +163,7 @@ impl View {
         Stage { epoch, step }
     }
 
-    /// Ring by which keys are read.
+    /// The ring that currently serves reads.
     fn read_by(&self) -> &Ring {
         match self {
             Self::Settled(ring) => ring,
@@ -172,7 +172,7 @@ impl View {
         }
     }
 
-    /// Members of the ring by which keys are read.
+    /// The members of the ring that currently serves reads.
     pub fn members(&self) -> NodeSet {
         self.read_by().members()
     }
@@ -311,14 +311,14 @@ pub enum WriteQuorum {
 /// Replicas that get writes of a key. Both sets are equal if the key does not move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Writers {
-    /// Replicas by the old ring.
+    /// The key's replicas in the old ring.
     pub old: NodeSet,
-    /// Replicas by the new ring.
+    /// The key's replicas in the new ring.
     pub new: NodeSet,
 }
 
 impl Writers {
-    /// Replicas by either ring.
+    /// The key's replicas in either ring.
     pub fn all(self) -> NodeSet {
         self.old.union(self.new)
     }

@@ -10,9 +10,9 @@ use crate::values::clock::{Dot, Exhausted, Siblings, Stamp, Vector, Version};
 use crate::values::group::{Group, hash};
 use quorate_machine::{Map, NodeId};
 
-/// Limit on the length of a key, in bytes.
+/// The maximum length of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 64;
-/// Limit on the length of a value, in bytes.
+/// The maximum length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 384;
 /// The limit on siblings: a write is refused if it would leave this many or more versions of its
 /// key that it does not overwrite.

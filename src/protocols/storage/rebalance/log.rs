@@ -48,7 +48,7 @@ pub enum Round {
     Accept(NodeSet, Option<Proposal>),
 }
 
-/// Call that waits for the next step.
+/// A call whose proposed change is waiting for the next step to be chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PendingChange {
     /// Id of the call.
