@@ -212,6 +212,11 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         Ok(())
     }
 
+    /// Sets the time for which the member keeps a call that has no reply yet.
+    pub(crate) fn set_call_timeout(&mut self, timeout: Duration) {
+        self.requests.timeout = timeout;
+    }
+
     /// Counts the duration of a batch, which the caller measures.
     pub fn record_batch_time(&mut self, time: Duration) {
         self.batches.time(time);
@@ -465,6 +470,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         }
         let value = match kind {
             RequestKind::Command(command) => return self.call(now, connection, command, reply_to),
+            RequestKind::GaveUp => {
+                self.requests.give_up(connection);
+                return Ok(None);
+            }
             RequestKind::Disconnected => {
                 self.requests.disconnect(connection);
                 self.exports.remove(&connection);

@@ -61,6 +61,8 @@ pub enum RequestKind {
     Export(Option<Bytes>),
     /// Injects faults into this node's datagrams.
     Chaos(Chaos),
+    /// Gives up the connection's calls: its client has been answered without their outcome.
+    GaveUp,
     /// Ends the connection's session.
     Disconnected,
 }
@@ -81,6 +83,8 @@ pub struct RequestTable<M: Served> {
     next: u64,
     sessions: BTreeMap<u64, M::Session>,
     waiting: BTreeMap<u64, Waiting>,
+    /// The time after which a call without a reply is forgotten.
+    pub(crate) timeout: Duration,
     clock: StepGuard,
 }
 
@@ -119,6 +123,7 @@ impl<M: Served> RequestTable<M> {
             next: if M::UNIQUE_CALL_IDS { unique >> 1 } else { 0 },
             sessions: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            timeout: CALL_TIMEOUT,
             clock: StepGuard::new(),
         }
     }
@@ -164,7 +169,7 @@ impl<M: Served> RequestTable<M> {
                 let waiting = Waiting {
                     batch,
                     connection,
-                    until: now.saturating_add(CALL_TIMEOUT),
+                    until: now.saturating_add(self.timeout),
                     reply_to,
                 };
                 self.waiting.insert(call_id, waiting);
@@ -195,6 +200,12 @@ impl<M: Served> RequestTable<M> {
     /// Gives up all calls: their clients learn at once that the outcome is unknown.
     pub(crate) fn abandon(&mut self) {
         self.waiting.clear();
+    }
+
+    /// Gives up the calls of a connection, so that a late reply, which its client never sees,
+    /// does not change its session.
+    pub(crate) fn give_up(&mut self, connection: u64) {
+        self.waiting.retain(|_, call| call.connection != connection);
     }
 
     /// Calls without an answer yet.
@@ -264,7 +275,7 @@ impl<M: Served> RequestTable<M> {
         session.or_insert_with(|| M::session(unique.wrapping_add(connection)))
     }
 
-    /// Drops calls older than [`CALL_TIMEOUT`].
+    /// Drops calls older than the timeout.
     fn expire(&mut self, now: Duration) {
         while let Some(oldest) = self.waiting.first_entry() {
             if oldest.get().until > now {

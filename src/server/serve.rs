@@ -38,6 +38,7 @@ use crate::recording;
 use crate::redis::listener::{CONNECTIONS_MAX, ConnectionSettings, Listener, LocalClients};
 use crate::requests::REQUESTS_MAX;
 use crate::served::{Served, ServedVisitor, functions};
+use crate::timeouts;
 use driver::{Alarm, Deployed, Driver};
 pub use running::{CallError, Client, RunningMember, start};
 use socket::MemberSocket;
@@ -268,7 +269,8 @@ impl Serving<'_> {
         let runtime = crate::single_threaded_runtime().map_err(ServeError::System)?;
         let _context = runtime.enter();
         let started = Instant::now();
-        let member: Deployed<M> = self.boot(machine, socket, secret.as_ref(), started)?;
+        let mut member: Deployed<M> = self.boot(machine, socket, secret.as_ref(), started)?;
+        member.set_call_timeout(ports.settings.command_timeout);
         let connections = Connections::new(node, "client", ports.clients_max);
         let (requests, admin_requests) = sync_channel(REQUESTS_MAX);
         let admin = Admin {
@@ -355,6 +357,7 @@ impl Ports {
                 faults_allowed: options.fault_injection == FaultInjection::Allowed,
                 password: password(cluster)?,
                 operator_password: password(&cluster.for_operators())?,
+                command_timeout: timeouts::command_timeout(&cluster.timeouts),
             },
             clients_max: clients_max().map_err(ServeError::System)?,
             clients: cluster

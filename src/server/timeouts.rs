@@ -1,23 +1,29 @@
 //! The timeouts of a machine as settings: the table `[timeouts]`, `serve --timeout` and
-//! `quorate timeouts`.
+//! `quorate timeouts`. One of them, `command_ms`, belongs to the server and exists for every
+//! protocol: the time within which a member answers a command.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_protocols::timeouts::Timeout;
 
-/// Time after which a call is given up. Its outcome is then unknown to the client.
+/// The default of `command_ms`. redis-py sends a command again after five seconds without a reply.
+pub const COMMAND_MS: u32 = 3_000;
+const COMMAND_NAME: &str = "command_ms";
+
+/// The time after which a member without a client port gives a call up: under Maelstrom, and in
+/// the simulator. `quorate serve` uses `command_ms` instead.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeouts for which a client's call may have to wait. The server gives a call up after
-/// [`CALL_TIMEOUT`], so a longer value would have no effect.
+/// `command_ms`, so a longer value would have no effect.
 const AWAITED_BY_CALLS: [&str; 4] = ["give_up_ms", "call_ms", "poll_ms", "transfer_ms"];
 
 /// The reason why the configured timeouts cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeoutError {
     /// The protocol has no timeout of this name.
-    #[error("there is no timeout `{name}`: {}", choices(valid))]
+    #[error("there is no timeout `{name}`: choose among {}", valid.join(", "))]
     Unknown {
         /// The configured name.
         name: String,
@@ -29,26 +35,40 @@ pub enum TimeoutError {
     Zero(String),
     /// The server would give a call up before this timeout ends.
     #[error(
-        "the timeout `{name}` is {ms}, but the server gives up every call after {limit} ms: \
-         give less than {limit}",
-        limit = CALL_TIMEOUT.as_millis()
+        "the timeout `{name}` is {ms}, but the server gives up every command after {limit} ms: \
+         give less than {limit}, or raise `command_ms`"
     )]
     OutlastsCalls {
         /// The name of the timeout.
         name: String,
         /// The configured value in milliseconds.
         ms: u32,
+        /// The value of `command_ms`.
+        limit: u32,
     },
     /// The timeouts do not fit each other or the other settings. The text says what to change.
     #[error("the timeouts conflict: {0}")]
     Conflict(&'static str),
 }
 
-fn choices(valid: &[&str]) -> String {
-    if valid.is_empty() {
-        return "this protocol has none, so leave out `timeouts`".into();
+/// The value of `command_ms` among the configured timeouts.
+pub(crate) fn command_ms(configured: &BTreeMap<String, u32>) -> u32 {
+    configured.get(COMMAND_NAME).copied().unwrap_or(COMMAND_MS)
+}
+
+/// The time from a command's arrival at a member to its answer, at most.
+pub(crate) fn command_timeout(configured: &BTreeMap<String, u32>) -> Duration {
+    Duration::from_millis(command_ms(configured).into())
+}
+
+/// The setting `command_ms`, with this value.
+pub(crate) fn of_commands(ms: &mut u32) -> Timeout<'_> {
+    Timeout {
+        name: COMMAND_NAME,
+        about: "The time within which a member answers a client's command, if need be with an \
+                error. Keep it below the timeout of any library that resends commands.",
+        ms,
     }
-    format!("choose among {}", valid.join(", "))
 }
 
 /// Gives the configured values to the timeouts of a machine.
@@ -56,19 +76,22 @@ pub(crate) fn apply(
     configured: &BTreeMap<String, u32>,
     timeouts: &mut [Timeout<'_>],
 ) -> Result<(), TimeoutError> {
-    for (name, &ms) in configured {
+    let limit = command_ms(configured);
+    if limit == 0 {
+        return Err(TimeoutError::Zero(COMMAND_NAME.into()));
+    }
+    for (name, &ms) in configured.iter().filter(|(name, _)| *name != COMMAND_NAME) {
         let name = name.clone();
         let Some(timeout) = timeouts.iter_mut().find(|it| it.name == name) else {
-            let valid = timeouts.iter().map(|it| it.name).collect();
+            let names = timeouts.iter().map(|it| it.name);
+            let valid = [COMMAND_NAME].into_iter().chain(names).collect();
             return Err(TimeoutError::Unknown { name, valid });
         };
         if ms == 0 {
             return Err(TimeoutError::Zero(name));
         }
-        if AWAITED_BY_CALLS.contains(&timeout.name)
-            && CALL_TIMEOUT <= Duration::from_millis(ms.into())
-        {
-            return Err(TimeoutError::OutlastsCalls { name, ms });
+        if AWAITED_BY_CALLS.contains(&timeout.name) && limit <= ms {
+            return Err(TimeoutError::OutlastsCalls { name, ms, limit });
         }
         *timeout.ms = ms;
     }

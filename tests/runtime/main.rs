@@ -10,6 +10,7 @@ mod caller;
 mod causal;
 mod commands;
 mod counters;
+mod deadlines;
 mod demo;
 mod fuzz;
 mod in_process;

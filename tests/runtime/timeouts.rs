@@ -27,9 +27,14 @@ fn raft(timeouts: &[(&str, u32)], lease_drift_ms: Option<u32>) -> Result<Server,
 
 #[test]
 fn configured_timeouts_reach_the_machine_and_the_others_keep_their_defaults() {
-    let server = raft(&[("election_ms", 900), ("give_up_ms", 4_999)], None).unwrap();
+    let timeouts = [
+        ("election_ms", 900),
+        ("give_up_ms", 7_999),
+        ("command_ms", 8_000),
+    ];
+    let server = raft(&timeouts, None).unwrap();
     assert_eq!(server.raft.timeouts.election_ms, 900);
-    assert_eq!(server.timeouts.give_up_ms, 4_999);
+    assert_eq!(server.timeouts.give_up_ms, 7_999);
     assert_eq!(server.raft.timeouts.heartbeat_ms, 30);
 }
 
@@ -40,9 +45,11 @@ fn unknown_zero_conflicting_and_overlong_timeouts_are_refused() {
     assert!(matches!(unknown, TimeoutError::Unknown { .. }));
     assert!(unknown.to_string().contains("heartbeat_ms"), "{unknown}");
     assert_eq!(refusal("poll_ms", 0), TimeoutError::Zero("poll_ms".into()));
+    let zero = TimeoutError::Zero("command_ms".into());
+    assert_eq!(refusal("command_ms", 0), zero);
     let conflict = refusal("heartbeat_ms", 100);
     assert!(matches!(conflict, TimeoutError::Conflict(_)));
-    let overlong = refusal("give_up_ms", 5_000);
+    let overlong = refusal("give_up_ms", 3_000);
     assert!(matches!(overlong, TimeoutError::OutlastsCalls { .. }));
 }
 
@@ -62,7 +69,8 @@ fn every_protocol_lists_valid_defaults_under_distinct_names() {
         let settings = list.lines().filter(|line| !line.starts_with('#'));
         let names: Vec<_> = settings.filter_map(|it| it.split_once(" = ")).collect();
         let distinct: BTreeSet<_> = names.iter().map(|(name, _)| name).collect();
-        assert!(!names.is_empty(), "{protocol}: {list}");
+        assert!(1 < names.len(), "{protocol}: {list}");
+        assert_eq!(names[0], ("command_ms", "3000"));
         assert_eq!(names.len(), distinct.len(), "{protocol}: {list}");
     }
 }

@@ -83,7 +83,7 @@
 //! | log entries | Each snapshot compacts the log to the `kept` earlier entries of [`Snapshots::Every`], or `kept_max` for a follower that catches up. No member waits for a dead one. |
 //! | the snapshot | The next one replaces it. An idle cluster takes none, so deleted values stay on disk until enough further entries are applied. |
 //! | sessions | At most [`Raft::clients_max`]; the oldest is dropped (*stores match the log*). |
-//! | calls that a member took | The reply, or a timeout of three seconds: *unanswered calls are freed*, also at a member that is cut off. At most [`Raft::pending_max`]. |
+//! | calls that a member took | The reply, or a timeout of 2.7 seconds: *unanswered calls are freed*, also at a member that is cut off. At most [`Raft::pending_max`]. |
 //! | commands and reads at the leader | Their commit or confirmation, or the end of the leadership: *unanswered calls are freed*. |
 //! | a poll, a transfer | One of each. A timeout ends it: *operators cannot stop the cluster*, *a transfer ends*. |
 //! | outgoing snapshots | One per follower, until the follower has it (*a leader commits*). That of a dead follower is replaced when the log is compacted past it. |

@@ -149,7 +149,7 @@ timeouts! {
         resend_ms = 100,
         /// The time after which a member gives up on a call that no leader has answered. If the
         /// call is a write that was already forwarded, its outcome is then unknown.
-        give_up_ms = 3_000,
+        give_up_ms = 2_700,
     }
 }
 

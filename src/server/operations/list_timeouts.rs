@@ -4,6 +4,7 @@ use quorate_machine::NodeId;
 
 use crate::configuration::{Cluster, ConfigurationError, Member, Protocol, Settings};
 use crate::served::{Served, ServedVisitor, visit};
+use crate::timeouts;
 
 /// The timeouts that these settings give, as a table for a settings file. Without members in the
 /// settings, they are those of a cluster of the protocol's usual size.
@@ -38,7 +39,9 @@ impl ServedVisitor for Lister<'_> {
         let first = cluster.members.keys().next().copied();
         let mut machine = M::machine(cluster, first.unwrap_or(NodeId(0))).with_timeouts(cluster)?;
         let mut lines = vec!["[timeouts]".to_owned()];
-        for timeout in machine.timeouts() {
+        let mut command_ms = timeouts::command_ms(&cluster.timeouts);
+        let of_server = timeouts::of_commands(&mut command_ms);
+        for timeout in [of_server].into_iter().chain(machine.timeouts()) {
             lines.push(format!("\n# {}", timeout.about));
             lines.push(format!("{} = {}", timeout.name, timeout.ms));
         }

@@ -14,7 +14,7 @@ use quorate_protocols::values::group::Group;
 use crate::configuration::{Cluster, Protocol};
 use crate::redis::remote::{Remote, RemoteError, display};
 use crate::redis::resp::Value;
-use crate::requests::CALL_TIMEOUT;
+use crate::timeouts::command_timeout;
 
 /// The pause between the attempts of a step.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -392,7 +392,9 @@ impl<'a> Operator<'a> {
                 Unavailable(format!("{node}: {error}"))
             }
         };
-        let connect = || Remote::operator(self.cluster, node, CALL_TIMEOUT + PAUSE);
+        // A member that runs answers within the timeout, unless one long step holds it up.
+        let timeout = 2 * command_timeout(&self.cluster.timeouts);
+        let connect = || Remote::operator(self.cluster, node, timeout);
         let mut remote = self
             .connections
             .remove(&node)

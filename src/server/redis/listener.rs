@@ -35,7 +35,8 @@
 //! Commands that a protocol does not support are refused. An error says what is known of the outcome. After
 //! `-UNKNOWN` the command may or may not have taken effect. After `-NOTLEADER`, `-BUSY`, `-REFUSED` and
 //! `-UNANSWERED` it did not. After `-UNKNOWN forgotten` this attempt did not, but an earlier one with the
-//! same request id may have.
+//! same request id may have. Every command is answered within `command_ms` of its arrival: see
+//! [`crate::timeouts`].
 //!
 //! Each connection is a task on the node's own thread, and runs between its batches. The number of
 //! connections, the length of requests, the unread answers and the waiting times are bounded.
@@ -62,6 +63,7 @@ use crate::served::{Answer, Command};
 use crate::{locked, random};
 use commands::{Cursors, NAMES, NOT_A_NUMBER, Plan, done, error};
 use link::Link;
+use patience::Patience;
 use pipeline::Pending;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::MemberChange;
@@ -70,6 +72,7 @@ use quorate_runtime::net::Chaos;
 
 mod commands;
 mod link;
+mod patience;
 mod pipeline;
 mod queue;
 
@@ -117,6 +120,8 @@ pub struct ConnectionSettings {
     pub password: Option<Password>,
     /// The operators' password. Without one, nobody is an operator.
     pub operator_password: Option<Password>,
+    /// The time from a command's arrival to its answer, at most.
+    pub command_timeout: Duration,
 }
 
 /// A command of a client in this process.
@@ -150,10 +155,11 @@ impl Listener {
         metrics: CommandMetrics,
         wake: &Arc<Notify>,
     ) -> Self {
+        let queue = queue::Queue::new(Arc::clone(wake), settings.command_timeout);
         let shared = Rc::new(Shared {
             settings,
             has_keyspace: Cell::new(false),
-            queue: RefCell::new(queue::Queue::new(Arc::clone(wake))),
+            queue: RefCell::new(queue),
             cursors: Rc::default(),
             metrics,
         });
@@ -179,6 +185,7 @@ impl Listener {
                     has_session: false,
                     is_closing: false,
                     foreign: None,
+                    waits_since: Instant::now(),
                 };
                 spawn_local(connection.serve());
             }),
@@ -203,14 +210,6 @@ impl Listener {
         self.shared.has_keyspace.set(has_keyspace);
     }
 
-    /// Turns the transactions that wait into requests. Call this just before the node takes its
-    /// requests, so that as many connections as possible share a batch.
-    pub(crate) fn form_batches(&self) {
-        for is_logged in [false, true] {
-            self.shared.queue.borrow_mut().send(is_logged);
-        }
-    }
-
     /// Wakes the tasks whose requests the node has answered, or has not answered in time.
     pub(crate) fn deliver_replies(&self) {
         self.shared.queue.borrow_mut().collect();
@@ -221,9 +220,12 @@ impl Listener {
         self.shared.queue.borrow().has_requests()
     }
 
-    /// Takes the requests for the node, one by one.
+    /// Refuses the requests that have waited too long, and hands the others to the node, one by
+    /// one. Call this in every iteration, also if the node takes nothing. A request that is not
+    /// taken from the iterator keeps waiting, and is certain not to have been executed.
     pub(crate) fn requests(&self) -> impl Iterator<Item = Request> {
-        std::iter::from_fn(|| self.shared.queue.borrow_mut().requests.pop_front())
+        self.shared.queue.borrow_mut().refuse_late();
+        std::iter::from_fn(|| self.shared.queue.borrow_mut().next_request())
     }
 }
 
@@ -232,7 +234,8 @@ async fn serve_local(shared: Rc<Shared>, mut calls: mpsc::Receiver<LocalCall>) {
     let Ok(session) = random() else { return };
     while let Some(LocalCall { command, reply_to }) = calls.recv().await {
         let kind = RequestKind::Command(command);
-        let reply = shared.queue.borrow_mut().ask(session, kind);
+        let patience = Patience::from_now();
+        let reply = shared.queue.borrow_mut().ask(session, kind, patience);
         // The caller may be gone.
         let _ = reply_to.send(reply.await);
     }
@@ -272,6 +275,8 @@ struct Connection {
     is_closing: bool,
     /// The request id of the next write, if another cluster assigned it.
     foreign: Option<ForeignRequest>,
+    /// The time from which the deadline of the current command counts, in all of its steps.
+    waits_since: Instant,
 }
 
 impl Connection {
@@ -285,7 +290,7 @@ impl Connection {
         let mut settled = 0;
         while !self.is_closing {
             let request = self.link.request();
-            let since = Instant::now();
+            let since = self.link.arrived;
             let (label, plan) = match request {
                 Ok(Some(Some(words))) if words.is_empty() => continue,
                 Ok(Some(Some(words))) => {
@@ -816,8 +821,31 @@ impl Connection {
     }
 
     async fn ask(&mut self, kind: RequestKind) -> Reply {
-        let reply = self.shared.queue.borrow_mut().ask(self.id, kind);
-        self.link.wait(reply).await
+        // The other requests concern only this member, and work while it has no quorum.
+        let patience = if let RequestKind::Command(_) = kind {
+            self.patience()
+        } else {
+            Patience::from_now()
+        };
+        let reply = self.shared.queue.borrow_mut().ask(self.id, kind, patience);
+        let reply = self.link.wait(reply).await;
+        if let Reply::Answer(answer) = &reply
+            && !matches!(
+                answer,
+                Answer::Busy | Answer::NotLeader(_) | Answer::Unanswered | Answer::Unknown
+            )
+        {
+            self.link.note_progress();
+        }
+        reply
+    }
+
+    /// The limits on the wait of the current command.
+    fn patience(&self) -> Patience {
+        Patience {
+            since: self.waits_since,
+            peer: Some(Rc::clone(&self.link.peer)),
+        }
     }
 
     fn value(&self, reply: Reply) -> Value {
@@ -865,7 +893,9 @@ impl Connection {
                     (None, _) => "NOTLEADER this node knows no leader; try again".into(),
                 })
             }
-            Answer::Busy => error("BUSY too many requests are in progress; it was not done"),
+            Answer::Busy => {
+                error("BUSY other requests are still in progress; this one was not executed")
+            }
             Answer::Refused(why) => error(&format!("REFUSED {why}")),
             Answer::Unanswered => error("UNANSWERED no answer in time; nothing was changed"),
             Answer::Unknown => error(

@@ -95,7 +95,6 @@ impl<M: Served> Driver<M> {
 
     fn run_batch(&mut self) -> Result<(), Stop> {
         let member = &mut self.member;
-        self.listener.form_batches();
         let batches = member.event_loop().io().transport.counters.batches;
         let now = self.started.elapsed();
         let requests = self.admin_requests.try_iter();

@@ -51,7 +51,7 @@ timeouts! {
         /// below the time of a commit costs only messages.
         resend_ms = 100,
         /// The time after which a member gives up a call. It should cover an election and a commit.
-        give_up_ms = 3000,
+        give_up_ms = 2700,
         /// The time within which a majority of the new voters must answer the leader, or a change
         /// of the voters is refused. It must exceed a round trip and two flushes.
         poll_ms = 300,

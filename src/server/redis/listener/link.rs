@@ -6,14 +6,16 @@ use std::future::poll_fn;
 use std::io::{self, ErrorKind, Read as _};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use socket2::SockRef;
-use tokio::io::Interest;
+use tokio::io::{Interest, ReadBuf};
 use tokio::task::yield_now;
 use tokio::time::{timeout, timeout_at};
 
+use super::patience::Peer;
 use crate::connections::{Place, WRITE_TIMEOUT};
 use crate::redis::resp::{Malformed, Parser, Value, Version, Words};
 
@@ -28,6 +30,13 @@ const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Link {
     pub(super) place: Place,
+    pub(super) peer: Rc<Peer>,
+    /// The time at which the bytes of the last read began to arrive.
+    pub(super) arrived: Instant,
+    /// The time since which unread bytes are known to wait in the socket.
+    unread_since: Option<Instant>,
+    /// The last time at which a command of this connection was executed.
+    progressed: Instant,
     /// True if the last read took all that the client had sent.
     pub(super) is_drained: bool,
     /// The bytes read so far.
@@ -47,6 +56,10 @@ impl Link {
     /// `all_output` counts the unread answers of all connections, in bytes.
     pub(super) fn new(place: Place, all_output: Rc<Cell<usize>>) -> Self {
         Self {
+            peer: Rc::new(Peer::new(Arc::clone(&place.stream))),
+            arrived: Instant::now(),
+            unread_since: None,
+            progressed: Instant::now(),
             place,
             is_drained: true,
             received: 0,
@@ -59,6 +72,17 @@ impl Link {
             stalled_since: None,
             is_broken: false,
         }
+    }
+
+    /// The time from which the deadline of a command counts. The time behind commands of the same
+    /// connection that were executed is left out, or a pipeline would be refused for its length.
+    pub(super) fn start_of_wait(&self, arrived: Instant) -> Instant {
+        arrived.max(self.progressed)
+    }
+
+    /// Notes that a command has been executed: see [`Link::start_of_wait`].
+    pub(super) fn note_progress(&mut self) {
+        self.progressed = Instant::now();
     }
 
     /// The next request among the bytes read so far.
@@ -111,6 +135,7 @@ impl Link {
             }
         });
         self.is_drained = !matches!(outcome, Ok(TURN_BYTES));
+        self.arrived = self.unread_since.take().unwrap_or_else(Instant::now);
         Poll::Ready(match outcome {
             Ok(count) => {
                 self.filled += count;
@@ -132,6 +157,8 @@ impl Link {
                 link.output.len() <= OWN_BYTES_MAX || link.all_output.get() <= SHARED_BYTES_MAX
             })
             .await;
+            // The time that a client takes to read is not held against its later commands.
+            self.note_progress();
         }
     }
 
@@ -156,12 +183,18 @@ impl Link {
         }
     }
 
-    /// Sends answers until `future` is ready.
+    /// Sends answers until `future` is ready, and notes when further commands arrive meanwhile.
     pub(super) async fn wait<T>(&mut self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
         poll_fn(|context| {
             self.send(context);
-            future.as_mut().poll(context)
+            let outcome = future.as_mut().poll(context);
+            if outcome.is_pending() && self.unread_since.is_none() {
+                let mut byte = [0];
+                let unread = (self.place.stream).poll_peek(context, &mut ReadBuf::new(&mut byte));
+                self.unread_since = unread.is_ready().then(Instant::now);
+            }
+            outcome
         })
         .await
     }

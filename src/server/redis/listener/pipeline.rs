@@ -25,7 +25,7 @@ pub(super) struct Pending {
     pub(super) plan: Plan,
     /// The command's name in the metrics.
     pub(super) label: &'static str,
-    /// The time at which the command was parsed.
+    /// The time at which the command arrived.
     pub(super) since: Instant,
 }
 
@@ -170,6 +170,7 @@ impl Connection {
         let mut results = VecDeque::new();
         while let Some(Pending { plan, label, since }) = self.pipeline.plans.pop_front() {
             while results.is_empty() && !plan.steps.is_empty() {
+                self.waits_since = self.link.start_of_wait(since);
                 let all = [&plan]
                     .into_iter()
                     .chain(self.pipeline.plans.iter().map(|pending| &pending.plan))
@@ -210,6 +211,8 @@ impl Connection {
             self.shared.metrics.observe(label, code, since.elapsed());
             self.link.write(reply, self.version).await;
         }
+        // The caller may go on to execute the command that was parsed last.
+        self.waits_since = self.link.start_of_wait(self.link.arrived);
     }
 
     fn failure(&self, reply: &Reply, writes: bool) -> Value {
@@ -222,8 +225,17 @@ impl Connection {
     }
 
     async fn share(&mut self, transactions: Vec<Transaction>) -> Verdicts {
-        let verdicts = self.shared.queue.borrow_mut().submit(transactions);
-        self.link.wait(verdicts).await
+        let patience = self.patience();
+        let verdicts = self
+            .shared
+            .queue
+            .borrow_mut()
+            .submit(transactions, patience);
+        let verdicts = self.link.wait(verdicts).await;
+        if verdicts.is_ok() {
+            self.link.note_progress();
+        }
+        verdicts
     }
 
     /// Executes a transaction under the session's next request id. A retry may get the reply of another protocol.

@@ -1,15 +1,20 @@
 //! The requests that wait for the node. Transactions of all connections share batches: one log entry or one
 //! read, one request id, and with PBFT one signature.
+//!
+//! A request stays here until the moment at which the node takes it. Until then it can be refused
+//! with the certainty that it was not executed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
-use std::time::Instant;
+use std::time::Duration;
 
 use quorate_protocols::values::transaction::{Batch, Transaction, Verdict, size, writes};
 use tokio::sync::{Notify, oneshot};
 
-use crate::requests::{CALL_TIMEOUT, REQUESTS_MAX, Reply, Request, RequestKind};
+use super::patience::{Patience, Timekeeper};
+use crate::redis::resp::Value;
+use crate::requests::{REQUESTS_MAX, Reply, Request, RequestKind};
 use crate::served::{Answer, Command};
 use crate::{clock, random};
 
@@ -21,41 +26,47 @@ const BATCHES_MAX: usize = 2;
 /// The verdicts of the first of some transactions, or the failure of all.
 pub(super) type Verdicts = Result<Vec<Verdict>, Reply>;
 
-/// The reply to a request, once it is there.
-struct Awaited {
-    reply: Receiver<Reply>,
-    since: Instant,
-    otherwise: Answer,
+/// A task that waits for an outcome, until it has been given one.
+struct Waiter<T> {
+    patience: Patience,
+    task: Option<oneshot::Sender<T>>,
 }
 
-impl Awaited {
-    fn take(&self) -> Option<Reply> {
-        match self.reply.try_recv() {
-            Err(TryRecvError::Empty) if self.since.elapsed() < CALL_TIMEOUT => None,
-            reply => Some(reply.unwrap_or_else(|_| Reply::Answer(self.otherwise.clone()))),
+impl<T> Waiter<T> {
+    fn finish(&mut self, outcome: T) {
+        if let Some(task) = self.task.take() {
+            // The task may be gone.
+            let _ = task.send(outcome);
         }
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.task.is_some()
     }
 }
 
-/// A request outside the shared batches, for whose reply a task waits.
+/// A request outside the shared batches that the node has not taken yet.
 struct Single {
-    reply: Awaited,
-    task: oneshot::Sender<Reply>,
+    session: u64,
+    kind: RequestKind,
+    /// `None` for a notice, which needs no reply and is never dropped.
+    waiter: Option<Waiter<Reply>>,
+}
+
+/// A request outside the shared batches that the node has taken.
+struct Taken {
+    session: u64,
+    waiter: Waiter<Reply>,
+    reply: Receiver<Reply>,
+    /// The answer if the node gives none in time.
+    otherwise: Answer,
 }
 
 /// Transactions of one connection.
 struct Job {
     transactions: Vec<Transaction>,
     bytes: usize,
-    since: Instant,
-    task: oneshot::Sender<Verdicts>,
-}
-
-impl Job {
-    fn finish(self, verdicts: Verdicts) {
-        // The task may be gone.
-        let _ = self.task.send(verdicts);
-    }
+    waiter: Waiter<Verdicts>,
 }
 
 /// A batch under way.
@@ -63,14 +74,15 @@ struct Sent {
     session: u64,
     is_logged: bool,
     jobs: Vec<Job>,
-    reply: Awaited,
+    reply: Receiver<Reply>,
 }
 
 pub(super) struct Queue {
     /// Wakes the event loop.
     wake: Arc<Notify>,
-    singles: Vec<Single>,
-    pub(super) requests: VecDeque<Request>,
+    time: Timekeeper,
+    singles: VecDeque<Single>,
+    taken: Vec<Taken>,
     /// The jobs that only read, and those for the log.
     jobs: [VecDeque<Job>; 2],
     sent: Vec<Sent>,
@@ -78,11 +90,13 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(wake: Arc<Notify>) -> Self {
+    /// `timeout` is the time from a command's arrival to its answer.
+    pub(super) fn new(wake: Arc<Notify>, timeout: Duration) -> Self {
         Self {
             wake,
-            singles: Vec::new(),
-            requests: VecDeque::new(),
+            time: Timekeeper::new(timeout),
+            singles: VecDeque::new(),
+            taken: Vec::new(),
             jobs: Default::default(),
             sent: Vec::new(),
             idle_sessions: Vec::new(),
@@ -94,60 +108,45 @@ impl Queue {
         &mut self,
         session: u64,
         kind: RequestKind,
+        patience: Patience,
     ) -> impl Future<Output = Reply> + use<> {
         let (task, replied) = oneshot::channel();
-        let reply = self.request(session, kind);
-        self.singles.push(Single { reply, task });
-        self.wake.notify_one();
+        let task = Some(task);
+        let mut waiter = Waiter { patience, task };
+        if self.singles.len() < REQUESTS_MAX {
+            self.push(session, kind, Some(waiter));
+        } else {
+            waiter.finish(Reply::Answer(Answer::Busy));
+        }
         async { replied.await.unwrap_or(Reply::Answer(Answer::Unknown)) }
     }
 
     /// Queues the end of a session.
     pub(super) fn end_session(&mut self, session: u64) {
-        self.request(session, RequestKind::Disconnected);
-        self.wake.notify_one();
+        self.push(session, RequestKind::Disconnected, None);
     }
 
-    fn request(&mut self, connection: u64, kind: RequestKind) -> Awaited {
-        let (reply_to, reply) = sync_channel(1);
-        let mut otherwise = Answer::Busy;
-        // Nothing else removes a session.
-        if self.requests.len() < REQUESTS_MAX || kind == RequestKind::Disconnected {
-            if let RequestKind::Command(command) = &kind {
-                otherwise = if command.is_read() {
-                    Answer::Unanswered
-                } else {
-                    Answer::Unknown
-                };
-            } else if let RequestKind::Fence(..) | RequestKind::Forget(_) = kind {
-                // The request stays queued after its client has been answered, and still runs.
-                otherwise = Answer::Unknown;
-            }
-            self.requests.push_back(Request {
-                connection,
-                kind,
-                reply_to,
-            });
-        }
-        let since = Instant::now();
-        Awaited {
-            reply,
-            since,
-            otherwise,
-        }
+    fn push(&mut self, session: u64, kind: RequestKind, waiter: Option<Waiter<Reply>>) {
+        self.singles.push_back(Single {
+            session,
+            kind,
+            waiter,
+        });
+        self.wake.notify_one();
     }
 
     /// Queues transactions for a shared batch. The future is their verdicts.
     pub(super) fn submit(
         &mut self,
         transactions: Vec<Transaction>,
+        patience: Patience,
     ) -> impl Future<Output = Verdicts> + use<> {
         let (task, verdicts) = oneshot::channel();
+        let task = Some(task);
         self.jobs[usize::from(transactions.iter().any(|it| writes(it)))].push_back(Job {
             bytes: transactions.iter().map(|it| size(it)).sum(),
             transactions,
-            since: Instant::now(),
-            task,
+            waiter: Waiter { patience, task },
         });
         self.wake.notify_one();
         async {
@@ -159,7 +158,7 @@ impl Queue {
 
     /// True if the event loop would find a request, or a job for which there is a batch.
     pub(super) fn has_requests(&self) -> bool {
-        !self.requests.is_empty() || self.can_send(false) || self.can_send(true)
+        !self.singles.is_empty() || self.can_send(false) || self.can_send(true)
     }
 
     fn can_send(&self, is_logged: bool) -> bool {
@@ -167,64 +166,128 @@ impl Queue {
         !self.jobs[usize::from(is_logged)].is_empty() && under_way.count() < BATCHES_MAX
     }
 
-    /// Makes batches of the waiting jobs of one kind.
-    pub(super) fn send(&mut self, is_logged: bool) {
-        while self.can_send(is_logged)
-            && let Some(session) = self.idle_sessions.pop().or_else(|| random().ok())
-        {
-            let waiting = &mut self.jobs[usize::from(is_logged)];
-            let count = fitting(waiting.iter().map(|job| job.bytes));
-            let jobs: Vec<Job> = waiting.drain(..count).collect();
-            let transactions = jobs
-                .iter()
-                .flat_map(|job| &job.transactions)
-                .cloned()
-                .collect();
-            let batch = Batch {
-                now: clock::now(),
-                is_logged,
-                transactions,
-            };
-            let reply = self.request(session, RequestKind::Command(Command::Batch(batch)));
-            self.sent.push(Sent {
-                session,
-                is_logged,
-                jobs,
-                reply,
+    /// Refuses the waiting requests that are too late to start, or whose clients have left.
+    pub(super) fn refuse_late(&mut self) {
+        self.time.advance();
+        let time = &self.time;
+        self.singles.retain_mut(|single| match &mut single.waiter {
+            Some(waiter) if time.is_too_late_to_start(&waiter.patience) => {
+                waiter.finish(not_started(&waiter.patience));
+                false
+            }
+            Some(_) | None => true,
+        });
+        for jobs in &mut self.jobs {
+            jobs.retain_mut(|Job { waiter, .. }| {
+                if time.is_too_late_to_start(&waiter.patience) {
+                    waiter.finish(Err(not_started(&waiter.patience)));
+                }
+                waiter.is_waiting()
             });
         }
     }
 
-    /// Hands out the replies that have arrived, and refuses the jobs that have waited too long.
-    pub(super) fn collect(&mut self) {
-        for single in std::mem::take(&mut self.singles) {
-            match single.reply.take() {
-                None => self.singles.push(single),
-                // The task may be gone.
-                Some(reply) => drop(single.task.send(reply)),
-            }
+    /// Hands the next request to the node. From now on it may be executed.
+    pub(super) fn next_request(&mut self) -> Option<Request> {
+        self.next_single()
+            .or_else(|| self.next_batch(false))
+            .or_else(|| self.next_batch(true))
+    }
+
+    fn next_single(&mut self) -> Option<Request> {
+        let single = self.singles.pop_front()?;
+        let (reply_to, reply) = sync_channel(1);
+        if let Some(waiter) = single.waiter {
+            self.taken.push(Taken {
+                session: single.session,
+                waiter,
+                reply,
+                otherwise: without_reply(&single.kind),
+            });
         }
-        for sent in std::mem::take(&mut self.sent) {
-            match sent.reply.take() {
-                None => self.sent.push(sent),
-                Some(Reply::Answer(Answer::Batch(verdicts))) => self.distribute(sent, &verdicts),
-                Some(failure) => {
-                    // The machine may still be busy with this session.
-                    self.request(sent.session, RequestKind::Disconnected);
-                    for job in sent.jobs {
-                        job.finish(Err(failure.clone()));
-                    }
+        Some(Request {
+            connection: single.session,
+            kind: single.kind,
+            reply_to,
+        })
+    }
+
+    /// Makes a batch of the waiting jobs of one kind.
+    fn next_batch(&mut self, is_logged: bool) -> Option<Request> {
+        if !self.can_send(is_logged) {
+            return None;
+        }
+        let session = self.idle_sessions.pop().or_else(|| random().ok())?;
+        let waiting = &mut self.jobs[usize::from(is_logged)];
+        let count = fitting(waiting.iter().map(|job| job.bytes));
+        let jobs: Vec<Job> = waiting.drain(..count).collect();
+        let transactions = jobs
+            .iter()
+            .flat_map(|job| &job.transactions)
+            .cloned()
+            .collect();
+        let batch = Batch {
+            now: clock::now(),
+            is_logged,
+            transactions,
+        };
+        let (reply_to, reply) = sync_channel(1);
+        self.sent.push(Sent {
+            session,
+            is_logged,
+            jobs,
+            reply,
+        });
+        Some(Request {
+            connection: session,
+            kind: RequestKind::Command(Command::Batch(batch)),
+            reply_to,
+        })
+    }
+
+    /// Hands out the replies that have arrived, and answers the requests that are overdue.
+    pub(super) fn collect(&mut self) {
+        self.time.advance();
+        for mut taken in std::mem::take(&mut self.taken) {
+            let is_overdue = self.time.is_overdue(&taken.waiter.patience);
+            match taken.reply.try_recv() {
+                Ok(reply) => taken.waiter.finish(reply),
+                Err(TryRecvError::Empty) if !is_overdue => self.taken.push(taken),
+                Err(TryRecvError::Empty | TryRecvError::Disconnected) => {
+                    self.push(taken.session, RequestKind::GaveUp, None);
+                    taken.waiter.finish(Reply::Answer(taken.otherwise));
                 }
             }
         }
-        for jobs in &mut self.jobs {
-            while jobs
-                .front()
-                .is_some_and(|job| CALL_TIMEOUT < job.since.elapsed())
-                && let Some(job) = jobs.pop_front()
-            {
-                job.finish(Err(Reply::Answer(Answer::Busy)));
+        for sent in std::mem::take(&mut self.sent) {
+            match sent.reply.try_recv() {
+                Ok(Reply::Answer(Answer::Batch(verdicts))) => self.distribute(sent, &verdicts),
+                Ok(failure) => self.fail(sent, &failure),
+                Err(TryRecvError::Disconnected) => self.fail(sent, &Reply::Answer(Answer::Unknown)),
+                Err(TryRecvError::Empty) => self.keep_waiting(sent),
             }
+        }
+    }
+
+    fn fail(&mut self, sent: Sent, failure: &Reply) {
+        // The machine may still be busy with this session.
+        self.end_session(sent.session);
+        for mut job in sent.jobs {
+            job.waiter.finish(Err(failure.clone()));
+        }
+    }
+
+    /// Answers the overdue jobs of a batch. They stay in it, as verdicts are matched by position.
+    fn keep_waiting(&mut self, mut sent: Sent) {
+        for Job { waiter, .. } in &mut sent.jobs {
+            if waiter.is_waiting() && self.time.is_overdue(&waiter.patience) {
+                waiter.finish(Err(Reply::Answer(Answer::Unknown)));
+            }
+        }
+        if sent.jobs.iter().any(|job| job.waiter.is_waiting()) {
+            self.sent.push(sent);
+        } else {
+            self.end_session(sent.session);
         }
     }
 
@@ -233,13 +296,40 @@ impl Queue {
         let waiting = &mut self.jobs[usize::from(sent.is_logged || verdicts.is_empty())];
         let mut jobs = sent.jobs.into_iter();
         while !verdicts.is_empty()
-            && let Some(job) = jobs.next()
+            && let Some(mut job) = jobs.next()
         {
             let (own, rest) = verdicts.split_at(job.transactions.len().min(verdicts.len()));
-            job.finish(Ok(own.into()));
+            job.waiter.finish(Ok(own.into()));
             verdicts = rest;
         }
-        jobs.rev().for_each(|job| waiting.push_front(job));
+        let unexecuted = jobs.rev().filter(|job| job.waiter.is_waiting());
+        unexecuted.for_each(|job| waiting.push_front(job));
+    }
+}
+
+/// The refusal of a request that the node never took.
+fn not_started(patience: &Patience) -> Reply {
+    match &patience.peer {
+        Some(peer) if peer.has_left.get() => Reply::Value(Value::Error(
+            "BUSY the connection was closed while the command waited; it was not executed".into(),
+        )),
+        Some(_) | None => Reply::Answer(Answer::Busy),
+    }
+}
+
+/// The answer to a request that the node has taken, but not answered in time.
+fn without_reply(kind: &RequestKind) -> Answer {
+    if let RequestKind::Command(command) = kind {
+        if command.is_read() {
+            Answer::Unanswered
+        } else {
+            Answer::Unknown
+        }
+    } else if let RequestKind::Fence(..) | RequestKind::Forget(_) = kind {
+        // The request may wait for the disk, and still runs after its client has been answered.
+        Answer::Unknown
+    } else {
+        Answer::Busy
     }
 }
 

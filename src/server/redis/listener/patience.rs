@@ -1,0 +1,120 @@
+//! The limits on a command's wait: its deadline, and a client that has left.
+//!
+//! Many libraries send a command again when its reply is late, on a new connection. So a member
+//! answers before they do, and does not start a command for which nobody waits any more.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
+
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+
+/// The wait after which a closed connection counts as a client that has given up. A tool such as
+/// `nc` closes its side right after its last command, and still expects it to be executed.
+const CLOSE_GRACE: Duration = Duration::from_millis(250);
+
+/// The other end of a connection.
+pub(super) struct Peer {
+    stream: Arc<TcpStream>,
+    /// Once true, no further command of the connection is started.
+    pub(super) has_left: Cell<bool>,
+}
+
+impl Peer {
+    pub(super) fn new(stream: Arc<TcpStream>) -> Self {
+        let has_left = Cell::new(false);
+        Self { stream, has_left }
+    }
+
+    /// True if the client has closed or reset its side, even if unread bytes precede that. This
+    /// asks only what tokio has already seen, and costs no system call.
+    fn is_closed(&self) -> bool {
+        let readiness = pin!(self.stream.ready(Interest::READABLE));
+        match readiness.poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Ok(ready)) => ready.is_read_closed(),
+            Poll::Ready(Err(_)) => true,
+            Poll::Pending => false,
+        }
+    }
+}
+
+/// The start of a request's wait, and the connection that waits.
+#[derive(Clone)]
+pub(super) struct Patience {
+    pub(super) since: Instant,
+    /// `None` if the request is wanted whatever becomes of its connection.
+    pub(super) peer: Option<Rc<Peer>>,
+}
+
+impl Patience {
+    /// A wait that begins now, and that only time ends.
+    pub(super) fn from_now() -> Self {
+        Self {
+            since: Instant::now(),
+            peer: None,
+        }
+    }
+}
+
+/// The judge of all waits. The event loop advances it at least ten times a second.
+pub(super) struct Timekeeper {
+    timeout: Duration,
+    now: Instant,
+    /// The end of the last pause of this process.
+    resumed: Option<Instant>,
+}
+
+impl Timekeeper {
+    /// A gap between two iterations of the event loop that counts as a pause of the process.
+    const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+    /// `timeout` is the time from a command's arrival to its answer.
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            now: Instant::now(),
+            resumed: None,
+        }
+    }
+
+    pub(super) fn advance(&mut self) {
+        let now = Instant::now();
+        if Self::PAUSE_MIN < now - self.now {
+            self.resumed = Some(now);
+        }
+        self.now = now;
+    }
+
+    /// True if a request that the node has not taken yet must be refused.
+    pub(super) fn is_too_late_to_start(&self, patience: &Patience) -> bool {
+        // A command that starts just before its deadline would mostly end with an unknown outcome,
+        // which is worse for its client than a refusal.
+        self.has_left(patience) || self.timeout * 5 / 6 <= self.now - patience.since
+    }
+
+    /// True if a request that the node has taken must be answered without its outcome.
+    pub(super) fn is_overdue(&self, patience: &Patience) -> bool {
+        // A client that has only closed its sending side still gets this answer, so its leaving
+        // is merely noted, for the commands behind this one.
+        self.has_left(patience);
+        // The margin covers the time until the event loop looks again.
+        self.timeout * 19 / 20 <= self.now - patience.since
+    }
+
+    fn has_left(&self, patience: &Patience) -> bool {
+        let Some(peer) = &patience.peer else {
+            return false;
+        };
+        // A command that is read just after a pause may have waited in the kernel all that time.
+        let follows_pause = self.resumed.is_some_and(|it| self.now - it < CLOSE_GRACE);
+        let has_waited = follows_pause || CLOSE_GRACE <= self.now - patience.since;
+        if has_waited && peer.is_closed() {
+            peer.has_left.set(true);
+        }
+        peer.has_left.get()
+    }
+}
