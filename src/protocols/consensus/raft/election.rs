@@ -10,21 +10,23 @@ use quorate_machine::{NodeId, NodeSet, Outbox, State};
 /// The reason why a node campaigns.
 #[derive(Clone, Copy)]
 pub(super) enum Campaign {
-    /// Its election timer fired.
+    /// The node's election timer fired.
     Timeout,
-    /// The leader transfers its leadership to it.
+    /// The leader is transferring its leadership to the node.
     Transfer,
 }
 
 impl<A: Application> Raft<A> {
-    /// Starts an election, because no message of a leader arrived in time.
+    /// Handles the election timer, which fires when no message from a leader has arrived in time.
+    /// Starts an election or a pre-vote, if this node may campaign.
     pub(super) fn on_election_timeout(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         if let Role::Leader(_) = state.volatile.role {
             return; // A leader has no election timer.
         }
         let may_campaign = self.may_campaign(state);
-        // Late pre-votes count for the next attempt, too. So attempts are repeated at the shortest
-        // timeout, and a partition that heals is noticed soon.
+        // Pre-votes that arrive late also count for the next attempt, which asks for the same term.
+        // So repeated attempts can use the shortest timeout, and the node soon notices when a
+        // partition heals.
         let is_repeated = matches!(state.volatile.role, Role::PreCandidate { .. });
         let doublings = if may_campaign && !is_repeated {
             self.doublings(next(state.durable.term), state.durable.log.last())
@@ -34,7 +36,9 @@ impl<A: Application> Raft<A> {
         Self::set_election_timer(state, doublings, out);
         state.volatile.promised = false;
         if !may_campaign {
-            // A learner that heard a failed campaign ignores the leader of the term before, which has to learn why.
+            // A learner that adopted the term of a failed election ignores the leader of the
+            // previous term. If stale messages are not answered, that leader would not learn of the
+            // higher term from this node, so this node announces the term.
             let term = state.durable.term;
             if !self.answers_stale() && Term(1) < term {
                 let nodes = self.members.union(self.spares).iter();
@@ -52,12 +56,15 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// True if this node is a voter, or was one until a change that it does not know to be committed.
+    /// True if this node is a voter, or was a voter before a membership change that it does not yet
+    /// know to be committed.
     ///
-    /// Thesis §4.2.2: such a node may still be needed. If the leader of two appends its own removal and loses its
-    /// leadership before the other has that entry, the other needs its vote and cannot get it with the shorter log.
-    /// So the removed node campaigns, without counting its own vote, commits the change and steps down. A restart
-    /// forgets the commit index, so it may campaign again; pre-votes keep that from disturbing a leader.
+    /// A removed node may still be needed (thesis §4.2.2). Suppose that the leader of a two-node
+    /// cluster appends its own removal, and loses its leadership before the other node has that
+    /// entry. The other node needs the removed node's vote, and cannot get it with the shorter log.
+    /// So the removed node campaigns, without counting its own vote, commits the change and steps
+    /// down. A restart loses the commit index, so a removed node may campaign again. Pre-votes keep
+    /// it from disturbing the leader.
     pub fn may_campaign(&self, state: &State<Self>) -> bool {
         let members = state.volatile.members;
         let previous = || self.members_at(&state.durable, Index(members.index.0 - 1));
@@ -65,7 +72,7 @@ impl<A: Application> Raft<A> {
             || state.volatile.commit < members.index && previous().membership.has_voter(self.me)
     }
 
-    /// Thesis §9.6: asks for pre-votes in the next term, without starting it.
+    /// Asks the voters for pre-votes for the next term, without starting that term (thesis §9.6).
     fn become_pre_candidate(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let votes = NodeSet::from_iter([self.me]);
         if state.volatile.members.membership.is_quorum(votes) {
@@ -80,8 +87,8 @@ impl<A: Application> Raft<A> {
         out.broadcast(voters, &Message::RequestPreVote { term, last });
     }
 
-    /// Thesis §9.6: grants a pre-vote as it would a vote, unless it has a leader. A pre-vote is no promise,
-    /// so nothing is recorded.
+    /// Grants a pre-vote if this node would vote for the sender in `term` and knows of no current
+    /// leader (thesis §9.6). A pre-vote does not bind this node, so it is not recorded.
     pub(super) fn on_request_pre_vote(
         &self,
         state: &mut State<Self>,
@@ -90,15 +97,17 @@ impl<A: Application> Raft<A> {
         last: Position,
         out: &mut Outbox<Self>,
     ) {
-        // The sender is still in the previous term. If this node's term is later, the sender has to learn it.
-        // Otherwise a member with the longer log would never ask for a term that a member with the later term
-        // can grant, and neither could ever lead.
+        // The sender is still in the term before `term`. If this node's term is higher than the
+        // sender's, the sender has to learn of it. Otherwise a member with the longer log would
+        // never ask for a term that a member with the higher term can grant, and neither could ever
+        // become leader.
         if self.is_stale(state, from, before(term), out) {
             return;
         }
-        // A deposed leader that has appended the sender's removal sends it nothing, so no `Stale` tells
-        // that leader of the sender's term. Without quorum checks it would lead for ever, and both it
-        // and its followers would refuse every pre-vote.
+        // A deposed leader that has appended the sender's removal no longer sends to the sender, so
+        // it never gets a `Stale` reply with the sender's term. Without quorum checks it would
+        // remain leader forever, and both it and its followers would refuse every pre-vote. So this
+        // node adopts the sender's term.
         if self.leadership == Leadership::UntilDeposed {
             self.adopt_term(state, before(term), out);
         }
@@ -116,15 +125,16 @@ impl<A: Application> Raft<A> {
         if state.durable.log.last() <= last {
             out.send(from, Message::PreVote { term });
         } else if state.volatile.members.membership.learners.contains(self.me) {
-            // The sender has appended this learner's promotion and may need its vote, but a later leader
-            // has reached this node and not the sender. If that leader is down, no voter may be able to
-            // win. So this node campaigns, without counting its own vote, like a removed one: it replaces
-            // the promotion by its own entries, commits them and steps down.
+            // The sender has appended this learner's promotion and may need its vote, but the
+            // learner has entries from a later leader that the sender lacks. If that leader is
+            // down, it is possible that no voter can win. So the learner campaigns without counting
+            // its own vote, as a removed node does. As leader, it overwrites the promotion with its
+            // own entries, commits them and steps down.
             self.become_pre_candidate(state, out);
         }
     }
 
-    /// Campaigns once a majority granted a pre-vote.
+    /// Counts a pre-vote, and starts the election once a majority has granted one.
     pub(super) fn on_pre_vote(
         &self,
         state: &mut State<Self>,
@@ -144,7 +154,8 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// §5.2: starts a new term, votes for itself, and requests the votes of all others.
+    /// Starts a new term, in which this node votes for itself and requests the votes of all other
+    /// members (§5.2).
     pub(super) fn become_candidate(
         &self,
         state: &mut State<Self>,
@@ -178,8 +189,8 @@ impl<A: Application> Raft<A> {
         out.broadcast(self.others(state), &request);
     }
 
-    /// §5.2: grants at most one vote per term, first come, first served. §5.4.1: only to a candidate whose
-    /// log is at least as up to date.
+    /// Handles a vote request. A node grants at most one vote per term, first come, first served
+    /// (§5.2), and only to a candidate whose log is at least as up to date as its own (§5.4.1).
     pub(super) fn on_request_vote(
         &self,
         state: &mut State<Self>,
@@ -188,8 +199,9 @@ impl<A: Application> Raft<A> {
         campaign: Campaign,
         out: &mut Outbox<Self>,
     ) {
-        // Thesis §6.4.1: a lease relies on members that do not vote. The leader gave up its lease before it
-        // asked the transferee to campaign, and leases of earlier leaders have expired.
+        // A lease relies on the followers' promise not to vote (thesis §6.4.1). The promise does
+        // not apply to a transfer: the leader gave up its lease before it asked the transferee to
+        // campaign, and the leases of earlier leaders have expired.
         let promised = match campaign {
             Campaign::Timeout => state.volatile.promised,
             Campaign::Transfer => false,
@@ -208,7 +220,7 @@ impl<A: Application> Raft<A> {
         out.send(from, Message::Vote { term });
     }
 
-    /// §5.2: leads with the votes of a majority.
+    /// Counts a vote, and becomes leader once a majority has voted for this node (§5.2).
     pub(super) fn on_vote(
         &self,
         state: &mut State<Self>,
@@ -228,7 +240,8 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// §5.3: initially assumes that the followers have the same log.
+    /// Makes this node the leader of its term. A new leader assumes that each follower has the same
+    /// log as itself, until the follower reports a conflict (§5.3).
     fn become_leader(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let term = state.durable.term;
         let last = state.durable.log.last();
@@ -256,7 +269,8 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// Thesis §6.2: a leader steps down if no majority answered within an election timeout.
+    /// Steps down if no majority has answered the leader since the previous check (thesis §6.2). A
+    /// leader that was elected with a lengthened timeout may fail its first `grace_checks` checks.
     pub(super) fn on_quorum_check(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Role::Leader(leader) = &mut state.volatile.role else {
             return;
@@ -271,7 +285,7 @@ impl<A: Application> Raft<A> {
             leader.grace_checks -= 1;
             out.set_timer(Timer::Quorum);
         } else {
-            // Term and vote stay: it must not vote again in the term that it led.
+            // The term and the vote are kept: the node must not vote again in the term that it led.
             self.become_follower(state, None, out);
         }
     }

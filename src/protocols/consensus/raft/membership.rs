@@ -1,30 +1,34 @@
 //! Membership changes (§6; thesis chapter 4).
 //!
-//! A change is a log entry, and each node uses the latest one in its log, *committed or not* (§6). Two nodes
-//! may therefore use different memberships. Safety requires that any two majorities that can elect or commit
-//! at the same time intersect. There are two ways to achieve that:
+//! A change is a log entry, and each node uses the latest one in its log, *committed or not* (§6).
+//! Two nodes may therefore use different memberships. Safety requires that any two majorities that
+//! can elect or commit at the same time intersect. There are two ways to achieve that:
 //!
-//! - **One voter at a time** (thesis §4.1). A majority of n nodes and a majority of the same nodes plus or
-//!   minus one always share a member, so the new membership can be used at once.
-//! - **Joint consensus** (§6; thesis §4.3). An arbitrary change first installs a joint membership, in which
-//!   every election and every commit needs a majority of the old voters *and* one of the new ones. Once that
-//!   entry is committed, no old majority can decide alone any more, and the leader appends the new
-//!   membership. A leader that is not part of it steps down when it is committed.
+//! - **One voter at a time** (thesis §4.1). A majority of n nodes and a majority of the same nodes
+//!   plus or minus one always share a member, so the new membership can be used at once.
+//! - **Joint consensus** (§6; thesis §4.3). An arbitrary change first installs a joint membership,
+//!   in which every election and every commit needs a majority of the old voters *and* one of the
+//!   new ones. Once that entry is committed, no old majority can decide alone any more, and the
+//!   leader appends the new membership. A leader that is not part of it steps down when it is
+//!   committed.
 //!
-//! Both need one change at a time, so a leader refuses a change while the previous one is uncommitted. That
-//! is not sufficient for changes by different leaders, as Ongaro found in 2015 (*bug in single-server
-//! membership changes*, raft-dev). Of the nodes 1 to 4, leader 1 appends "add 5", and only 5 receives it.
-//! Node 2 is elected in the next term, appends "remove 1", and commits that with 3: a majority of {2, 3, 4}.
-//! Then 1, 4 and 5, a majority of five, elect node 1, which lacks the committed entry. Hence a leader must
-//! commit an entry of its own term before it changes the membership. In the example, at least three of the
-//! nodes 1 to 4 then have a later entry than "add 5", and node 1 cannot win with a log that ends there.
+//! Both methods allow only one change at a time, so a leader refuses a change while the previous
+//! one is uncommitted. That rule is not sufficient for changes by different leaders, as Ongaro
+//! found in 2015 (*bug in single-server membership changes*, raft-dev). In a cluster of the nodes 1
+//! to 4, leader 1 appends "add 5", and only node 5 receives the entry. Node 2 is elected in the
+//! next term, appends "remove 1", and commits that entry with node 3, because the two are a
+//! majority of {2, 3, 4}. Then nodes 1, 4 and 5, a majority of five, elect node 1, which lacks the
+//! committed entry. Hence a leader must commit an entry of its own term before it changes the
+//! membership. In the example, at least three of the nodes 1 to 4 then have a later entry than "add
+//! 5", and node 1 cannot win with a log that ends at "add 5".
 //!
-//! New nodes join as learners, which receive all entries but do not count, so that a majority never has to
-//! wait for a node that is still catching up (thesis §4.2.1).
+//! New nodes join as learners, which receive all entries but count towards no quorum. So a majority
+//! never has to wait for a node that is still catching up (thesis §4.2.1).
 //!
-//! A node whose disk is replaced is removed and added again, perhaps within one term. A delayed answer from before
-//! would then tell the leader of entries that the node no longer has, and the leader would never send them again
-//! (tikv/raft-rs, issue 571). So adding a node begins a new round, and its answers to earlier rounds are ignored.
+//! A node whose disk is replaced is removed and added again, perhaps within one term. A delayed
+//! reply from before the replacement would then acknowledge entries that the node no longer has,
+//! and the leader would never send them again (tikv/raft-rs, issue 571). So the leader begins a new
+//! round of heartbeats when it adds a node, and ignores that node's replies to earlier rounds.
 
 use core::fmt;
 
@@ -38,23 +42,24 @@ use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 /// The voters and learners of a cluster.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Membership {
-    /// The voters.
+    /// The nodes that vote and count towards a quorum. During joint consensus, these are the new
+    /// voters.
     pub voters: NodeSet,
-    /// The previous voters, during joint consensus: a quorum needs a majority of them, too. Empty at any
-    /// other time.
+    /// The old voters during joint consensus, when a quorum needs a majority of them as well. The
+    /// set is empty at any other time.
     pub outgoing: NodeSet,
     /// Nodes that receive all entries and have no vote.
     pub learners: NodeSet,
 }
 
-/// The membership that a node uses.
+/// The membership that a node uses, with the index of the log entry that set it.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct CurrentMembership {
-    /// The index of the entry that set it; 0 for the initial one.
+    /// The index of the entry that set the membership, or 0 for the initial membership.
     pub index: Index,
-    /// The membership.
+    /// The voters and learners from that entry on.
     pub membership: Membership,
 }
 
@@ -63,16 +68,18 @@ pub struct CurrentMembership {
 pub enum MemberChange {
     /// Add a node as a learner.
     AddLearner(NodeId),
-    /// Give a learner a vote. Only with [`MemberChanges::OneByOne`].
+    /// Make a learner a voter. This is permitted only with [`MemberChanges::OneByOne`], and only if
+    /// the learner has all committed entries.
     Promote(NodeId),
-    /// Remove a learner; with [`MemberChanges::OneByOne`], also a voter.
+    /// Remove a learner. With [`MemberChanges::OneByOne`], a voter other than the last one can be
+    /// removed too.
     Remove(NodeId),
-    /// Replace all voters. Only with [`MemberChanges::Joint`].
+    /// Replace the set of voters. This is permitted only with [`MemberChanges::Joint`].
     Replace(NodeSet),
 }
 
 impl Membership {
-    /// A membership of voters only.
+    /// Returns a membership with these voters and no learners.
     pub fn of(voters: NodeSet) -> Self {
         Self {
             voters,
@@ -80,8 +87,8 @@ impl Membership {
         }
     }
 
-    /// True if `nodes` contains a majority of the voters, and during joint consensus one of the previous
-    /// voters.
+    /// True if `nodes` contains a majority of the voters. During joint consensus, `nodes` must also
+    /// contain a majority of the old voters.
     pub fn is_quorum(&self, nodes: NodeSet) -> bool {
         let majority = |of: NodeSet| of.majority() <= nodes.intersection(of).len();
         majority(self.voters) && (!self.is_joint() || majority(self.outgoing))
@@ -103,7 +110,7 @@ impl Membership {
     }
 }
 
-/// One line, because states and traces are read by people.
+/// Prints the membership on one line, to keep states and traces readable.
 impl fmt::Debug for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "members {}", self.voters)?;
@@ -118,7 +125,8 @@ impl fmt::Debug for Membership {
 }
 
 impl<A: Application> Raft<A> {
-    /// The membership as of an entry: from the log, the snapshot or the configuration, in this order.
+    /// Returns the membership in force at `index`. That is the latest one in the log up to `index`,
+    /// or else the snapshot's, or else the initial one from the configuration.
     pub fn members_at(&self, durable: &Durable<A>, index: Index) -> CurrentMembership {
         let changed = durable.log.members_at(index).or(durable.snapshot.members);
         changed.unwrap_or(CurrentMembership {
@@ -132,8 +140,8 @@ impl<A: Application> Raft<A> {
         state.volatile.members = self.members_at(&state.durable, state.durable.log.last().index);
     }
 
-    /// §6: uses a membership as soon as its entry is in the log. A leader adjusts the set of nodes that it
-    /// replicates to.
+    /// Switches to the membership of the entry at `index`, which takes effect as soon as it is in
+    /// the log (§6). A leader also adjusts the set of nodes that it replicates to.
     pub(super) fn adopt_membership(
         &self,
         state: &mut State<Self>,
@@ -168,7 +176,8 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// Appends a change that is [permitted](Raft::changed). The call returns once it is committed.
+    /// Appends a membership change that has been [checked](Raft::changed). The call is answered
+    /// once the change is committed.
     pub(super) fn append_change(
         &self,
         state: &mut State<Self>,
@@ -183,7 +192,7 @@ impl<A: Application> Raft<A> {
         self.propose(state, Command::Members(membership), out);
     }
 
-    /// The membership after the change, or the reason why it is refused now.
+    /// Returns the membership that `change` would produce, or the reason to refuse the change now.
     pub(super) fn changed(
         &self,
         state: &State<Self>,
@@ -207,13 +216,14 @@ impl<A: Application> Raft<A> {
         if commit < index || membership.is_joint() {
             return Err(Refusal::ChangeUnderWay);
         }
-        // The rule of 2015: see the module documentation.
+        // A leader must commit an entry of its own term first. The module documentation shows how a
+        // committed entry could be lost otherwise.
         let committed = state.durable.log.position(commit);
         if committed.is_none_or(|position| position.term != state.durable.term) {
             return Err(Refusal::NoCommitInTerm);
         }
-        // Thesis §4.2.1: a learner must have all committed entries before it is promoted, or commits would
-        // wait for it.
+        // Thesis §4.2.1: a learner must have all committed entries before it is promoted, or
+        // commits would wait for it.
         let caught_up = |node: &NodeId| {
             let progress = leader.progress.get(node);
             progress.is_some_and(|progress| commit <= progress.matching)
@@ -222,7 +232,7 @@ impl<A: Application> Raft<A> {
             .ok_or(Refusal::Invalid)
     }
 
-    /// The membership after the change, if that is valid.
+    /// Applies `change` to the membership `before`. Returns `None` if the change is invalid.
     fn after(
         &self,
         before: Membership,
@@ -263,8 +273,8 @@ impl<A: Application> Raft<A> {
         Some(after)
     }
 
-    /// Continues a committed change (§6): joint consensus is followed by the new membership, and a leader
-    /// that is no longer a voter steps down.
+    /// Takes the next step once a membership change is committed (§6). After a joint membership,
+    /// the leader appends the new membership. A leader that is no longer a voter steps down.
     pub(super) fn complete_change(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let CurrentMembership { index, membership } = state.volatile.members;
         let log = &state.durable.log;
@@ -278,6 +288,7 @@ impl<A: Application> Raft<A> {
             return;
         }
         if membership.is_joint() {
+            // The call now waits for the second entry, which completes the change.
             if let Some(call_id) = leader.waiting.remove(&index) {
                 leader.waiting.insert(last.next(), call_id);
             }

@@ -6,18 +6,20 @@ use serde::{Deserialize, Serialize};
 
 use super::{Application, Call, Chunk, Command, Entry, Index, KeyValues, Position, Term};
 
-/// A message between members. Those of Raft itself contain the term of their sender.
+/// A message between members. Raft's own messages carry a term; the forwarded calls of a server and
+/// their answers do not.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum Message<A: Application = KeyValues> {
     /// Asks whether the receiver would vote for the sender in the next term.
     RequestPreVote {
-        /// The term after the sender's.
+        /// The term in which the sender would campaign: its current term plus one.
         term: Term,
         /// The last entry of the sender's log.
         last: Position,
     },
-    /// Answers [`Message::RequestPreVote`]: it would.
+    /// Grants a [`Message::RequestPreVote`]: the sender would vote for the receiver. A refusal has
+    /// no message of its own.
     PreVote {
         /// The requested term.
         term: Term,
@@ -29,8 +31,9 @@ pub enum Message<A: Application = KeyValues> {
         /// The last entry of the candidate's log.
         last: Position,
     },
-    /// Requests a vote for the target of a leadership transfer. The leader has given up its lease, so
-    /// promises to it do not prevent the vote. Used only with leases.
+    /// Requests a vote for the target of a leadership transfer. The leader has given up its lease,
+    /// so a follower may grant this vote even if it has promised the leader not to vote. This
+    /// message is used only with leases.
     RequestVoteAsTransferee {
         /// The candidate's term.
         term: Term,
@@ -42,9 +45,9 @@ pub enum Message<A: Application = KeyValues> {
         /// The term of the election.
         term: Term,
     },
-    /// Reports a higher term to a sender whose term is over.
+    /// Tells a node whose term is out of date about a higher term.
     Stale {
-        /// The sender's term.
+        /// The current term of the node that sends this message.
         term: Term,
     },
     /// Replicates entries. Without entries it is a heartbeat.
@@ -57,7 +60,8 @@ pub enum Message<A: Application = KeyValues> {
         entries: Vec<Entry<A>>,
         /// The leader's commit index.
         commit: Index,
-        /// The leader's current round of heartbeats, which confirms reads and leases; 0 if there was none.
+        /// The number of the leader's current round of heartbeats, or 0 if it has not begun one.
+        /// The reply repeats the number, which lets the leader confirm reads and leases.
         round: u64,
     },
     /// Confirms that the follower's log matches the leader's up to an index.
@@ -69,11 +73,12 @@ pub enum Message<A: Application = KeyValues> {
         /// The round of the message that this answers.
         round: u64,
     },
-    /// Rejects entries, because the follower lacks the previous one.
+    /// Rejects an `AppendEntries`, because the follower's log does not contain its `previous`
+    /// entry.
     Conflict {
         /// The leader's term.
         term: Term,
-        /// The index of the previous entry.
+        /// The index of `previous` in the rejected message.
         at: Index,
         /// The last entry at which the follower's log might still match (§5.3): see `hint` in
         /// `replication.rs`.
@@ -94,7 +99,7 @@ pub enum Message<A: Application = KeyValues> {
         term: Term,
         /// The last entry that the snapshot includes.
         position: Position,
-        /// The number of pieces received.
+        /// The number of pieces (values and sessions) of the snapshot that the follower has.
         offset: u64,
         /// The round of the message that this answers.
         round: u64,
@@ -104,13 +109,14 @@ pub enum Message<A: Application = KeyValues> {
         /// The leader's term.
         term: Term,
     },
-    /// Hands a call on to the leader: see [`super::server`]. Raft itself ignores it.
+    /// Forwards a client's call to the leader: see [`super::server`]. Raft itself ignores this
+    /// message.
     Forward(Call<A>),
     /// Answers [`Message::Forward`].
     Answer(quorate_machine::CallId, A::Reply),
 }
 
-/// The rest of a snapshot after a chunk.
+/// Tells whether more chunks of a snapshot follow this chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Rest {
     /// More chunks follow.
@@ -120,8 +126,8 @@ pub enum Rest {
 }
 
 impl<A: Application> Message<A> {
-    /// True of a short message that shows that its sender is alive. A runtime may repeat it while
-    /// the disk or the link holds back new messages.
+    /// True if this is a heartbeat: a short message that shows that its sender is alive. A runtime
+    /// may repeat the last heartbeat while a slow disk or link delays new messages.
     pub fn is_heartbeat(&self) -> bool {
         let is_short = |entry: &Entry<A>| entry.command == Command::NoOp;
         matches!(self, Self::AppendEntries { entries, .. } if entries.iter().all(is_short))

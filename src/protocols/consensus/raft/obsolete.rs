@@ -1,10 +1,12 @@
-//! The messages of Raft that are obsolete, and that a checker may therefore drop. Members do not use this.
+//! Rules that tell the model checker which Raft messages are obsolete, so that it can drop them. A
+//! running member does not use these rules.
 //!
-//! Each rule rests on a value that only grows: the term of a node and, within a term, the votes of a
-//! candidate, the match index of each follower, and the entries that a follower shares with its leader. Only
-//! the votes and match indices are lost in a crash, and then the node neither campaigns nor leads in that
-//! term any more. The commit index is lost, too, so where nodes crash, a message that advances it is never
-//! obsolete.
+//! Each rule relies on a value that only grows. One is the term of a node. Within a term, the
+//! others are the votes of a candidate, the match index of each follower, and the entries that a
+//! follower shares with its leader. Of these values, a crash loses only the votes and the match
+//! indices, and after a crash the node neither campaigns nor leads in that term. A crash also loses
+//! the commit index. So if nodes may crash, a message that could advance the commit index after a
+//! restart is not obsolete.
 
 use alloc::vec::Vec;
 
@@ -14,20 +16,22 @@ use super::{
 };
 use quorate_machine::NodeId;
 
-/// The disk of a node, and its memory if it is up.
+/// The durable state of a node, and its volatile state if the node is up.
 pub type View<'a, A> = (Option<&'a Durable<A>>, Option<&'a Volatile<A>>);
 
-/// The assumptions of the rules.
+/// The facts about a model's settings on which the rules depend.
 #[derive(Clone, Copy)]
 pub struct Rules {
-    /// Answers matter only to the counts of votes, copies and rounds, and stale messages are not answered.
+    /// True if a reply matters only for counting votes, replicas of an entry or confirmations of a
+    /// round, and stale messages get no reply. This holds without pre-votes, leases and quorum
+    /// checks.
     only_counts: bool,
     no_crashes: bool,
     is_pipelined: bool,
 }
 
 impl Rules {
-    /// The rules for these settings, and at most so many crashes.
+    /// Returns the rules for a model with the settings of `raft` and at most `crashes` crashes.
     pub fn new<A: Application>(raft: &Raft<A>, crashes: u32) -> Self {
         let by_lease = matches!(raft.reads, Reads::Lease { .. });
         Self {
@@ -39,7 +43,7 @@ impl Rules {
         }
     }
 
-    /// True if no answer to the message matters to its sender.
+    /// True if no reply to `message` can affect its sender, whose state is `from`.
     pub fn obsolete_at_sender<A: Application>(
         self,
         message: &Message<A>,
@@ -77,7 +81,7 @@ impl Rules {
         }
     }
 
-    /// True if the receiver ignores the message, or only answers it.
+    /// True if the receiver, whose state is `to`, would ignore `message` or only reply to it.
     pub fn obsolete_at_receiver<A: Application>(
         self,
         message: &Message<A>,
@@ -126,7 +130,8 @@ impl Rules {
             Message::Conflict {
                 term, at, round, ..
             } => leader_of(to, *term).is_none_or(|leader| {
-                // A pipelined leader may send the same entries ahead once more.
+                // After a conflict, a pipelining leader may advance `next` beyond `at` again, so
+                // `next <= at` does not make the conflict obsolete.
                 let is_known = leader.progress.get(&from).is_none_or(|progress| {
                     *at <= progress.matching || (!self.is_pipelined && progress.next <= *at)
                 });
@@ -145,7 +150,8 @@ impl Rules {
         }
     }
 
-    /// True if the node has these entries, and knows those up to `commit` to be committed.
+    /// True if the node has the entry `previous`, followed by entries with these `terms`, and knows
+    /// that those of them up to `commit` are committed.
     fn has<A: Application>(
         self,
         node: View<'_, A>,
@@ -156,7 +162,7 @@ impl Rules {
         let Some(disk) = node.0 else {
             return false;
         };
-        // Compacted entries are committed, and equal everywhere.
+        // Compacted entries are committed, so they are the same on every node.
         let base = disk.log.base().index;
         let has = |position: Position| position.index < base || disk.log.contains(position);
         let mut entries = (previous.index.0 + 1..).map(Index).zip(terms);
@@ -165,7 +171,8 @@ impl Rules {
             && commit.min(last_index(previous, terms.len())) <= self.commit(node)
     }
 
-    /// The commit index that the node cannot lose.
+    /// Returns the commit index that the node cannot lose. If the node may crash, that is the index
+    /// of its snapshot.
     fn commit<A: Application>(self, node: View<'_, A>) -> Index {
         match node.1 {
             Some(state) if self.no_crashes => state.commit,
@@ -181,7 +188,7 @@ fn last_index(previous: Position, entries: usize) -> Index {
     Index(previous.index.0 + entries as u64)
 }
 
-/// The state of the leader of `term`, if the node is that.
+/// Returns the node's leader state, if the node is the leader of `term`.
 fn leader_of<A: Application>(node: View<'_, A>, term: Term) -> Option<&Leader<A>> {
     let state = node.1?;
     match &state.role {
@@ -199,7 +206,7 @@ fn follows<A: Application>(node: View<'_, A>) -> bool {
     state.is_none_or(|state| matches!(state.role, Role::Follower { .. }))
 }
 
-/// True if the node is a candidate of `term`, without the vote of this one.
+/// True if the node is a candidate in `term` and has not yet counted the vote of `voter`.
 fn awaits_vote<A: Application>(node: View<'_, A>, term: Term, voter: NodeId) -> bool {
     node.1.is_some_and(|state| match &state.role {
         Role::Candidate { votes } => {

@@ -1,23 +1,27 @@
 //! Reads without log entries: `ReadIndex` (thesis §6.4) and leases (thesis §6.4.1).
 //!
-//! A leader may be deposed without knowing it, so it cannot simply read its store: a newer leader may have
-//! committed writes that it lacks. Both methods exclude that by *rounds* of heartbeats.
+//! A leader may be deposed without knowing it, so it cannot simply read its store: a newer leader
+//! may have committed writes that it lacks. Both methods rule that out with *rounds* of heartbeats.
+//! A round is a number that the leader puts into its messages and that the followers repeat in
+//! their replies.
 //!
-//! **`ReadIndex`.** The leader notes its commit index and starts a round. If a majority answers in its term,
-//! no other leader had been elected when the round started, so every write that completed before the read is
-//! at or below the noted index. Once that index is applied, the store can answer. The noted index must be at
-//! least that of an entry of the leader's own term: before such an entry is committed, its commit index may
-//! lag behind what earlier leaders committed. All reads that arrive during a round share the next one.
+//! **`ReadIndex`.** The leader notes its commit index and starts a round. If a majority answers the
+//! round in the leader's term, no later leader had been elected when the round started. So every
+//! write that completed before the read is at or below the noted index, and the store can answer
+//! once that index is applied. The noted index must be at least the index of an entry of the
+//! leader's own term: until such an entry is committed, the leader's commit index may lag behind
+//! what earlier leaders committed. All reads that arrive during a round share the next round.
 //!
-//! **Leases.** A follower that answers a round also promises to vote for nobody until its election timer
-//! fires, at least [`election_ms`](super::Timeouts::election_ms) later. The leader measures its
-//! lease from the *start* of the round, before any follower received it, and shortens it by the
+//! **Leases.** A follower that answers a round also promises to vote for nobody until its election
+//! timer fires, at least [`election_ms`](super::Timeouts::election_ms) later. The leader measures
+//! its lease from the *start* of the round, before any follower received it, and shortens it by the
 //! permitted clock drift. So during the lease the majority that answered elects no other leader,
 //! and the leader may read without a round.
 //!
-//! Two cases need care. A follower that restarts cannot remember its promise, and behaves as if it had
-//! just made one. And the target of a leadership transfer is elected in spite of promises, so a leader gives
-//! up leases for the rest of its term before it sends [`TimeoutNow`](super::Message::TimeoutNow).
+//! Two cases need care. A follower that restarts cannot remember its promise, so it behaves as if
+//! it had just made one. And the target of a leadership transfer is elected in spite of promises,
+//! so a leader gives up leases for the rest of its term before it sends
+//! [`TimeoutNow`](super::Message::TimeoutNow).
 
 use serde::{Deserialize, Serialize};
 
@@ -32,35 +36,36 @@ pub struct Read<A: Application = KeyValues> {
     pub call_id: CallId,
     /// The query.
     pub key: A::Query,
-    /// The index that must be applied first.
+    /// The read index: the leader answers only once it has applied the entry at this index.
     pub index: Index,
-    /// The first round that started after the read.
+    /// The first round of heartbeats that starts after the read arrived.
     pub round: u64,
-    /// True once a majority answered such a round, or the leader has a lease.
+    /// True once a majority has answered `round` or a later round, or if the leader held a lease
+    /// when the read arrived.
     pub confirmed: bool,
 }
 
 /// The lease of a leader (thesis §6.4.1), with the rounds that determine when it expires.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lease {
-    /// The round in progress that may still bring a lease.
+    /// The round in progress that will grant a lease if a majority answers it in time.
     pub pending: Option<u64>,
-    /// The round that brought the current lease.
+    /// The round that granted the current lease, or `None` if the leader holds no lease.
     pub held: Option<u64>,
-    /// True once the leader has asked a transferee to campaign. The transferee may do so at any later time,
-    /// so there is no lease in this term any more.
+    /// True once the leader has asked a transferee to campaign. The transferee may do so at any
+    /// later time, so the leader takes no further lease in this term.
     pub given_up: bool,
 }
 
 impl Lease {
-    /// The invariant, for a leader whose latest round is `round`.
+    /// True if the invariant of a lease holds, for a leader whose latest round is `round`.
     pub(super) fn holds(&self, round: u64) -> bool {
         let none = self.pending.is_none() && self.held.is_none();
         let known = self.pending.max(self.held) <= Some(round);
         none || (known && !self.given_up && self.pending != self.held)
     }
 
-    /// Ends the lease, and expects none from the round in progress.
+    /// Ends the current lease, and keeps the round in progress from granting a new one.
     pub(super) fn end<A: Application>(&mut self, out: &mut Outbox<Raft<A>>) {
         for round in self.pending.iter().chain(&self.held) {
             out.cancel_timer(Timer::Lease(*round));
@@ -71,7 +76,8 @@ impl Lease {
         }
     }
 
-    /// Starts or extends the lease, when a majority has answered this round.
+    /// Starts or extends the lease, once a majority has answered `round`. Does nothing if `round`
+    /// is not the pending round, for example because its timer has fired.
     fn begin<A: Application>(&mut self, round: u64, out: &mut Outbox<Raft<A>>) {
         if self.pending.take_if(|pending| *pending == round).is_none() {
             return;
@@ -106,8 +112,8 @@ impl<A: Application> Raft<A> {
         if self.pending_max <= leader.reads.len() {
             return out.emit(refuse(Refusal::Busy));
         }
-        // Thesis §6.4, step 1: the leader knows all committed entries only once it has committed one of its
-        // own term, so such an entry must be applied first.
+        // Thesis §6.4, step 1: the leader knows all committed entries only once it has committed
+        // one of its own term, so such an entry must be applied first.
         let own = if log.base().term == term {
             log.base().index
         } else {
@@ -115,10 +121,11 @@ impl<A: Application> Raft<A> {
                 .unwrap_or_else(|| log.last().index.next())
         };
         let index = commit.max(own);
-        // Thesis §6.4.1: during a lease nobody else can commit.
+        // While the leader holds a lease, no other node can commit entries (thesis §6.4.1).
         let leased = leader.lease.held.is_some();
-        // Steps 2 and 3: a round of heartbeats that starts after the read. A round in progress is finished
-        // first; otherwise frequent reads would restart it for ever.
+        // Steps 2 and 3: the read needs a round of heartbeats that starts after its arrival. A
+        // round in progress is finished first; otherwise frequent reads would restart the round
+        // forever.
         let under_way = (leader.reads.iter()).any(|read| !read.confirmed);
         leader.reads.push(Read {
             call_id,
@@ -135,7 +142,8 @@ impl<A: Application> Raft<A> {
         self.heartbeat(state, out);
     }
 
-    /// Starts a round. The lease timer starts here, before any follower receives the round.
+    /// Starts a new round of heartbeats; the caller sends the messages. With leases, the lease
+    /// timer starts here, before any follower receives the round.
     pub(super) fn begin_round(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Role::Leader(leader) = &mut state.volatile.role else {
             return;
@@ -151,7 +159,8 @@ impl<A: Application> Raft<A> {
         out.set_timer(Timer::Lease(leader.round));
     }
 
-    /// Starts a round with a heartbeat, if there are leases and no round in progress is still needed.
+    /// Starts a new round to renew the lease, when the heartbeat timer fires. No round starts if
+    /// leases are off or given up, or if a read or a lease still waits for the current round.
     pub(super) fn renew_lease(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Role::Leader(leader) = &state.volatile.role else {
             return;
@@ -163,7 +172,8 @@ impl<A: Application> Raft<A> {
         self.answer_reads(state, out);
     }
 
-    /// The lease timer of a round fired: the lease that it brought has expired.
+    /// Handles the lease timer of `round`. A lease that the round granted expires, and the round
+    /// can no longer grant one.
     pub(super) fn on_lease_timeout(state: &mut State<Self>, round: u64, out: &mut Outbox<Self>) {
         let Role::Leader(leader) = &mut state.volatile.role else {
             return;
@@ -175,7 +185,8 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// Records an answer to the current round, if it is still needed.
+    /// Records that `from` answered `round`, if that is the current round and a read or a lease
+    /// waits for it.
     pub(super) fn confirm(
         &self,
         leader: &mut Leader<A>,
@@ -230,7 +241,7 @@ impl<A: Application> Raft<A> {
     }
 }
 
-/// True if a read or a possible lease depends on the current round.
+/// True if a read or a pending lease waits for the current round.
 fn is_awaited<A: Application>(leader: &Leader<A>) -> bool {
     let waits = |read: &Read<A>| read.round <= leader.round && !read.confirmed;
     leader.lease.pending == Some(leader.round) || leader.reads.iter().any(waits)

@@ -1,10 +1,12 @@
-//! Raft with a [`StateMachine`] as a [`Protocol`]: calls are commands, and neither author nor client sees a
-//! request id.
+//! Adapts Raft with your own [`StateMachine`] to the [`Protocol`] trait. Calls are the commands of
+//! the state machine, and neither its author nor its clients have to handle request ids.
 //!
-//! A protocol owes each call a reply or a refusal, even if the leader is deposed meanwhile and learns the rest of
-//! the log from a snapshot. The sessions tell it which. Each node has [`PENDING_MAX`] of its own, which never
-//! expire; a command takes a free one, with its log index as the serial number. Once an entry of a later term is
-//! applied, the command took effect if the session has that number, and otherwise never will.
+//! A `Protocol` must answer each call with a reply or a refusal, even if the leader is deposed
+//! during the call and receives the rest of the log as a snapshot. The node uses Raft's client
+//! sessions to find out whether the command took effect. Each node owns [`PENDING_MAX`] sessions,
+//! which never expire. A command takes a free session, and uses its log index as the serial number.
+//! Once an entry of a later term is applied, the outcome is final: the command took effect if its
+//! session has that serial number, and otherwise it never will.
 
 use alloc::collections::BTreeMap;
 use core::fmt;
@@ -22,22 +24,24 @@ use super::{
 use quorate_machine::protocol::{Node, Protocol};
 use quorate_machine::{CallId, Data, Machine, NodeId, NodeSet, Outbox, Output, State};
 
-/// The largest encoded command, in bytes. Larger ones are refused: an entry that fits in no message blocks the log.
+/// The maximum size of an encoded command, in bytes. Larger commands are refused, because an entry
+/// that does not fit into a message would block the log.
 pub const COMMAND_BYTES_MAX: usize = 32 << 10;
 
-/// A state machine that a fixed set of members replicates. The leader answers calls, the others refuse them.
-/// The default has the settings of [`Raft::new`].
+/// A state machine that a fixed set of members replicates with Raft. The leader answers calls, and
+/// the other members refuse them. The default value has the settings of [`Raft::new`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Replicated<S> {
     tuning: Tuning,
-    /// Left out of the encoding, which labels the journal: without leases, members may differ in
-    /// their timeouts, and change them at a restart.
+    /// The encoding of this struct labels the journal, so the timeouts are left out of it. Without
+    /// leases, members may have different timeouts, and may change them at a restart.
     #[serde(skip)]
     timeouts: Timeouts,
     state_machine: PhantomData<S>,
 }
 
-/// Timeouts with which no leader would last. The text says what to change.
+/// The error for timeouts that are zero or would keep any leader from keeping its leadership. Its
+/// message says what to change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidTimeouts(&'static str);
 
@@ -49,7 +53,7 @@ impl fmt::Display for InvalidTimeouts {
 
 impl core::error::Error for InvalidTimeouts {}
 
-/// The settings of Raft that a [`Replicated`] uses.
+/// The preset of Raft settings that a [`Replicated`] uses.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -66,7 +70,8 @@ enum Tuning {
 pub struct Memory<S: StateMachine> {
     /// The state of Raft, once the node has started.
     pub raft: Option<Volatile<Whole<S>>>,
-    /// The unanswered commands by session, each with its log entry.
+    /// The unanswered commands, by the id of their session. Each has its call and the position of
+    /// its log entry.
     pub pending: BTreeMap<u64, (CallId, Position)>,
 }
 
@@ -135,8 +140,9 @@ impl<S: StateMachine> Protocol for Replicated<S> {
 }
 
 impl<S: StateMachine> Replicated<S> {
-    /// Settings for the checker: a snapshot replaces the log every two entries, and there are no pre-votes, quorum
-    /// checks or pipelining, which multiply the states. Deployed members use the default all the same.
+    /// Returns settings for the model checker. A snapshot replaces the log every two entries.
+    /// Pre-votes, quorum checks and pipelining are off, because they multiply the number of states.
+    /// When this value is deployed, the members use the default settings instead.
     pub fn small() -> Self {
         Self {
             tuning: Tuning::Small,
@@ -144,8 +150,8 @@ impl<S: StateMachine> Replicated<S> {
         }
     }
 
-    /// The settings of [`Raft::for_slow_links`], which the served Raft has too. All members must
-    /// choose them from their first start.
+    /// Returns the settings of [`Raft::for_slow_links`], which `quorate serve` uses too. All
+    /// members must use them, from their first start on.
     pub fn for_slow_links() -> Self {
         Self {
             tuning: Tuning::SlowLinks,
@@ -153,7 +159,8 @@ impl<S: StateMachine> Replicated<S> {
         }
     }
 
-    /// Replaces the default timeouts. They may differ between members, and between starts.
+    /// Replaces the default timeouts. Members may have different timeouts, and may change them at a
+    /// restart.
     ///
     /// # Errors
     ///
@@ -167,7 +174,7 @@ impl<S: StateMachine> Replicated<S> {
         }
     }
 
-    /// The settings of a member.
+    /// Returns the Raft configuration of the member `me`.
     pub fn raft(&self, me: NodeId, members: NodeSet) -> Raft<Whole<S>> {
         let mut raft = Raft::new(me, members, S::SNAPSHOT_ENTRIES.max(1));
         raft.clients_max = u32::MAX;
@@ -189,7 +196,8 @@ impl<S: StateMachine> Replicated<S> {
         raft
     }
 
-    /// Runs a handler of Raft, which it boots first if need be, and passes on the outputs.
+    /// Runs a Raft handler and passes its outputs on to `node`. Boots Raft first, if it has not
+    /// been booted yet.
     fn run(
         &self,
         node: &mut Node<Self>,
@@ -233,7 +241,8 @@ impl<S: StateMachine> Replicated<S> {
         }
     }
 
-    /// Answers the commands of earlier terms than the last applied entry: their outcome is final.
+    /// Answers the pending commands from terms before that of the last applied entry, because their
+    /// outcome is final. The return value has no meaning; it only permits the use of `?`.
     fn answer_abandoned(node: &mut Node<Self>) -> Option<()> {
         let term = Self::applied_term(node)?;
         loop {
@@ -245,8 +254,11 @@ impl<S: StateMachine> Replicated<S> {
         }
     }
 
-    /// Reserves a session for the next entry. There is none until an entry of this term is applied: an entry from
-    /// before a crash, with the same session and index, could still be committed.
+    /// Reserves a session for the next log entry, and returns the request id for its command.
+    ///
+    /// Returns `None` if all sessions are in use, or if no entry of the current term has been
+    /// applied yet. Until then, an entry from before a crash, with the same session and index,
+    /// could still be committed.
     fn take_session(node: &mut Node<Self>, call_id: CallId) -> Option<RequestId> {
         let term = Self::applied_term(node).filter(|term| *term == node.disk.term)?;
         let (index, pending) = (node.disk.log.last().index.next(), &mut node.memory.pending);

@@ -17,7 +17,7 @@ pub(super) struct AppendBody<A: Application> {
 }
 
 impl<A: Application> Raft<A> {
-    /// §5.3: a leader appends the command of a client to its log.
+    /// Appends a client's command to the leader's log (§5.3), or refuses the command.
     pub(super) fn on_command(
         &self,
         state: &mut State<Self>,
@@ -53,8 +53,8 @@ impl<A: Application> Raft<A> {
         );
     }
 
-    /// §5.3: appends an entry to the leader's log and replicates it. The caller ensures that this node is the
-    /// leader and that the command is permitted.
+    /// §5.3: appends an entry to the leader's log and replicates it. The caller ensures that this
+    /// node is the leader and that the command is permitted.
     pub fn propose(&self, state: &mut State<Self>, command: Command<A>, out: &mut Outbox<Self>) {
         let term = state.durable.term;
         let index = state.durable.log.last().index.next();
@@ -64,6 +64,8 @@ impl<A: Application> Raft<A> {
         };
         state.durable.log.push(Entry { term, command });
         if let Some(membership) = members {
+            // Adding a node begins a new round, so that the leader can ignore the node's replies
+            // from before it was added.
             if !membership
                 .everyone()
                 .is_subset(state.volatile.members.membership.everyone())
@@ -106,15 +108,16 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// §5.2: sends a message without entries to all members.
+    /// Sends a heartbeat, which is a message without entries, to every other member (§5.2).
     pub(super) fn heartbeat(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         for node in self.others(state) {
             self.send_append(state, node, 0, out);
         }
     }
 
-    /// Sends one message of at most `limit` entries, and returns its record. Returns `None` if it
-    /// sent a chunk of a snapshot instead.
+    /// Sends `to` one `AppendEntries` with at most `limit` entries, and returns the record of that
+    /// message for flow control. Returns `None` if the follower needs a snapshot instead, or if
+    /// this node is not its leader.
     fn send_append(
         &self,
         state: &mut State<Self>,
@@ -129,7 +132,7 @@ impl<A: Application> Raft<A> {
         if let Some(sending) = &progress.sending
             && self.has_window()
         {
-            // The chunks may still be under way, so only ask how many have arrived.
+            // The chunks may still be in flight, so an empty chunk only asks how much has arrived.
             let term = state.durable.term;
             let chunk = sending.empty_chunk(leader.round);
             out.send(to, Message::InstallSnapshot { term, chunk });
@@ -157,10 +160,11 @@ impl<A: Application> Raft<A> {
         Some(sent)
     }
 
-    /// Sends heartbeats, and again what may have been lost (§5.3: indefinitely).
+    /// Handles the heartbeat timer: sends heartbeats, and retransmits entries that may have been
+    /// lost. A leader retries indefinitely (§5.3).
     ///
-    /// With pipelining, a heartbeat names the last entry that was sent, and a follower that lacks it reports
-    /// a conflict.
+    /// With pipelining, the `previous` entry of a heartbeat is the last entry that was sent. A
+    /// follower that lacks that entry reports a conflict, which makes the leader retransmit.
     pub(super) fn on_heartbeat(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Role::Leader(leader) = &state.volatile.role else {
             return;
@@ -220,8 +224,8 @@ impl<A: Application> Raft<A> {
         if !self.append(state, previous.index, &sent.entries) {
             return;
         }
-        // Figure 2, step 5. Entries beyond the last new one may differ from the leader's, so they are not
-        // committed by this message.
+        // Figure 2, step 5. Entries beyond the last new one may differ from the leader's, so they
+        // are not committed by this message.
         self.commit(state, sent.commit.min(matching), out);
         // The answer is sent only once the entries are durable: see `Sealed`.
         let appended = Message::Appended {
@@ -232,9 +236,12 @@ impl<A: Application> Raft<A> {
         out.send(from, appended);
     }
 
-    /// §5.3: drops an entry that conflicts, with all that follow it, and appends the new ones. Entries that
-    /// match stay, with all that follow them, because the message may be old. Returns false and changes
-    /// nothing if a committed entry would be dropped, which no leader requests.
+    /// Appends `entries` after the index `previous` (§5.3). An existing entry that conflicts with a
+    /// new one is deleted, with all that follow it. Without a conflict nothing is deleted, because
+    /// the message may be an old one that arrived late.
+    ///
+    /// Returns false and changes nothing if a committed entry would be deleted, which no correct
+    /// leader requests.
     fn append(&self, state: &mut State<Self>, previous: Index, entries: &[Entry<A>]) -> bool {
         let mut index = previous;
         let mut new = entries.iter();
@@ -268,18 +275,19 @@ impl<A: Application> Raft<A> {
         true
     }
 
-    /// The last entry at which this log might match the leader's, given that it does not at `at`.
+    /// Returns the last entry at which this log might match the leader's, given that the logs do
+    /// not match at index `at`.
     ///
-    /// With the plain rule of §5.3 a leader decrements `nextIndex` by one per rejection, and needs a round
-    /// trip for each conflicting entry. The paper sketches an optimization that this follows. A follower
-    /// whose log is too short returns the end of its log. Otherwise it skips the whole term of its
-    /// conflicting entry, and returns the entry before the first one of that term. The leader, in
-    /// [`Raft::back_off`], then skips its own entries of later terms than the hint: terms never decrease
-    /// along a log, so none of them can match at or before the hint. Each round trip thus skips at least one
-    /// term.
+    /// With the plain rule of §5.3, a leader decrements `nextIndex` by one per rejection, and needs
+    /// a round trip for each conflicting entry. This function follows an optimization that the
+    /// paper sketches. A follower whose log is too short returns the end of its log. Otherwise it
+    /// skips the whole term of its conflicting entry, and returns the entry before the first one of
+    /// that term. The leader, in [`Raft::back_off`], then skips its own entries of later terms than
+    /// the hint's: terms never decrease along a log, so none of those entries can match at or
+    /// before the hint. Each round trip thus skips at least one term.
     ///
-    /// The hint may be too low, because some entries of the skipped term may match. They are then sent again,
-    /// which is harmless.
+    /// The hint may be too low, because some entries of the skipped term may match. They are then
+    /// sent again, which is harmless.
     fn hint(state: &State<Self>, at: Index) -> Position {
         let log = &state.durable.log;
         let last = log.last();
@@ -294,7 +302,7 @@ impl<A: Application> Raft<A> {
             .unwrap_or_default()
     }
 
-    /// Handles the confirmation of a follower.
+    /// Handles a follower's acknowledgement that its log matches the leader's up to `matching`.
     pub(super) fn on_appended(
         &self,
         state: &mut State<Self>,
@@ -347,7 +355,7 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// Handles a rejection: §5.3, the leader decrements `nextIndex` and retries.
+    /// Handles a follower's rejection of entries: the leader lowers `nextIndex` and retries (§5.3).
     pub(super) fn on_conflict(
         &self,
         state: &mut State<Self>,
@@ -377,7 +385,7 @@ impl<A: Application> Raft<A> {
             }
         };
         if current {
-            // At least one entry back, but never below what is known to match.
+            // Moves back by at least one entry, but never below the match index.
             let below = Index(at.0.saturating_sub(1));
             progress.next = back.min(below).max(progress.matching).next();
             progress.pace = Pace::Probing;
@@ -390,8 +398,8 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// The last entry of the leader that could match a follower's log whose entry there is `hint`: see
-    /// [`Raft::hint`].
+    /// Returns the index of the last entry of the leader's log that could match the follower's log,
+    /// given the follower's `hint`. See [`Raft::hint`].
     fn back_off(state: &State<Self>, hint: Position) -> Index {
         let log = &state.durable.log;
         let mut index = hint.index.min(log.last().index);
@@ -401,7 +409,8 @@ impl<A: Application> Raft<A> {
         index
     }
 
-    /// Records that a member answered in the leader's term.
+    /// Records that a member answered in the leader's term. The answer counts for the next quorum
+    /// check, and for the reads and the lease that wait for `round`.
     pub(super) fn note_contact(&self, state: &mut State<Self>, from: NodeId, round: u64) {
         let Role::Leader(leader) = &mut state.volatile.role else {
             return;
@@ -415,27 +424,27 @@ impl<A: Application> Raft<A> {
         self.confirm(leader, from, round);
     }
 
-    /// Advances the commit index to the last entry that a majority has, if that entry is of the *current
-    /// term*.
+    /// Advances the commit index to the last entry that a majority has, if that entry is of the
+    /// *current term*.
     ///
-    /// §5.3 calls an entry committed once a majority stores it. For entries of earlier terms that is not
-    /// safe, as Figure 8 (§5.4.2) shows, with five servers:
+    /// §5.3 calls an entry committed once a majority stores it. For entries of earlier terms that
+    /// is not safe, as Figure 8 (§5.4.2) shows, with five servers:
     ///
     /// 1. S1 leads term 2, and replicates its entry at index 2 to S2 only.
-    /// 2. S1 crashes. S5 wins term 3 with the votes of S3 and S4, appends another entry at index 2, and
-    ///    crashes.
+    /// 2. S1 crashes. S5 wins term 3 with the votes of S3 and S4, appends another entry at index 2,
+    ///    and crashes.
     /// 3. S1 wins term 4, and replicates its old entry of term 2 to S3. Now a majority has it.
-    /// 4. S1 crashes. S5 may win term 5 with the votes of S2, S3 and S4, because its last entry is of term 3,
-    ///    and overwrite the entry that the majority had.
+    /// 4. S1 crashes. S5 may win term 5 with the votes of S2, S3 and S4, because its last entry is
+    ///    of term 3, and overwrite the entry that the majority had.
     ///
-    /// Had S1 counted that majority as a commit in step 3, a committed entry would be lost. If S1 replicates
-    /// an entry of term 4 to a majority first, S5 can no longer win, and all earlier entries are safe along
-    /// with it (Log Matching). So only entries of the leader's own term are counted, and the others are
-    /// committed indirectly. The no-op at the start of a term ([`super::FirstEntry::NoOp`]) makes that
-    /// prompt.
+    /// Had S1 counted that majority as a commit in step 3, a committed entry would be lost. If S1
+    /// replicates an entry of term 4 to a majority first, S5 can no longer win, and all earlier
+    /// entries are safe along with it (Log Matching). So only entries of the leader's own term are
+    /// counted, and the others are committed indirectly. The no-op at the start of a term
+    /// ([`super::FirstEntry::NoOp`]) makes that prompt.
     ///
-    /// Terms never decrease along a log: if the last entry that a majority has is of an earlier term, so are
-    /// all before it.
+    /// Terms never decrease along a log: if the last entry that a majority has is of an earlier
+    /// term, so are all before it.
     pub(super) fn advance_commit(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Role::Leader(leader) = &state.volatile.role else {
             return;
@@ -449,7 +458,8 @@ impl<A: Application> Raft<A> {
             have.insert(self.me);
             members.is_quorum(have)
         };
-        // The last entry that a majority has is the last one of some member.
+        // The highest index that a majority has is the match index of some follower, or the end of
+        // the leader's log.
         let candidates = leader.progress.values().map(|progress| progress.matching);
         let mut candidates: Vec<Index> = candidates.chain([log.last().index]).collect();
         candidates.sort_unstable();
@@ -466,8 +476,8 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// §5.3: applies the entries up to `until`, in order, and answers their clients. The caller ensures that
-    /// they are committed.
+    /// §5.3: applies the entries up to `until`, in order, and answers their clients. The caller
+    /// ensures that they are committed.
     pub fn commit(&self, state: &mut State<Self>, until: Index, out: &mut Outbox<Self>) {
         while state.volatile.commit < until {
             let index = state.volatile.commit.next();
@@ -502,7 +512,8 @@ impl<A: Application> Raft<A> {
     }
 }
 
-/// Removes the compacted part of a message. Those entries are committed, so the leader has the same.
+/// Removes from a message the entries that this node has already compacted. Those entries are
+/// committed, so the leader's are the same.
 fn skip_compacted<A: Application>(
     base: Position,
     mut sent: AppendBody<A>,
@@ -516,8 +527,8 @@ fn skip_compacted<A: Application>(
     (sent.previous, sent)
 }
 
-/// True if a correct leader could have sent it: terms never decrease along a log, and none is later than the
-/// leader's.
+/// True if a correct leader of `term` could have sent these entries: their terms never decrease,
+/// and none is higher than `term`.
 fn is_well_formed<A: Application>(term: Term, sent: &AppendBody<A>) -> bool {
     let mut before = sent.previous.term;
     let rises = sent.entries.iter().all(|entry| {

@@ -1,4 +1,5 @@
-//! Options of a cluster. They must be equal at all members.
+//! The settings of a Raft cluster. All members must use the same settings, except where a setting
+//! says otherwise.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,9 +25,11 @@ timeouts! {
 }
 
 impl Timeouts {
-    /// Explains what to change if these timeouts contradict each other.
+    /// Returns advice on what to change if these timeouts contradict each other, and `None` if they
+    /// are consistent.
     pub fn conflict(&self) -> Option<&'static str> {
-        // A heartbeat may come a third later than its setting, and has to travel.
+        // The heartbeat timer may fire up to a third later than `heartbeat_ms`, and the heartbeat
+        // then needs time to arrive.
         let two_heartbeats = self.heartbeat_ms.saturating_mul(2);
         if self.election_ms < two_heartbeats {
             Some("`election_ms` must be at least twice `heartbeat_ms`, or no leader lasts")
@@ -38,56 +41,61 @@ impl Timeouts {
     }
 }
 
-/// The start of an election.
+/// Whether a node asks for pre-votes before it raises its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Elections {
     /// Start a new term at once (§5.2).
     Direct,
-    /// First ask whether the election could be won (thesis §9.6), so that a member that was partitioned
-    /// deposes no leader.
+    /// First ask whether the election could be won (thesis §9.6). Without such pre-votes, a member
+    /// that returns from a partition deposes a healthy leader.
     PreVote,
 }
 
-/// The first entry of a term.
+/// The first entry that a new leader appends. Entries of earlier terms are committed only along
+/// with an entry of the leader's own term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum FirstEntry {
     /// A no-op, which commits the entries of earlier terms without waiting for a client (§8).
     NoOp,
-    /// The first command of a client. Until then, [`Reads::ReadIndex`] cannot answer reads.
+    /// The first command from a client. Until one is committed, [`Reads::ReadIndex`] cannot answer
+    /// reads.
     Client,
 }
 
-/// The reaction of a leader that no majority answers.
+/// Whether a leader steps down when it stops hearing from a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Leadership {
-    /// Lead until a higher term appears.
+    /// Remain leader until a message with a higher term arrives.
     UntilDeposed,
-    /// Step down after an election timeout without answers of a majority (thesis §6.2).
+    /// Step down if no majority answers within the `quorum_check_ms` timeout (thesis §6.2).
     CheckQuorum,
 }
 
-/// The way to read a key.
+/// The method by which the leader serves linearizable reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Reads {
-    /// As a command, through the log.
+    /// Replicate each read through the log, like any other command.
     Log,
     /// Without a log entry, after a round of heartbeats confirms the leader (thesis §6.4).
     ReadIndex,
-    /// As [`Reads::ReadIndex`], but at once while the leader has a lease (thesis §6.4.1). This relies on
-    /// clocks.
+    /// Like [`Reads::ReadIndex`], but without a round of heartbeats while the leader holds a lease
+    /// (thesis §6.4.1). This is safe only if clock drift stays within `drift_ms`.
     Lease {
-        /// The permitted clock drift, in milliseconds: how much less a leader's clock may measure while a
-        /// follower's measures the shortest election timeout. Less than [`Timeouts::election_ms`].
+        /// The permitted clock drift, in milliseconds: how far a leader's clock may fall behind
+        /// while a follower's clock measures the shortest election timeout. It must be less than
+        /// [`Timeouts::election_ms`]. Too small a value risks stale reads, and a larger one
+        /// shortens each lease.
         drift_ms: u32,
     },
 }
 
 /// The default of the shortest election timeout, in milliseconds (§9.3 recommends 150 to 300). With
-/// leases, a member does not vote for at least that timeout after a message of its leader.
+/// leases, a member does not vote for at least the shortest election timeout after each message
+/// from its leader.
 pub const ELECTION_MIN_MS: u32 = Timeouts::DEFAULT.election_ms;
 
 impl Reads {
-    /// True if leaders rely on followers not to vote.
+    /// True if leaders use leases, and so rely on their followers' promises not to vote.
     pub(super) fn by_lease(self) -> bool {
         match self {
             Self::Log | Self::ReadIndex => false,
@@ -107,19 +115,21 @@ impl Reads {
 /// Flow control of replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Flow {
-    /// One message at a time, from the first entry that the follower may lack.
+    /// Send from the first entry that the follower may lack, and move on to later entries only when
+    /// the follower has acknowledged a message.
     StopAndWait,
-    /// Several messages ahead of their answers (thesis §10.2.2). The leader assumes that they arrive, until
-    /// the follower reports a conflict.
+    /// Send several messages without waiting for their acknowledgements (thesis §10.2.2). The
+    /// leader assumes that they arrive, until the follower reports a conflict.
     Pipelined {
-        /// The largest number of unanswered messages with entries, or chunks of a snapshot, per follower; not 0.
-        /// Later entries are sent together, after the next answer.
+        /// The maximum number of unacknowledged messages per follower, counting messages with
+        /// entries and chunks of a snapshot. It must not be 0. At the limit, further entries wait
+        /// and are sent as a batch after the next acknowledgement.
         messages_max: u32,
     },
 }
 
 impl Flow {
-    /// The number of messages that may follow an unanswered one.
+    /// The number of further messages that may be sent while the first is unacknowledged.
     pub(super) fn ahead(self) -> usize {
         match self {
             Self::StopAndWait => 0,
@@ -128,21 +138,26 @@ impl Flow {
     }
 }
 
-/// Log compaction.
+/// The policy for taking snapshots and compacting the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Snapshots {
     /// Keep the whole log.
     Never,
-    /// Each node takes a snapshot by itself (§7) after this many applied entries.
+    /// Each node takes snapshots independently of the others (§7), at a fixed interval of applied
+    /// entries.
     Every {
-        /// The number of entries; not 0.
+        /// The number of applied entries between two snapshots. It must not be 0.
         entries: u32,
-        /// The number of entries before the snapshot that stay in the log, for followers that lag a little.
+        /// The number of entries before the snapshot that stay in the log, so that a follower that
+        /// lags only a little needs no snapshot.
         kept: u32,
-        /// The number of entries that stay at most for a follower that catches up by a snapshot. If they were
-        /// compacted meanwhile, it would need one snapshot after the other. No effect unless larger than `kept`.
+        /// The maximum number of entries that stay in the log for a follower that is catching up
+        /// from a snapshot. If the entries after that snapshot were compacted during its transfer,
+        /// the follower would need one snapshot after another. This has no effect unless it is
+        /// larger than `kept`.
         kept_max: u32,
-        /// The largest number of pieces (values and sessions) in a chunk of a snapshot; not 0.
+        /// The maximum number of pieces (values and sessions) in one chunk of a snapshot. It must
+        /// not be 0.
         pieces_max: u32,
     },
 }
@@ -150,9 +165,9 @@ pub enum Snapshots {
 /// The permitted membership changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum MemberChanges {
-    /// None.
+    /// The membership is fixed, and every change is refused.
     Never,
-    /// One voter at a time (thesis §4.1).
+    /// Add or remove one voter at a time (thesis §4.1).
     OneByOne,
     /// Arbitrary changes by joint consensus (§6; thesis §4.3).
     Joint,

@@ -1,5 +1,5 @@
-//! Leadership transfer (thesis §3.10). The leader refuses new commands, brings the transferee up to date, and
-//! asks it to campaign at once. The transferee is then elected like any candidate.
+//! Leadership transfer (thesis §3.10). The leader refuses new commands, brings the transferee up to
+//! date, and asks it to campaign at once. The transferee is then elected like any candidate.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,16 +12,16 @@ use quorate_machine::{CallId, NodeId, Outbox, State};
 pub struct Transfer {
     /// The call to answer.
     pub call_id: CallId,
-    /// The next leader.
+    /// The transferee: the voter that is to become leader.
     pub to: NodeId,
 }
 
 /// The result of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Outcome {
-    /// This node no longer leads, most likely because the transferee does.
+    /// This node is no longer the leader, most likely because the transferee is.
     Yielded,
-    /// The transferee did not campaign in time. This node continues to lead.
+    /// The transferee did not take over in time. This node remains the leader.
     TimedOut,
 }
 
@@ -51,11 +51,12 @@ impl<A: Application> Raft<A> {
         self.hand_over(state, out);
     }
 
-    /// Thesis §3.10: asks the transferee to campaign, once it has the whole log. Each heartbeat repeats the
-    /// request, because it may be lost.
+    /// Thesis §3.10: asks the transferee to campaign, once it has the whole log. Each heartbeat
+    /// repeats the request, because it may be lost.
     ///
-    /// Votes for the transferee do not wait for election timers, so this ends the leader's leases for the
-    /// rest of its term: even after a timeout the transferee may still campaign.
+    /// Followers vote for a transferee in spite of their lease promises, so the leader gives up
+    /// leases for the rest of its term. Even after the transfer has timed out, the transferee may
+    /// still campaign.
     pub(super) fn hand_over(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Role::Leader(leader) = &mut state.volatile.role else {
             return;
@@ -75,7 +76,8 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// Thesis §3.10: the leader continues if the transfer takes longer than an election timeout.
+    /// Abandons a transfer that has not finished in time, so that the leader accepts commands again
+    /// (thesis §3.10).
     pub(super) fn on_transfer_timeout(state: &mut State<Self>, out: &mut Outbox<Self>) {
         let Role::Leader(leader) = &mut state.volatile.role else {
             return;
@@ -88,8 +90,8 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// Thesis §3.10: campaigns as if the election timer had fired. It asks for no pre-votes, because members
-    /// that have a leader would refuse them.
+    /// Handles `TimeoutNow`: the transferee campaigns as if its election timer had fired (thesis
+    /// §3.10). It skips the pre-vote, because members that have a leader would refuse it.
     pub(super) fn on_timeout_now(
         &self,
         state: &mut State<Self>,

@@ -1,4 +1,5 @@
-//! A state machine of your own, whose snapshot is its whole state.
+//! The trait for a state machine of your own, and its adapter to Raft. A snapshot of such a state
+//! machine is its whole state, encoded at once.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,27 +11,29 @@ use crate::values::kv::Digest;
 use crate::values::ring::murmur3;
 use quorate_machine::Data;
 
-/// The size of a part of a snapshot, in bytes: one fits in a datagram.
+/// The size of one part of an encoded snapshot, in bytes. A part fits in a datagram.
 const PART_BYTES: usize = 1024;
 
-/// A deterministic state machine, which starts as its default.
+/// A deterministic state machine that Raft can replicate. Its initial state is its `Default`.
 ///
-/// Commands work on a copy of the state. Keep large collections in a [`Map`](quorate_machine::Map) or a
-/// [`Seq`](quorate_machine::Seq), whose copies cost nothing.
+/// A command may run on a clone of the state. So keep large collections in a
+/// [`Map`](quorate_machine::Map) or a [`Seq`](quorate_machine::Seq), which are cheap to clone.
 pub trait StateMachine: Data + Default {
     /// A command of a client.
     type Command: Data;
     /// The reply to a command.
     type Reply: Data;
 
-    /// The version of the types and of `apply`. Raise it when they change, so that deployed members refuse older
-    /// datagrams and journals instead of replaying them to another result.
+    /// The version of the state, command and reply types and of `apply`. Raise it when any of them
+    /// changes, so that deployed members refuse older datagrams and journals instead of replaying
+    /// them with a different result.
     const VERSION: u32 = 1;
     /// The number of log entries between two snapshots of a deployed member.
     const SNAPSHOT_ENTRIES: u32 = 10_000;
 
-    /// Executes a command. The result depends on the arguments alone. Must not panic: a committed command is
-    /// executed by every member, and again after a restart.
+    /// Executes a command. The result must depend only on the state and the command. This method
+    /// must not panic, because every member executes each committed command, and may execute it
+    /// again after a restart.
     fn apply(&mut self, command: Self::Command) -> Self::Reply;
 
     /// True if the command changes no state, so that it needs neither a log entry nor a disk write.
@@ -40,19 +43,20 @@ pub trait StateMachine: Data + Default {
     }
 }
 
-/// A [`StateMachine`] as the parameter of [`Raft`](super::Raft). A transfer encodes the state once, in one step
-/// of the leader, and sends the bytes in parts.
+/// Wraps a [`StateMachine`] so that it can be the type parameter of [`Raft`](super::Raft). To send
+/// a snapshot, the leader encodes the whole state in one step, and sends the bytes in parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Whole<S>(pub Arc<S>);
 
-/// A reply of a [`StateMachine`], or of Raft in its place.
+/// The reply to a call: either that of the [`StateMachine`], or one that Raft gives without
+/// executing a command.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Applied<R> {
     /// The reply of the state machine.
     Reply(R),
-    /// See [`Application::DONE`].
+    /// A membership change is complete. See [`Application::DONE`].
     Done,
-    /// See [`Application::CONFLICT`].
+    /// The request id was already used for another command. See [`Application::CONFLICT`].
     Conflict,
     /// See [`Application::FORGOTTEN`].
     Forgotten,
@@ -81,7 +85,8 @@ impl<S: StateMachine> Application for Whole<S> {
         self.clone().execute(command)
     }
 
-    /// Encodes the sessions, too: a reply may be larger than a message.
+    /// Encodes the whole store and cuts the bytes into parts. The sessions are included, because a
+    /// reply that is stored in a session may be larger than a message.
     fn split(store: &Store<Self>) -> Store<Self, Parts<Self>> {
         let bytes = encode(store);
         let values = (0..).zip(bytes.chunks(PART_BYTES).map(Vec::from)).collect();

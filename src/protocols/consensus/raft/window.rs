@@ -1,20 +1,25 @@
-//! Flow control of a pipelining leader: when it sends a follower another message with entries.
+//! Flow control of a pipelining leader: the rules for when it may send a follower another message
+//! with entries.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Application, Entry, Index, Log, Pace, Progress, Raft, Role};
 use quorate_machine::{NodeId, State};
 
-/// The value of [`Raft::window_bytes_max`] with which only the number of messages is limited.
+/// The value of [`Raft::window_bytes_max`] that turns off the limit on bytes in flight. Only the
+/// number of messages is limited then.
 pub const NO_WINDOW: u32 = u32::MAX;
 
-/// The number of unanswered messages below which each entry is sent at once.
+/// The number of unacknowledged messages from which the leader collects entries into batches. Below
+/// this number, it sends each entry at once.
 const PROMPT_MESSAGES: usize = 8;
 
-/// The number of entries by which each further unanswered message raises the smallest batch.
+/// The number of entries by which the minimum batch size grows with each further unacknowledged
+/// message, once batching has begun.
 const ENTRIES_PER_MESSAGE: usize = 4;
 
-/// An unanswered message with entries. With [`NO_WINDOW`], all fields but `last` are 0.
+/// The record of an unacknowledged message with entries. With [`NO_WINDOW`], all fields but `last`
+/// are 0.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -30,11 +35,14 @@ pub struct InFlight {
 }
 
 impl<A: Application> Progress<A> {
-    /// True if a conflict at this index and round rejects a message from before the current probe.
+    /// True if a conflict at index `at` in `round` rejects a message that was sent before the
+    /// current probe. The probe is the single message that the leader sends after a conflict.
     ///
-    /// A follower that misses one message rejects all that follow it. The first conflict makes the
-    /// leader send the entries again, and the others must not. The probe itself is rejected at the
-    /// entry before its first one. If it is lost, the next heartbeat is rejected at its last one.
+    /// A follower that misses one message rejects all that follow it. The first of these conflicts
+    /// makes the leader retransmit the entries, and the others must not do so again. Two conflicts
+    /// do concern the probe. If the follower rejects the probe, `at` is the index before the
+    /// probe's first entry. If the probe is lost, the follower rejects the next heartbeat, and `at`
+    /// is the index of the probe's last entry.
     pub fn is_conflict_outdated(&self, at: Index, round: u64) -> bool {
         let precedes = |probe: &InFlight| {
             let previous = Index(probe.last.0.saturating_sub(probe.entries));
@@ -50,7 +58,7 @@ impl<A: Application> Raft<A> {
         self.window_bytes_max != NO_WINDOW
     }
 
-    /// The record of a message that has these entries after `previous`.
+    /// Returns the flow-control record of a message whose `entries` follow the index `previous`.
     pub(super) fn in_flight(&self, previous: Index, entries: &[Entry<A>], round: u64) -> InFlight {
         let last = Index(previous.0 + entries.len() as u64);
         if !self.has_window() {
@@ -87,10 +95,12 @@ impl<A: Application> Raft<A> {
         })
     }
 
-    /// True if enough entries wait for a follower, given how many messages are unanswered.
+    /// True if enough entries are waiting for a follower to justify another message. The more
+    /// messages are unacknowledged, the more entries it takes.
     ///
     /// Each message costs both nodes a step, so a busy leader must not send each entry alone. As in
-    /// Nagle's algorithm, the answers that are due release whatever is held back.
+    /// Nagle's algorithm, entries are held back only while acknowledgements are outstanding, and
+    /// the arrival of those releases the entries.
     fn is_worth_a_message(&self, log: &Log<A>, progress: &Progress<A>) -> bool {
         let excess = (progress.in_flight.len() + 1).saturating_sub(PROMPT_MESSAGES);
         let least = (excess * ENTRIES_PER_MESSAGE).min(self.batch_entries_max as usize);

@@ -1,14 +1,17 @@
-//! The poll by which a leader finds out whether the cluster could serve after a change of voters.
+//! The poll by which a leader checks that the cluster would still have a quorum after a change of
+//! voters.
 //!
-//! A membership is used as soon as it is appended. If no majority of its voters runs, the entry
-//! cannot be committed, no later change can undo it, and nobody is elected again (etcd issue 6420).
-//! etcd refuses such a change by the age of each member's connection, and so misses a member that
-//! died a moment ago. Here the leader begins a round of heartbeats, as for a read, and appends the
-//! change only when a majority of the new voters has answered *that* round.
+//! A membership takes effect as soon as it is appended. If no majority of its voters is running,
+//! the entry cannot be committed, no later change can undo it, and no leader is elected again (etcd
+//! issue 6420). etcd decides whether to refuse such a change from the age of each member's
+//! connection, and so misses a member that died a moment ago. Here the leader begins a round of
+//! heartbeats, as for a read, and appends the change only when a majority of the new voters has
+//! answered *that* round.
 //!
-//! Two cases remain, and in both the cluster continues once the fault ends. A voter may fail after
-//! its answer, which is the same as failing just after the change. And a leader that removes itself
-//! knows that the remaining voters reach it, but not that they reach each other.
+//! The poll misses two cases, and in both the cluster continues once the fault ends. First, a voter
+//! may fail after its answer, which is the same as failing just after the change. Second, a leader
+//! that removes itself knows that it can reach the remaining voters, but not that they can reach
+//! each other.
 
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
@@ -72,7 +75,8 @@ impl Server {
         }
     }
 
-    /// Counts a message for the poll, if it answers a round that began after the call.
+    /// Records `from` as having answered the poll, if `message` replies to a round that began after
+    /// the call.
     pub(super) fn count_answer(state: &mut State<Self>, from: NodeId, message: &Message) {
         if let Some(poll) = &mut state.volatile.poll
             && let Message::Appended { term, round, .. }
@@ -113,7 +117,8 @@ impl Server {
     }
 }
 
-/// The refusal of a change to this `membership`, in which those who `answered` are no quorum.
+/// Returns the event that refuses a change to `membership`, because the nodes that `answered` are
+/// not a quorum of it.
 fn no_quorum(call_id: CallId, membership: Membership, answered: NodeSet) -> Event {
     let voters = membership.voters.union(membership.outgoing);
     let silent = voters.difference(answered);
