@@ -1,19 +1,22 @@
 //! Checkpoints (§4.3) and state transfer (thesis §5.3.2).
 //!
-//! A replica must keep its log until enough others can do without it. At every multiple of an interval it
-//! therefore signs the digest of its state. If a quorum signs the same digest, the checkpoint is *stable*: at
-//! least f + 1 correct replicas have that state, and the signatures prove it to anyone. All orders, votes and
-//! certificates up to it are then dropped, and a view change starts from there.
+//! A replica must keep its log until enough other replicas no longer need it. At each sequence
+//! number that is a multiple of the checkpoint interval, it therefore signs the digest of its
+//! state. If a quorum signs the same digest, the checkpoint is *stable*: at least f + 1 correct
+//! replicas have that state, and the signatures prove this to anyone. All pre-prepares, votes and
+//! certificates up to the checkpoint are then dropped, and a view change starts from the
+//! checkpoint.
 //!
-//! The stable checkpoint is also the low watermark h. Replicas accept orders only up to the high watermark, h
-//! plus a fixed window. This bounds the log, and keeps a Byzantine primary from exhausting the sequence
-//! numbers.
+//! The stable checkpoint is also the low watermark h. Replicas accept pre-prepares only up to the
+//! high watermark, which is h plus a fixed window. This bounds the log, and keeps a Byzantine
+//! primary from exhausting the sequence numbers.
 //!
-//! A replica may learn of a stable checkpoint before it has executed that far. While the other replicas still
-//! have the orders, it can catch up by executing, so its own log stays until it has reached the checkpoint
-//! itself, or a new view starts after it. If they have dropped them, it requests the state. The proof
-//! authenticates the digest, the digest authenticates the first page, and each page authenticates the next.
-//! So a single replica can send the state, and need not be trusted.
+//! A replica may learn of a stable checkpoint before it has executed that far. While the other
+//! replicas still have the batches, it can catch up by executing them. So it keeps its own log
+//! until it has reached the checkpoint itself, or until a new view starts after the checkpoint. If
+//! the others have dropped the batches, it requests their state, which is sent in pages. The
+//! checkpoint's proof authenticates the digest, the digest authenticates the first page, and each
+//! page authenticates the next. So a single replica can send the state, and need not be trusted.
 
 use alloc::vec::Vec;
 
@@ -29,7 +32,8 @@ impl<K: Keys> Pbft<K> {
         sequence.0.checked_rem(self.watermarks.interval) == Some(0)
     }
 
-    /// Takes a checkpoint after a batch, if it is time.
+    /// Takes a checkpoint and broadcasts its digest, if the batch that was just executed is at a
+    /// checkpoint's sequence number.
     pub(super) fn take_checkpoint(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let service = &state.durable.service;
         if !self.is_checkpoint(service.executed) {
@@ -59,8 +63,9 @@ impl<K: Keys> Pbft<K> {
             return;
         }
         if !self.is_within(low, sequence) {
-            // This replica lags behind. One such message of each replica is enough to know it, so memory
-            // stays bounded.
+            // The checkpoint is above the high watermark, so this replica may be lagging. One such
+            // message per sender is enough to detect that. Dropping the sender's other votes above
+            // the watermark keeps memory bounded.
             let votes = &mut state.volatile.checkpoints;
             let beyond: Vec<Sequence> = votes.keys().copied().collect();
             for sequence in beyond {
@@ -75,8 +80,8 @@ impl<K: Keys> Pbft<K> {
         self.count_checkpoint(state, checkpoint, out);
     }
 
-    /// §4.3: makes a checkpoint stable once a quorum has signed the same digest, and this replica has that
-    /// state, too.
+    /// Counts a checkpoint message. The checkpoint becomes stable once a quorum has signed the same
+    /// digest, and this replica's own state had that digest too (§4.3).
     fn count_checkpoint(
         &self,
         state: &mut State<Self>,
@@ -103,8 +108,9 @@ impl<K: Keys> Pbft<K> {
         self.stabilise(state, stable, out);
     }
 
-    /// §4.3: "discards all pre-prepare, prepare, and commit messages with sequence number less than or
-    /// equal to n from its log … all earlier checkpoints".
+    /// Adopts a stable checkpoint as the low watermark. As in §4.3, the replica "discards all
+    /// pre-prepare, prepare, and commit messages with sequence number less than or equal to n from
+    /// its log … all earlier checkpoints".
     pub(super) fn stabilise(
         &self,
         state: &mut State<Self>,
@@ -132,7 +138,7 @@ impl<K: Keys> Pbft<K> {
             .retain(|sequence, _| low < *sequence);
         Self::abandon_obsolete_transfer(state);
         out.emit(Event::Stabilised { checkpoint });
-        // The high watermark has risen.
+        // The high watermark has risen, so a primary may be able to order more requests.
         self.order(state, out);
     }
 
@@ -144,7 +150,7 @@ impl<K: Keys> Pbft<K> {
             && self.keys.proves(proof, checkpoint, nodes, enough)
     }
 
-    /// Handles the first page of a state (thesis §5.3.2).
+    /// Handles the first page of a state transfer (thesis §5.3.2).
     pub(super) fn on_state(
         &self,
         state: &mut State<Self>,
@@ -173,7 +179,7 @@ impl<K: Keys> Pbft<K> {
         self.add_page(state, from, page, out);
     }
 
-    /// Handles a later page of the state.
+    /// Handles a later page of the state transfer in progress.
     pub(super) fn on_page(
         &self,
         state: &mut State<Self>,
@@ -192,7 +198,8 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// Adds an authenticated page. Installs the state after the last one.
+    /// Adds an authenticated page to the state that is being received. Requests the next page, or
+    /// installs the state if this page was the last.
     fn add_page(&self, state: &mut State<Self>, from: NodeId, page: Page, out: &mut Outbox<Self>) {
         let Some(fetching) = &mut state.volatile.fetching else {
             return;
@@ -226,9 +233,9 @@ impl<K: Keys> Pbft<K> {
         self.execute(state, out);
     }
 
-    /// Ends the transfer of a state that execution or the low watermark has overtaken. Installing
-    /// that state would undo requests. And the other replicas may have discarded it, so that this
-    /// replica would ask for the next page for ever.
+    /// Abandons a state transfer that execution or the low watermark has overtaken. Installing that
+    /// state would undo requests. The other replicas may also have discarded the state, in which
+    /// case this replica would ask for the next page forever.
     pub(super) fn abandon_obsolete_transfer(state: &mut State<Self>) {
         let durable = &state.durable;
         state.volatile.fetching.take_if(|fetching| {
@@ -237,7 +244,8 @@ impl<K: Keys> Pbft<K> {
         });
     }
 
-    /// The last sequence number that it executed, or that the state it is receiving includes.
+    /// Returns the last sequence number that this replica has executed. During a state transfer,
+    /// returns the sequence number of the state that is being received.
     pub(super) fn reached(state: &State<Self>) -> Sequence {
         match &state.volatile.fetching {
             Some(fetching) => fetching.stable.checkpoint.sequence,
@@ -256,7 +264,7 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// Sends another replica a page of a state.
+    /// Answers another replica's request for one page of the state at `checkpoint`.
     pub(super) fn on_fetch(
         &self,
         state: &State<Self>,

@@ -1,5 +1,5 @@
-//! The client side: requests, which need f + 1 equal answers (§4.1), and optimistic reads, which need a
-//! quorum (§5.1).
+//! The client side of PBFT. An ordered request needs f + 1 matching replies (§4.1), and an
+//! optimistic read needs a quorum of matching replies (§5.1).
 
 use super::durable::{Durable, client};
 use super::keys::{Keys, Signed};
@@ -9,7 +9,8 @@ use super::{Call, Event, Pbft, Reads, Refusal, Timer, Waiting, is_too_large};
 use quorate_machine::{Map, NodeId, Outbox, State};
 
 impl<K: Keys> Pbft<K> {
-    /// §4.1: sends a request to the primary.
+    /// Starts a call, unless it has to be refused. An ordered request goes to the primary (§4.1),
+    /// and an optimistic read goes to all replicas (§5.1).
     pub(super) fn submit(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
         let Call {
             call_id,
@@ -20,7 +21,8 @@ impl<K: Keys> Pbft<K> {
         let refusal = if is_too_large(&operation) {
             Some(Refusal::TooLarge)
         } else if self.waiting_max <= waiting.len() || waiting.contains_key(&request_id.client) {
-            // One request at a time per client, or a later one would supersede the earlier.
+            // Each client has at most one request in progress, because a later request would
+            // supersede the earlier one.
             Some(Refusal::Busy)
         } else {
             None
@@ -69,7 +71,8 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// §4.1: sends unanswered requests to all replicas, so that they watch the primary.
+    /// Sends each unanswered request to all replicas (§4.1). They then start a view change if the
+    /// primary does not get the request executed in time.
     pub(super) fn retry(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let before = self.progress(state);
         let waiting = state.volatile.waiting.clone();
@@ -84,7 +87,8 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// §4.1: accepts f + 1 equal answers, because at least one is by a correct replica.
+    /// Counts a replica's answer. The call returns once f + 1 answers match, because at least one
+    /// of them comes from a correct replica (§4.1).
     pub(super) fn on_answer(
         &self,
         state: &mut State<Self>,
@@ -104,8 +108,9 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// §5.1: accepts a quorum of equal answers, because it contains a correct replica that has executed every
-    /// request that was answered before.
+    /// Counts a replica's answer to an optimistic read. The call returns once a quorum of answers
+    /// match, because that quorum contains a correct replica that has executed every request that
+    /// was answered before the read (§5.1).
     pub(super) fn on_reading(
         &self,
         state: &mut State<Self>,
@@ -132,7 +137,7 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// True if a replica answers a request that this node still waits for.
+    /// True if `by` is a replica, and `answer` is for a request that this node still waits for.
     fn is_expected(&self, state: &State<Self>, by: NodeId, answer: &Answer) -> bool {
         let call = state.volatile.waiting.get(&answer.request_id.client);
         let is_ours = call.is_some_and(|call| {
@@ -160,7 +165,7 @@ impl<K: Keys> Pbft<K> {
         out.emit(Event::Replied { call_id, reply });
     }
 
-    /// §5.1: handles a read that is not ordered.
+    /// Handles an optimistic read, which a replica answers without ordering it (§5.1).
     pub(super) fn on_read(
         &self,
         state: &mut State<Self>,
@@ -176,15 +181,16 @@ impl<K: Keys> Pbft<K> {
         if Self::is_settled(&state.durable) {
             return self.read(state, request, out);
         }
-        // §5.1: "after all requests reflected in its tentative state have committed".
+        // The read has to wait. A replica replies only "after all requests reflected in its
+        // tentative state have committed" (§5.1).
         let reads = &mut state.volatile.reads;
         if reads.len() < self.pending_max || reads.contains_key(&client(&request)) {
             reads.insert(client(&request), request);
         }
     }
 
-    /// True if this replica has executed everything that it has prepared, and has reached the stable
-    /// checkpoint.
+    /// True if this replica has executed everything that it has prepared, and has reached the
+    /// stable checkpoint.
     fn is_settled(durable: &Durable) -> bool {
         let prepared = durable.certificates.last().map(|(sequence, _)| *sequence);
         prepared.unwrap_or_default().max(durable.low()) <= durable.service.executed

@@ -1,10 +1,11 @@
 //! Signatures and digests. They are a parameter of the protocol, so that the checker can treat them
 //! symbolically.
 //!
-//! §2 of the paper assumes that replicas and clients sign their messages, that public keys are known, and
-//! that the adversary can neither forge signatures nor find two values with one digest. These are the laws of
-//! [`Keys`]. Ed25519 and SHA-256 are believed to satisfy them. The checker's keys do by construction: its
-//! Byzantine nodes cannot create messages with forged signatures.
+//! §2 of the paper assumes that replicas and clients sign their messages, that public keys are
+//! known, and that the adversary can neither forge signatures nor find two values with the same
+//! digest. An implementation of [`Keys`] must satisfy these assumptions. Ed25519 and SHA-256 are
+//! believed to satisfy them. The checker's keys satisfy them by construction: its Byzantine nodes
+//! cannot create messages with forged signatures.
 //!
 //! Signing is a pure function: an Ed25519 signature depends only on the key and the content.
 
@@ -20,7 +21,7 @@ use quorate_machine::{NodeId, NodeSet};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Digest(pub [u8; 32]);
 
-/// A short hash of it, for people.
+/// Prints a 32-bit hash of the digest, to keep traces readable.
 impl Debug for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let folded = self.0.iter().fold(0x811c_9dc5_u32, |hash, byte| {
@@ -34,7 +35,7 @@ impl Debug for Digest {
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Signature(pub Vec<u8>);
 
-/// A slash and the first bytes in hexadecimal; nothing if it is empty.
+/// Prints a slash and the first four bytes in hexadecimal, or nothing for an empty signature.
 impl Debug for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.0.is_empty() {
@@ -45,11 +46,13 @@ impl Debug for Signature {
     }
 }
 
-/// Signatures of several nodes under one statement, at most one per node. A third party can verify them.
+/// The signatures of several nodes on the same statement, at most one per node. A third party can
+/// verify them.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Proof(pub Vec<(NodeId, Signature)>);
 
-/// The signers. Proofs in the checker name none: they are valid or not.
+/// Prints the signers. The checker's proofs name no signers, and are only valid ("enough") or
+/// invalid ("nobody").
 impl Debug for Proof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.as_slice() {
@@ -63,7 +66,8 @@ impl Debug for Proof {
     }
 }
 
-/// A type of content that is signed. Its kind distinguishes it from others with the same encoding.
+/// A type of value that nodes sign. Its kind distinguishes it from statements of other types that
+/// have the same encoding.
 pub trait Statement: Serialize {
     /// The kind of statement.
     const KIND: Kind;
@@ -78,9 +82,9 @@ pub enum Kind {
     Answer,
     /// The answer to an optimistic read.
     Reading,
-    /// The order of a primary.
+    /// The primary's assignment of a sequence number to a batch.
     PrePrepare,
-    /// The vote of a backup for an order.
+    /// The vote of a backup for a pre-prepare.
     Prepare,
     /// The vote of a replica for a prepared batch.
     Commit,
@@ -103,7 +107,7 @@ pub struct Signed<T> {
     pub signature: Signature,
 }
 
-/// One line. Shows the signature unless it is empty.
+/// Prints one line, which includes the signature unless that is empty.
 impl<T: Debug> Debug for Signed<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} by {}{:?}", self.value, self.by, self.signature)
@@ -112,8 +116,11 @@ impl<T: Debug> Debug for Signed<T> {
 
 /// The cryptographic operations of a node, with its own secret key and all public ones.
 ///
-/// Laws: two values with one digest are equal. A signature that verifies was created by the owner of the key,
-/// for this statement. A valid proof was joined from signatures that verify.
+/// An implementation must guarantee that:
+///
+/// - two values with the same digest are equal;
+/// - a signature that verifies was created by the owner of the key, for this statement;
+/// - a valid proof was built from signatures that verify.
 pub trait Keys: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// The digest of a value.
     fn digest<T: Serialize>(&self, value: &T) -> Digest;
@@ -124,7 +131,7 @@ pub trait Keys: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// True if `by` signed the statement.
     fn verify<T: Statement>(&self, by: NodeId, statement: &T, signature: &Signature) -> bool;
 
-    /// Joins verified signatures of different nodes under one statement.
+    /// Combines verified signatures of different nodes on the same statement into a proof.
     fn join(&self, mut signatures: Vec<(NodeId, Signature)>) -> Proof {
         signatures.sort_unstable();
         Proof(signatures)
@@ -139,7 +146,8 @@ pub trait Keys: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         at_least: usize,
     ) -> bool {
         let mut signers = NodeSet::EMPTY;
-        // Exactly as many as needed, each node once: a forged proof costs little to refuse.
+        // A proof must have exactly as many signatures as needed, each by a different node. This
+        // bounds the cost of refusing a forged proof.
         proof.0.len() == at_least
             && proof.0.iter().all(|(by, signature)| {
                 nodes.contains(*by) && signers.insert(*by) && self.verify(*by, statement, signature)

@@ -1,7 +1,8 @@
-//! Normal operation (§4.2). The primary assigns a sequence number to a batch (pre-prepare). Backups accept it
-//! (prepare), so that no other batch can be prepared there in this view. A replica that knows a quorum to
-//! have accepted it says so (commit). After a quorum of commits the batch survives any view change, and is
-//! executed.
+//! Normal operation (§4.2). The primary assigns a sequence number to a batch in a pre-prepare
+//! message, which this code also calls an *order*. Backups accept the order by sending a prepare,
+//! so that no other batch can be prepared at that sequence number in this view. A replica that
+//! knows that a quorum has accepted the order sends a commit. After a quorum of commits, the batch
+//! survives any view change, and is executed.
 
 use alloc::vec::Vec;
 
@@ -40,7 +41,9 @@ impl<K: Keys> Pbft<K> {
         let pending = &mut state.volatile.pending;
         let serial = request.value.request_id.serial;
         match pending.get(&client) {
-            // Of two requests with one id, which only a faulty client sends, the first stays.
+            // A request whose serial number is not newer than the pending one is not stored. So of
+            // two different requests with the same id, which only a faulty client sends, the first
+            // is kept.
             Some(known) if serial <= known.value.request_id.serial => {}
             None if self.pending_max <= pending.len() => return, // The client will retry.
             Some(_) | None => {
@@ -77,12 +80,14 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// Assigns sequence numbers to pending requests, if this node is the primary, up to the high watermark.
+    /// Assigns sequence numbers to pending requests, if this node is the primary, up to the high
+    /// watermark.
     pub(super) fn order(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         while state.durable.status == ViewStatus::Active && self.is_primary(&state.durable) {
             let durable = &state.durable;
-            // Executed batches do not count. If one of their requests is pending, it is from the
-            // future and its session has expired, so backups wait for it to be ordered again.
+            // Executed batches do not count as ordered. A request in such a batch can still be
+            // pending if its id was from the future and its session has expired. Backups then wait
+            // for that request to be ordered again.
             let ordered = durable.slots.range(durable.service.executed.next()..);
             let ordered: Vec<&Batch> = ordered
                 .filter_map(|(_, slot)| self.batch(durable, &slot.digest))
@@ -133,8 +138,8 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// True if the batch respects the size limits, has at most one request per client, and all signatures are
-    /// valid.
+    /// True if the batch respects the size limits, has at most one request per client, and all
+    /// signatures are valid.
     fn is_well_formed(&self, batch: &Batch) -> bool {
         let is_alone = matches!(&batch.0[..], [one] if !is_too_large(&one.value.operation));
         if (self.batch_requests_max as usize) < batch.0.len()
@@ -149,7 +154,7 @@ impl<K: Keys> Pbft<K> {
             && batch.0.iter().all(|request| self.keys.is_genuine(request))
     }
 
-    /// §4.2: "a backup accepts a pre-prepare message provided …".
+    /// Handles a pre-prepare, which a backup accepts only under the conditions of §4.2.
     pub(super) fn on_pre_prepare(
         &self,
         state: &mut State<Self>,
@@ -169,7 +174,8 @@ impl<K: Keys> Pbft<K> {
             return; // A Byzantine primary could exhaust the sequence numbers (§4.2).
         }
         if let Some(slot) = durable.slots.get(&assignment.sequence) {
-            // The slot has an order in this view already. The same one may still bring its missing batch.
+            // This sequence number already has an order in this view. A copy of that order is still
+            // useful if it brings a batch that this replica lacks.
             let lacks = self.batch(durable, &slot.digest).is_none();
             if slot.digest != assignment.digest || !lacks {
                 return;
@@ -182,7 +188,7 @@ impl<K: Keys> Pbft<K> {
         self.accept(state, assignment, order.signature, Some(batch), out);
     }
 
-    /// Records the order. A backup that has the batch sends a prepare.
+    /// Records an order in its slot. A backup that has the batch also sends a prepare.
     pub(super) fn accept(
         &self,
         state: &mut State<Self>,
@@ -195,7 +201,8 @@ impl<K: Keys> Pbft<K> {
             sequence, digest, ..
         } = assignment;
         debug_assert!(assignment.view == state.durable.view, "of this view");
-        // A new view may carry a batch that this replica lacks, and then it may arrive for another sequence number.
+        // A new view may assign a batch that this replica lacks. If that batch now arrives with the
+        // order for another sequence number, the slots that were waiting for it can advance too.
         let is_new = batch.is_some() && self.batch(&state.durable, &digest).is_none();
         let slots = state.durable.slots.iter();
         let lacking =
@@ -231,7 +238,8 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// The slot that a vote counts for, if it is still open.
+    /// Returns the slot that `vote` counts for. Returns `None` if this replica has not accepted the
+    /// same assignment in its current view, or if the slot is already committed.
     fn slot_of<'a>(durable: &'a Durable, vote: &Assignment) -> Option<&'a Slot> {
         if durable.status == ViewStatus::Changing || vote.view != durable.view {
             return None;
@@ -242,8 +250,9 @@ impl<K: Keys> Pbft<K> {
 
     /// §4.2: counts the prepare of another backup.
     ///
-    /// A vote for an order that this replica has not accepted is dropped, and sent again on request. The
-    /// paper logs it, which lets a Byzantine replica fill the log with votes for batches that nobody ordered.
+    /// A vote for an order that this replica has not accepted is dropped, and its sender
+    /// retransmits it on request. The paper logs such a vote, which lets a Byzantine replica fill
+    /// the log with votes for batches that no primary ordered.
     pub(super) fn on_prepare(
         &self,
         state: &mut State<Self>,
@@ -370,7 +379,8 @@ impl<K: Keys> Pbft<K> {
         })
     }
 
-    /// §4.2: "each replica executes the operation … after all requests with lower sequence numbers".
+    /// Executes the committed batches in order. As in §4.2, "each replica executes the operation …
+    /// after all requests with lower sequence numbers".
     pub(super) fn execute(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let before = state.durable.service.executed;
         while let Some((sequence, batch)) = self.ready(&state.durable) {
@@ -415,13 +425,14 @@ impl<K: Keys> Pbft<K> {
         Some((next, self.batch(durable, &slot.digest)?.clone()))
     }
 
-    /// Drops orders and votes, when a view ends.
+    /// Drops the orders and votes of a view that has ended.
     pub(super) fn clear_view(state: &mut State<Self>) {
         state.durable.slots = Map::default();
         state.volatile.votes = Map::default();
     }
 
-    /// The order at a sequence number of this view, restored from the log.
+    /// Rebuilds the signed pre-prepare for `sequence` in the current view from the log. Returns it
+    /// with its assignment, and with the batch if this replica has it.
     pub(super) fn order_at(
         &self,
         durable: &Durable,

@@ -1,13 +1,14 @@
-//! Retransmission (thesis §5.2). A replica that waits for something sends its status, and others send what it
-//! lacks.
+//! Retransmission (thesis §5.2). A replica that cannot make progress broadcasts a status message,
+//! and the other replicas reply with the messages that it lacks.
 //!
-//! Each answer is small, so that repair does not overload a network that loses messages. A replica that lacks
-//! more asks again.
+//! Each reply is limited in size, so that retransmission does not overload a network that is
+//! already losing messages. A replica that lacks more asks again.
 //!
-//! On a slow link, a long message ([`Pbft::short_bytes_max`]) is under way for many rounds of the
-//! timer, and copies would delay it further. So a status lists the long batches that its sender
-//! has, and the answers leave those out. Only the primary repeats a long batch unasked, and that
-//! rarely. A replica that waits for a long page does not ask again for a while.
+//! On a slow link, a long message (see [`Pbft::short_bytes_max`]) is in flight for many periods of
+//! the resend timer, and further copies would only delay it. So a status lists the long batches
+//! that its sender already has, and the replies leave those out. Only the primary retransmits a
+//! long batch without being asked, and it does so rarely. A replica that waits for a long page of a
+//! state transfer waits for `fetch_ms` before it asks again.
 
 use super::Pbft;
 use alloc::vec::Vec;
@@ -17,13 +18,14 @@ use super::keys::{Keys, Signed};
 use super::statements::{Batch, Commit, Message, Prepare, Sequence, View, ViewStatus};
 use quorate_machine::{NodeId, Outbox, State};
 
-/// The largest number of sequence numbers covered by one answer.
+/// The maximum number of sequence numbers whose messages are retransmitted at a time.
 const SLOTS_MAX: usize = 8;
-/// The largest number of requests forwarded at a time.
+/// The maximum number of pending requests that a backup forwards to the primary at a time.
 const REQUESTS_MAX: usize = 32;
 
 impl<K: Keys> Pbft<K> {
-    /// Sends the status of this replica, and again what others may lack.
+    /// Handles the resend timer: broadcasts this replica's status, and retransmits the messages
+    /// that other replicas may lack.
     pub(super) fn resend(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let durable = &state.durable;
         let fetching = state.volatile.fetching.as_ref();
@@ -36,7 +38,8 @@ impl<K: Keys> Pbft<K> {
         let round = state.volatile.held_rounds.saturating_add(1);
         let is_due = pause_ms <= round.saturating_mul(self.timeouts.resend_ms);
         let mut has_long = awaits_long_page;
-        // The answers to a status would compete with the page for the link.
+        // While a long page is expected, the status is held back, because the replies to it would
+        // compete with the page for the link.
         if is_due || !awaits_long_page {
             out.broadcast(self.others(), &self.status(state));
             if let Some(fetching) = fetching {
@@ -48,8 +51,9 @@ impl<K: Keys> Pbft<K> {
             let change = self.view_change(durable);
             out.broadcast(self.others(), &Message::ViewChange(change));
         } else if !self.is_primary(durable) {
-            // The primary may lack pending requests. Long ones go in the first round, or a client
-            // that sends its request only to backups could depose a correct primary.
+            // The primary may lack pending requests. Long requests are forwarded only in the first
+            // round of each pause. If they were not forwarded at all, a client that sends its
+            // request only to backups could depose a correct primary.
             let primary = self.sizes.primary(durable.view);
             let mut spent = 0;
             for request in state.volatile.queue().take(REQUESTS_MAX) {
@@ -61,7 +65,8 @@ impl<K: Keys> Pbft<K> {
                 }
             }
         }
-        // Replicas that lack executed batches ask for them.
+        // Settled sequence numbers are left out, because a replica that lacks them asks for them
+        // with its status.
         for message in self.sent_since(durable, settled(durable)) {
             let is_long =
                 matches!(&message, Message::PrePrepare { batch, .. } if self.is_long(batch));
@@ -77,14 +82,15 @@ impl<K: Keys> Pbft<K> {
         self.short_bytes_max < batch.bytes()
     }
 
-    /// Counts a long message. True if it is the first, or if all so far are within the limit.
+    /// Adds the size of a long message to `spent`. Returns true if the message may be sent, because
+    /// it is the first or the total is still within `flight_bytes_max`.
     fn spend(&self, spent: &mut usize, bytes: usize) -> bool {
         let is_first = *spent == 0;
         *spent = spent.saturating_add(bytes);
         is_first || *spent <= self.flight_bytes_max
     }
 
-    /// The view and the progress of this replica.
+    /// Returns the status message, which reports the view and the progress of this replica.
     fn status(&self, state: &State<Self>) -> Message {
         let durable = &state.durable;
         let executed = if state.volatile.fetching.is_some() {
@@ -105,8 +111,9 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// The messages that this replica sent in its view for the next sequence numbers after `executed`. It
-    /// sent none for a batch that it does not have.
+    /// Returns the pre-prepares, and this replica's prepares and commits, for up to `SLOTS_MAX`
+    /// sequence numbers after `executed` in the current view. Sequence numbers whose batch this
+    /// replica lacks are skipped, because it has not voted for them.
     fn sent_since(&self, durable: &Durable, executed: Sequence) -> Vec<Message> {
         let mut messages = Vec::new();
         for (sequence, slot) in durable.slots.range(executed.next()..).take(SLOTS_MAX) {
@@ -126,7 +133,7 @@ impl<K: Keys> Pbft<K> {
         messages
     }
 
-    /// Sends another replica what it lacks.
+    /// Handles the status of another replica, by sending the messages that the replica lacks.
     pub(super) fn on_status(
         &self,
         state: &mut State<Self>,
@@ -141,8 +148,9 @@ impl<K: Keys> Pbft<K> {
         }
         let durable = &state.durable;
         if durable.view < view && durable.status == ViewStatus::Active {
-            // This replica waits for nothing, but is needed in the later view. Its status requests the
-            // new-view message.
+            // The sender is in a later view, where this replica is needed. This replica may have
+            // nothing to wait for, and would then never send a status itself. So it replies with
+            // its status, which acts as a request for the new-view message.
             out.send(from, self.status(state));
         }
         if durable.status == ViewStatus::Changing && view <= durable.view {
@@ -160,7 +168,7 @@ impl<K: Keys> Pbft<K> {
             self.send_state(durable, from, out);
         }
         for (sequence, snapshot) in durable.snapshots.range(durable.low()..) {
-            // Its vote may be missing for a stable checkpoint.
+            // The sender may need this replica's vote to make the checkpoint stable.
             let checkpoint = snapshot.checkpoint();
             debug_assert!(
                 *sequence == checkpoint.sequence,
@@ -170,7 +178,8 @@ impl<K: Keys> Pbft<K> {
             out.send(from, Message::Checkpoint(checkpoint));
         }
         if durable.status == ViewStatus::Active {
-            // A replica in another view, or one that needs the state first, may drop each copy.
+            // A replica that is in another view, or needs a state transfer first, might drop every
+            // copy of a long batch, so it is sent none.
             let takes_batches = view == durable.view && durable.low() <= executed;
             let mut spent = 0;
             for message in self.sent_since(durable, executed) {
@@ -188,7 +197,8 @@ impl<K: Keys> Pbft<K> {
     }
 }
 
-/// The sequence number up to which a replica needs no more votes. A new view orders executed batches again.
+/// Returns the sequence number up to which a replica needs no more votes. This can be lower than
+/// the last executed one, because a new view orders executed batches again.
 fn settled(durable: &Durable) -> Sequence {
     let executed = durable.service.executed;
     let open = durable

@@ -10,7 +10,7 @@ use crate::values::bytes::Bytes;
 use crate::values::kv::{self, Operation, Record, Reply, RequestId};
 use quorate_machine::{Map, NodeId};
 
-/// A view, which has one primary (§4.1).
+/// The number of a view. Each view has one primary (§4.1).
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct View(pub u64);
 
@@ -46,8 +46,8 @@ impl fmt::Debug for Sequence {
     }
 }
 
-/// ⟨REQUEST, o, t, c⟩ (§4.1). The timestamp t is the serial number of the request id. It increases for each
-/// client, so that each request is executed once.
+/// ⟨REQUEST, o, t, c⟩ (§4.1). The timestamp t is the serial number of the request id. It increases
+/// for each client, so that each request is executed once.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Request {
     /// t: identifies the request.
@@ -62,7 +62,8 @@ impl fmt::Debug for Request {
     }
 }
 
-/// Requests that are ordered together. The empty batch is the null request of §4.4, which has no effect.
+/// Requests that are ordered together. The empty batch is the null request of §4.4, which has no
+/// effect.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Batch(pub Vec<Signed<Request>>);
 
@@ -79,7 +80,7 @@ impl fmt::Debug for Batch {
     }
 }
 
-/// The assignment of a batch to a sequence number in a view: v, n, d.
+/// The assignment of a batch to a sequence number in a view. The paper calls the fields v, n and d.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Assignment {
     /// v: the view.
@@ -119,11 +120,11 @@ pub struct Answer {
     pub view: View,
     /// c: the client's node.
     pub client: NodeId,
-    /// t: the request.
+    /// t: the id of the request that this answers.
     pub request_id: RequestId,
-    /// The digest of the operation. In the paper t is sufficient, because correct clients never use it twice.
-    /// Here a client that reuses a request id must not take a late answer to one request for an answer to the
-    /// other.
+    /// The digest of the requested operation. In the paper, t alone identifies the request, because
+    /// correct clients never use a timestamp twice. Here a client may reuse a request id, and must
+    /// not mistake a late answer to the first request for an answer to the second.
     pub of: kv::Digest,
     /// r: the result.
     pub reply: Reply,
@@ -142,8 +143,8 @@ impl fmt::Debug for Answer {
     }
 }
 
-/// The answer to an optimistic read (§5.1). It is a statement of its own, because ordered requests need fewer
-/// equal answers.
+/// The answer to an optimistic read (§5.1). It is signed as a separate kind of statement, so that
+/// it cannot pass for the answer to an ordered request, which needs fewer matching answers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Reading(pub Answer);
 
@@ -182,9 +183,9 @@ impl fmt::Debug for Stable {
 pub struct Certificate {
     /// The prepared assignment.
     pub assignment: Assignment,
-    /// The signature of the primary under its pre-prepare.
+    /// The primary's signature on its pre-prepare for the assignment.
     pub pre_prepare: Signature,
-    /// The signatures of enough backups under a matching prepare.
+    /// The signatures of enough backups on a prepare for the same assignment.
     pub prepares: Proof,
 }
 
@@ -205,10 +206,11 @@ impl fmt::Debug for Certificate {
 pub struct ViewChange {
     /// v: the requested view.
     pub view: View,
-    /// n and C: the last stable checkpoint with its proof; none for the initial state.
+    /// n and C: the last stable checkpoint with its proof, or `None` if no checkpoint is stable
+    /// yet.
     pub stable: Option<Stable>,
-    /// P: a certificate for each sequence number after it at which a batch was prepared, of the latest such
-    /// view.
+    /// P: one certificate for each sequence number after that checkpoint at which the sender
+    /// prepared a batch. Each certificate is from the latest view in which it did.
     pub prepared: Vec<Certificate>,
 }
 
@@ -238,9 +240,10 @@ impl fmt::Debug for Known<'_> {
 pub struct NewView {
     /// v: the new view.
     pub view: View,
-    /// V: the view changes of a quorum.
+    /// V: the view-change messages of a quorum, by sender.
     pub changes: Map<NodeId, Signed<ViewChange>>,
-    /// O: the orders that follow from V, by sequence number, with the signatures of their pre-prepares.
+    /// O: the assignments that follow from V, sorted by sequence number. Each has the new primary's
+    /// signature on its pre-prepare.
     pub pre_prepares: Vec<(Assignment, Signature)>,
 }
 
@@ -297,7 +300,7 @@ impl Statement for NewView {
 /// A client: its node, and the client id that the node uses.
 pub type Client = (NodeId, u64);
 
-/// An element of a state.
+/// One element of the replicated state, as it is sent in a state transfer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Entry {
     /// A key and its value.
@@ -306,8 +309,8 @@ pub enum Entry {
     Session(Client, Record),
 }
 
-/// A part of a state that fits into a message. Each page contains the digest of the next, so the digest of
-/// the first one authenticates the whole state.
+/// A part of the replicated state that fits into one message. Each page contains the digest of the
+/// next page, so the digest of the first page authenticates the whole state.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Page {
     /// The last sequence number that the state includes.
@@ -316,7 +319,7 @@ pub struct Page {
     pub forgotten: u64,
     /// The elements on this page.
     pub entries: Vec<Entry>,
-    /// The digest of the next page; none on the last.
+    /// The digest of the next page, or `None` on the last page.
     pub rest: Option<Digest>,
 }
 
@@ -330,7 +333,8 @@ impl fmt::Debug for Page {
     }
 }
 
-/// A message between nodes. The author of a signed statement counts, not the sender of the message.
+/// A message between nodes. A signed statement is attributed to its signer, whichever node sent the
+/// message.
 ///
 /// All messages are bounded: requests by [`super::OPERATION_BYTES_MAX`], batches by
 /// [`super::BATCH_BYTES_MAX`], lists of sequence numbers by the watermarks, and pages of a state by
@@ -341,14 +345,14 @@ pub enum Message {
     Request(Signed<Request>),
     /// A request that only reads, and need not be ordered (§5.1).
     Read(Signed<Request>),
-    /// The primary's order.
+    /// The primary's assignment of a sequence number to a batch, also called an order.
     PrePrepare {
         /// The signed assignment.
         order: Signed<PrePrepare>,
         /// The batch with the assigned digest.
         batch: Batch,
     },
-    /// The vote of a backup for an order.
+    /// The vote of a backup for a pre-prepare.
     Prepare(Signed<Prepare>),
     /// The vote of a replica for a prepared batch.
     Commit(Signed<Commit>),
@@ -362,19 +366,22 @@ pub enum Message {
     ViewChange(Signed<ViewChange>),
     /// The start of a view.
     NewView(Signed<NewView>),
-    /// The progress of a replica that waits for something. Others send what it lacks.
+    /// The progress of a replica that is waiting for messages. The receivers reply with the
+    /// messages that it lacks.
     Status {
         /// The replica's view.
         view: View,
-        /// The state of that view.
+        /// Whether that view has started at the replica.
         status: ViewStatus,
-        /// The last sequence number that it executed, or that the state it is receiving includes.
+        /// The sequence number up to which the replica has executed and needs no more votes. During
+        /// a state transfer, this is the sequence number of the state that it is receiving.
         executed: Sequence,
-        /// The later sequence numbers of its view for which it has the order and a long batch.
+        /// The sequence numbers after `executed` for which the replica already has the pre-prepare
+        /// and a long batch. The receivers do not retransmit those batches.
         long_batches: Vec<Sequence>,
     },
-    /// The first page of a state at a stable checkpoint, for a replica that lags too far behind (thesis
-    /// §5.3.2).
+    /// The first page of a state at a stable checkpoint, for a replica that lags too far behind
+    /// (thesis §5.3.2).
     State {
         /// The checkpoint, with its proof.
         stable: Stable,
@@ -383,23 +390,23 @@ pub enum Message {
     },
     /// Requests a page of a state.
     Fetch {
-        /// The checkpoint.
+        /// The checkpoint whose state is being transferred.
         checkpoint: Checkpoint,
         /// The index of the page, from 0.
         index: u64,
     },
     /// A later page of a state.
     Page {
-        /// The checkpoint.
+        /// The checkpoint whose state is being transferred.
         checkpoint: Checkpoint,
         /// The index of the page, from 0.
         index: u64,
-        /// The page. The one before it contains its digest.
+        /// The page. The previous page contains its digest.
         page: Page,
     },
 }
 
-/// One line without repeated names.
+/// Prints the message on one line, without repeating the name of the variant for its content.
 impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -439,7 +446,7 @@ impl fmt::Debug for Message {
     }
 }
 
-/// Replaces the statement for display.
+/// Returns `value` with the author and signature of `one`. The result is only for printing.
 fn signed<T, U>(one: &Signed<T>, value: U) -> Signed<U> {
     Signed {
         by: one.by,
@@ -448,7 +455,7 @@ fn signed<T, U>(one: &Signed<T>, value: U) -> Signed<U> {
     }
 }
 
-/// The state of a replica's view.
+/// Whether a replica's current view has started.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -456,6 +463,7 @@ pub enum ViewStatus {
     /// The view has started.
     #[default]
     Active,
-    /// The replica has left the previous view and waits for this one to start. It accepts no orders (§4.4).
+    /// The replica has left the previous view and waits for this one to start. It accepts no
+    /// pre-prepares meanwhile (§4.4).
     Changing,
 }

@@ -1,33 +1,37 @@
 //! View changes (§4.4).
 //!
-//! A replica that suspects the primary leaves the view: it accepts no more orders, and signs a *view change*
-//! for the next one. This contains its last stable checkpoint with the proof, and the set P: a certificate
-//! for every later sequence number at which it prepared a batch. The primary of the next view collects the
-//! view changes of a quorum, V, and derives from them the set O of orders with which the view starts:
+//! A replica that suspects the primary leaves the view: it accepts no more pre-prepares (also
+//! called orders), and signs a *view change* message for the next view. This message contains the
+//! replica's last stable checkpoint with its proof, and the set P: a certificate for every later
+//! sequence number at which the replica prepared a batch. The primary of the next view collects the
+//! view changes of a quorum, called V. From V it derives the set O of pre-prepares with which the
+//! view starts:
 //!
-//! - The first sequence number follows the latest stable checkpoint in V, the last one is the highest in any
-//!   certificate.
-//! - Each gets the batch of its certificate *with the highest view*, or the null request if nobody in V
-//!   prepared one.
+//! - O covers the sequence numbers after the latest stable checkpoint in V, up to the highest one
+//!   in any certificate.
+//! - Each sequence number gets the batch of its certificate *with the highest view*, or the null
+//!   request if no replica in V prepared a batch there.
 //!
-//! **Nothing executed is lost.** A batch is executed once a quorum has prepared it. Two quorums share f + 1
-//! replicas, so V contains the view change of a correct replica with a certificate for that batch, unless a
-//! checkpoint covers it. Certificates of other batches for the same sequence number can only be from earlier
-//! views: every later view had to start with the executed batch, by the same argument. Hence the certificate
-//! with the highest view names the executed batch.
+//! **Nothing executed is lost.** A batch is executed only after a quorum has prepared it. Two
+//! quorums share f + 1 replicas, so V contains the view change of a correct replica with a
+//! certificate for that batch, unless a checkpoint covers the batch. Certificates of other batches
+//! for the same sequence number can only be from earlier views: every later view had to start with
+//! the executed batch, by the same argument. Hence the certificate with the highest view names the
+//! executed batch.
 //!
 //! **The new primary need not be trusted.** The *new view* message contains V, and each backup
 //! derives O from it again. A backup refuses the view if O differs, if a signature is invalid, or
 //! if a certificate does not prove what it claims. A Byzantine primary tries each of these in
 //! `pbft/served-false-views`.
 //!
-//! **A view eventually succeeds** (§4.5.2). Timeouts double with each view that executes nothing, and a
-//! replica follows f + 1 others into a later view without waiting for its timer, because one of them is
-//! correct. And a replica that has left for a view starts its timer only when a quorum has left, too. Otherwise one
-//! that is cut off runs on through the views alone, and when the others need it, they reach it only after all the
-//! doubled timeouts between (`pbft/times-out-alone`). View changes for later views count towards this quorum: their
-//! senders no longer repeat the earlier ones. The timeout returns to its shortest once a view works
-//! ([`super::TimeoutReset`]).
+//! **A view eventually succeeds** (§4.5.2). The timeout doubles with each view that executes
+//! nothing. A replica follows f + 1 others into a later view without waiting for its timer, because
+//! at least one of them is correct. A replica that has asked for a view starts its timer only when
+//! a quorum has asked for that view too. Otherwise a replica that is cut off would advance through
+//! the views alone, and when the others needed it, they would reach its view only after all the
+//! doubled timeouts in between (`pbft/times-out-alone`). View changes for later views count towards
+//! this quorum, because their senders no longer retransmit their earlier ones. The timeout returns
+//! to its shortest value once a view works ([`super::TimeoutReset`]).
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -42,7 +46,7 @@ use super::{Event, Pbft};
 use quorate_machine::{Map, NodeId, Outbox, State};
 
 impl<K: Keys> Pbft<K> {
-    /// ⟨VIEW-CHANGE, v, n, C, P, i⟩ from this replica's log.
+    /// Builds and signs this replica's ⟨VIEW-CHANGE, v, n, C, P, i⟩ message from its log.
     pub(super) fn view_change(&self, durable: &Durable) -> Signed<ViewChange> {
         let change = ViewChange {
             view: durable.view,
@@ -52,8 +56,9 @@ impl<K: Keys> Pbft<K> {
         self.keys.signed(self.me, change)
     }
 
-    /// §4.4: the replica "stops accepting messages (other than checkpoint, view-change, and new-view
-    /// messages) and multicasts a view-change".
+    /// Leaves the current view and asks for `view`. As in §4.4, the replica "stops accepting
+    /// messages (other than checkpoint, view-change, and new-view messages) and multicasts a
+    /// view-change".
     pub(super) fn start_view_change(
         &self,
         state: &mut State<Self>,
@@ -93,8 +98,8 @@ impl<K: Keys> Pbft<K> {
             return;
         }
         state.volatile.view_changes.insert(change.by, change);
-        // §4.5.2: follows f + 1 replicas that left for later views, to the lowest of these, "even if its
-        // timer has not expired".
+        // Once f + 1 replicas have asked for later views, this replica asks for the lowest of those
+        // views, "even if its timer has not expired" (§4.5.2).
         let changes = state.volatile.view_changes.values();
         let later = changes
             .map(|change| change.value.view)
@@ -194,11 +199,12 @@ impl<K: Keys> Pbft<K> {
         self.order(state, out);
     }
 
-    /// The orders with which a view must start, given the view changes of a quorum: the latest stable
-    /// checkpoint, and the digest for each later sequence number at which something may have been prepared.
+    /// Computes what a new view must start with, given the view changes of a quorum. Returns the
+    /// latest stable checkpoint, and a digest for each later sequence number up to the highest one
+    /// that was prepared.
     ///
-    /// §4.4: the digest "of the request … in the pre-prepare message … with the highest view number", or that
-    /// of the null request.
+    /// As in §4.4, each digest is that "of the request … in the pre-prepare message … with the
+    /// highest view number", or that of the null request if there is no such message.
     pub fn obligations(
         &self,
         changes: &Map<NodeId, Signed<ViewChange>>,
@@ -224,8 +230,9 @@ impl<K: Keys> Pbft<K> {
         (stable, obligations)
     }
 
-    /// §4.4: "a backup accepts a new-view message … if it is signed properly, if the view-change
-    /// messages it contains are valid for view v+1, and if the set O is correct".
+    /// Handles a new-view message. As in §4.4, "a backup accepts a new-view message … if it is
+    /// signed properly, if the view-change messages it contains are valid for view v+1, and if the
+    /// set O is correct".
     pub(super) fn on_new_view(
         &self,
         state: &mut State<Self>,
@@ -252,7 +259,8 @@ impl<K: Keys> Pbft<K> {
         self.enter_view(state, new_view, out);
     }
 
-    /// True if the new view has exactly the orders that follow from its view changes, signed by the primary.
+    /// True if `new_view` has exactly the pre-prepares that follow from its view changes, each
+    /// signed by the new primary.
     fn is_obliged(&self, new_view: &NewView) -> bool {
         let (_, obligations) = self.obligations(&new_view.changes);
         let primary = self.sizes.primary(new_view.view);
@@ -270,7 +278,7 @@ impl<K: Keys> Pbft<K> {
             )
     }
 
-    /// Enters a view with the orders of its primary.
+    /// Enters the view that `new_view` starts, and accepts the pre-prepares in that message.
     fn enter_view(
         &self,
         state: &mut State<Self>,
@@ -288,8 +296,9 @@ impl<K: Keys> Pbft<K> {
         Self::clear_view(state);
         (state.volatile.view_changes).retain(|_, change| view < change.value.view);
         out.emit(Event::Entered { view });
-        // §4.4: a checkpoint that is stable elsewhere is stable here, too. A replica that has not reached it
-        // requests the state, and executes nothing before it has that.
+        // A checkpoint that is stable at another replica is stable here too (§4.4). A replica that
+        // has not reached the checkpoint requests a state transfer, and executes nothing until it
+        // has that state.
         let (stable, _) = self.obligations(&changes);
         if let Some(stable) = stable
             && state.durable.low() < stable.checkpoint.sequence
