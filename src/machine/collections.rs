@@ -1,40 +1,46 @@
-//! The collections of states and messages: [`Seq`], [`Map`] and [`NodeSet`].
+//! The collections that states and messages use: [`Seq`], [`Map`] and [`NodeSet`].
 //!
-//! A state is cloned at every step and the checker keeps millions of them, so versions that differ little
-//! should share memory. The crate `im` provides that, and its vector is the fastest that we measured. But
-//! **only this module imports `im`**, and no type of it appears in the public interface. Version 15.1.0 is
-//! the last: the repository was archived in May 2026, with RUSTSEC-2026-0248 (unmaintained) and
-//! RUSTSEC-2023-0126 (an aliasing violation) open. It has these defects:
+//! A state is cloned at every step and the checker keeps millions of states, so versions that
+//! differ little should share memory. The crate `im` provides such structural sharing, and its
+//! vector is the fastest that we measured. But **only this module imports `im`**, and none of its
+//! types appears in the public interface. Version 15.1.0 is its last: the repository was archived
+//! in May 2026, with RUSTSEC-2026-0248 (unmaintained) and RUSTSEC-2023-0126 (an aliasing violation)
+//! open. That version has these defects:
 //!
 //! - **Hashes omit the length**, so `([7], [])` and `([], [7])` hash alike. A checker that stores
-//!   fingerprints would take them for one state and drop the other with all its successors. Here every hash
-//!   begins with the length, as a `u64`, so that it is prefix-free and the same on every platform.
-//! - **The `serde` feature does not bound its memory by its input**, so it is unfit for messages from the
-//!   network. The feature stays off. The decoders here reserve nothing in advance, so their memory is
-//!   proportional to the input. That requires elements that occupy bytes: do not decode collections of
-//!   zero-sized elements, such as `()`, from untrusted input.
-//! - **`union` keeps the wrong values** when `self` is the smaller map. [`Map::merge_left`] is our own.
-//! - **Iterating an ordered map backwards skips entries**, whole nodes of them, from about two thousand
-//!   entries on. `get_next` and `get_prev` find nothing at the border of a node, and ranges report a wrong
-//!   length. [`MapIter`] uses none of these.
-//! - `sort` is undefined behaviour even under the laxer of Miri's models. Hash maps and sets iterate at
-//!   random, so equal ones differ in hash, order and encoding. We use neither.
+//!   fingerprints would take them for one state and drop the other with all its successors. Here
+//!   every hash begins with the length, as a `u64`, so that it is prefix-free and the same on every
+//!   platform.
+//! - **The `serde` feature does not bound its memory by its input**, so it is unfit for messages
+//!   from the network. The feature stays off. The decoders here reserve nothing in advance, so
+//!   their memory is proportional to the input. That requires elements that occupy bytes: do not
+//!   decode collections of zero-sized elements, such as `()`, from untrusted input.
+//! - **`union` keeps the wrong values** when `self` is the smaller map. So [`Map::merge_left`] does
+//!   not use it.
+//! - **Iterating an ordered map backwards skips entries**, whole nodes of them, from about two
+//!   thousand entries on. `get_next` and `get_prev` find nothing at the border of a node, and
+//!   ranges report a wrong length. [`MapIter`] uses none of these.
+//! - `sort` has undefined behaviour even under the more permissive of Miri's aliasing models. Hash
+//!   maps and hash sets iterate in random order, so equal ones differ in hash, order and encoding.
+//!   We use neither `sort` nor the hashed collections.
 //!
 //! # Representations
 //!
-//! An `im::OrdMap` copies 1.6 kB for each new version, however small the map, and doubled the memory of a
-//! whole search; a sorted vector of three entries copies 48 bytes. So a [`Map`] of at most 16 entries, as in
-//! all models, is a sorted vector, shared until a version changes it. A larger one is an `im::OrdMap`, which
-//! makes snapshots of a deployed store free. A [`Seq`] is an `im::Vector`: it keeps a few elements inline,
-//! and versions of a long log share all but a chunk. A [`NodeSet`] is one word.
+//! An `im::OrdMap` copies 1.6 kB for each new version, however small the map is, which doubled the
+//! memory of a whole search. A sorted vector of three entries copies 48 bytes. So a [`Map`] of at
+//! most 16 entries, as in all models, is a sorted vector that is copied on write. A larger map is
+//! an `im::OrdMap`, which lets a deployed store take a snapshot without copying. A [`Seq`] is an
+//! `im::Vector`: it keeps a few elements inline, and versions of a long log share all but one
+//! chunk. A [`NodeSet`] is a 64-bit mask.
 //!
-//! # Guarantees of all three
+//! # Guarantees of all three collections
 //!
-//! Equality, order, hash and encoding depend on content alone, not on history or representation. The
-//! encodings are those of `Vec`, `BTreeMap` and `u64`; each content has exactly one, and a map whose keys do
-//! not strictly increase is refused. Nothing here panics on any input, as long as the `Ord` of the keys is a
-//! total order. Values that share their representation compare equal without a look at their content, so a
-//! large store that a step did not change costs nothing to compare.
+//! Equality, order, hash and encoding depend on content alone, not on history or representation.
+//! The encodings are those of `Vec`, `BTreeMap` and `u64`. Each value has exactly one encoding, and
+//! the decoder refuses a map whose keys do not strictly increase. Nothing here panics on any input,
+//! as long as the `Ord` of the keys is a total order. Two values that share their memory compare
+//! equal without an inspection of their content, so it costs nothing to compare a large store that
+//! a step did not change.
 
 use core::fmt::{self, Debug, Display};
 
@@ -49,10 +55,12 @@ mod seq;
 pub use erased::Element;
 pub use map::{Map, MapIter};
 pub use seq::{Seq, SeqIter};
-/// A set of members of a cluster, one bit for each of the nodes 0 to 63: votes, acknowledgements, quorums.
+/// A set of cluster members, such as the voters for a candidate or a quorum. It has one bit for
+/// each of the node ids 0 to 63.
 ///
-/// Larger ids belong to outsiders. They come from the network, so nothing here fails on one: an outsider is
-/// never in a set, and inserting one changes nothing.
+/// Larger ids belong to outsiders, which are nodes that are not members. Such ids arrive from the
+/// network, so no method fails on one: an outsider is never in a set, and inserting one changes
+/// nothing.
 ///
 /// ```
 /// use quorate_machine::{NodeId, NodeSet};
@@ -72,7 +80,8 @@ impl NodeSet {
     /// The empty set.
     pub const EMPTY: Self = Self(0);
 
-    /// The nodes 0 to `count - 1`: the members of a cluster of that size, at most 64.
+    /// Returns the nodes 0 to `count - 1`, which are the members of a cluster of that size. A
+    /// `count` above 64 is treated as 64.
     #[inline]
     pub const fn first(count: usize) -> Self {
         if count < 64 {
@@ -82,7 +91,7 @@ impl NodeSet {
         }
     }
 
-    /// The bit of a node; 0 for an outsider.
+    /// Returns the mask with the bit of `node` set, or 0 if its id is 64 or more.
     #[inline]
     const fn bit(node: NodeId) -> u64 {
         if node.0 < 64 { 1 << node.0 } else { 0 }
@@ -122,20 +131,20 @@ impl NodeSet {
         self.0 == 0
     }
 
-    /// The nodes by increasing id.
+    /// Iterates over the nodes in order of increasing id.
     #[inline]
     pub const fn iter(self) -> NodeSetIter {
         NodeSetIter(self)
     }
 
-    /// The nodes in either.
+    /// The nodes that are in `self`, in `other`, or in both.
     #[must_use]
     #[inline]
     pub const fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// The nodes in both.
+    /// The nodes that are in both `self` and `other`.
     #[must_use]
     #[inline]
     pub const fn intersection(self, other: Self) -> Self {
@@ -161,8 +170,8 @@ impl NodeSet {
         self.0 & other.0 == 0
     }
 
-    /// The size of the smallest majority: any two majorities intersect. For the empty set it is 1, which no
-    /// subset reaches.
+    /// The size of the smallest majority of this set. Any two subsets of that size intersect. For
+    /// the empty set the result is 1, which no subset reaches.
     #[inline]
     pub const fn majority(self) -> usize {
         self.len() / 2 + 1
@@ -180,7 +189,7 @@ impl Display for NodeSet {
     }
 }
 
-/// As [`Display`], on one line even in pretty-printed states.
+/// Prints the same as [`Display`], so that a set stays on one line even in pretty-printed states.
 impl Debug for NodeSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Display::fmt(self, f)
@@ -234,6 +243,8 @@ impl Iterator for NodeSetIter {
 
     #[inline]
     fn next(&mut self) -> Option<NodeId> {
+        // For the empty set `trailing_zeros` is 64, which is never in a set, so `remove` returns
+        // false and the iteration ends.
         let least = NodeId(u64::from(self.0.0.trailing_zeros()));
         self.0.remove(least).then_some(least)
     }

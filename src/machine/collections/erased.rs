@@ -1,7 +1,8 @@
-//! The keys and values that `im` sees: of one type each, whatever they are.
+//! Type-erased keys and values, so that `im`'s collections are compiled only once.
 //!
-//! `im`'s trees are large, and were compiled for each pair of types, which made them a sixth of the program. So they hold
-//! counted references to values whose types only [`Map`](super::Map) and [`Seq`](super::Seq) know.
+//! The code of `im`'s trees is large. When it was instantiated for each pair of key and value
+//! types, it made up a sixth of the program. So the trees hold reference-counted values whose
+//! concrete types only [`Map`](super::Map) and [`Seq`](super::Seq) know.
 
 use alloc::sync::Arc;
 use core::any::Any;
@@ -9,7 +10,8 @@ use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::marker::PhantomData;
 
-/// The bounds of elements: shared between versions, and between threads.
+/// The trait bounds that an element of a collection needs, because it is shared between versions of
+/// the collection and between threads. Every type that meets the bounds implements this trait.
 pub trait Element: Clone + Send + Sync + 'static {}
 
 impl<T: Clone + Send + Sync + 'static> Element for T {}
@@ -27,7 +29,8 @@ impl AnyElement {
         (self.0.downcast_ref()).expect("the elements of a collection have one type")
     }
 
-    /// The value, to be changed: other versions keep theirs.
+    /// Returns the value for mutation. If other versions of the collection share the value, it is
+    /// cloned first, so that they keep theirs.
     pub(super) fn get_mut<T: Element>(&mut self) -> &mut T {
         if Arc::get_mut(&mut self.0).is_none() {
             *self = Self::new(self.get::<T>().clone());
@@ -42,7 +45,7 @@ impl AnyElement {
     }
 }
 
-/// True if the two are known to be equal without a look at them.
+/// Compares addresses only. Two elements with equal values in different allocations are unequal.
 impl PartialEq for AnyElement {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -53,11 +56,12 @@ impl PartialEq for AnyElement {
 #[derive(Clone)]
 pub(super) struct AnyKey(Arc<dyn Probe + Send + Sync>);
 
-/// A key in a map, or a borrowed form of one that is looked for.
+/// A value that can be compared with the keys of a map: either a stored key, or the borrowed form
+/// of a key that is being looked up.
 pub(super) trait Probe {
-    /// The key, if it is one in a map.
+    /// Returns the key if it is a stored one, and `None` if it is being looked up.
     fn key(&self) -> Option<&dyn Any>;
-    /// The order of this and a key in a map.
+    /// Compares this value with a stored key.
     fn compare(&self, key: &dyn Any) -> Ordering;
 }
 
@@ -77,7 +81,7 @@ fn typed<K: Element>(key: &dyn Any) -> &K {
     key.downcast_ref().expect("the keys of a map have one type")
 }
 
-/// The borrowed form `Q` of a key of type `K`.
+/// A key that is being looked up, in the borrowed form `Q` of the key type `K`.
 pub(super) struct Sought<'q, K, Q: ?Sized>(&'q Q, PhantomData<fn(K)>);
 
 impl<'q, K, Q: ?Sized> Sought<'q, K, Q> {

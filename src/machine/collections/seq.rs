@@ -7,11 +7,11 @@ use super::erased::{AnyElement, Element};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A sequence, for logs, histories and buffers. It is cheap to clone, to extend and truncate at the back, and
-/// to shrink at the front.
+/// A sequence, for logs, histories and buffers. It is cheap to clone, to extend and truncate at the
+/// back, and to shrink at the front.
 ///
-/// There is no indexing, because that can panic: use [`get`](Seq::get). Elements cannot be replaced, so two
-/// versions of a sequence that share an element share all elements before it.
+/// There is no indexing operator, because it could panic: use [`get`](Seq::get). Elements cannot be
+/// replaced, so two versions of a sequence that share an element share all elements before it.
 ///
 /// ```
 /// use quorate_machine::Seq;
@@ -96,7 +96,8 @@ impl<T: Element> Seq<T> {
         }
     }
 
-    /// Keeps the elements that satisfy `keep`. Copies nothing if all do.
+    /// Keeps only the elements that satisfy `keep`. If all do, the sequence keeps sharing its
+    /// memory with other versions.
     pub fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) {
         let kept: Self = self.iter().filter(|value| keep(value)).cloned().collect();
         if kept.len() < self.len() {
@@ -118,8 +119,8 @@ impl<T: Element + Debug> Debug for Seq<T> {
 }
 
 impl<T: Element + Eq> Seq<T> {
-    /// The length of the longest common prefix. For two versions of one sequence this looks only at elements
-    /// near the point where they diverge.
+    /// Returns the length of the longest common prefix. For two versions of the same sequence, this
+    /// compares only the elements near the point where the versions diverge.
     pub fn shared_prefix(&self, other: &Self) -> usize {
         let both = self.len().min(other.len());
         let is_one = |place: usize| self.0.get(place) == other.0.get(place);
