@@ -19,9 +19,10 @@ use crate::journal::{Journal, JournalError, Problem, Writer};
 use crate::net::{MEMBERS_MAX, PublicKey, Roster, SecretKey, Transport};
 use crate::{Identity, random};
 
-/// The origin of a node's journal.
+/// Whether a node recovers its existing journal or creates a new one.
 ///
-/// A node cannot tell a first start from the loss of its disk, so its program has to say which it is.
+/// A node cannot tell its first start from a start after the loss of its disk, so your program has
+/// to say whether a journal is expected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     /// Continues from the existing journal, and fails if there is none.
@@ -45,7 +46,7 @@ pub enum Security {
     Trusted,
 }
 
-/// The settings of a node. [`Options::new`] takes those without a default.
+/// The settings of a node. [`Options::new`] takes the settings that have no default.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
@@ -57,24 +58,25 @@ pub struct Options {
     pub data: PathBuf,
     /// The protection of the network.
     pub security: Security,
-    /// The origin of the journal. The default is [`Start::Recover`].
+    /// Whether to recover the journal or create it. The default is [`Start::Recover`].
     pub start: Start,
-    /// A number that differs between your clusters, so that a node refuses the datagrams and
-    /// journals of another cluster. The default is 0.
+    /// The cluster id. Give each of your clusters a different one, so that a node refuses the
+    /// datagrams and journals of another cluster. The default is 0.
     pub cluster: u64,
     /// The address to bind, if it is not this node's address in `members`.
     pub listen: Option<SocketAddr>,
     /// The time after which a call without an answer ends as [`CallError::Unknown`]. The default
     /// is five seconds.
     pub call_timeout: Duration,
-    /// The number of members that may lie. A node takes no part once more members than this
-    /// reject its journal. The default is 0.
+    /// The number of members that may be Byzantine. A member rejects this node if it knows that the
+    /// node's journal has lost data. If more than this many members reject it, the node stops
+    /// taking part. The default is 0, so that one rejection is enough.
     pub byzantine_max: usize,
 }
 
 impl Options {
-    /// The settings of `node`. The members get the ids 0, 1, 2 and so on, in the order of their
-    /// addresses here.
+    /// Returns the default settings for `node`. The members get the ids 0, 1, 2 and so on, in the
+    /// order of their addresses in `members`.
     pub fn new(
         node: NodeId,
         members: impl IntoIterator<Item = SocketAddr>,
@@ -130,10 +132,10 @@ pub enum StartError {
     /// The node is not among the members.
     #[error("{0} is not among the members: list its address")]
     NotAMember(NodeId),
-    /// A [`Protocol`] has a member with too large an id.
+    /// A member of a [`Protocol`] has an id above 63.
     #[error("{0} has too large an id: a protocol's members are numbered from 0 to 63")]
     IdTooLarge(NodeId),
-    /// A member's address cannot be sent to, or is that of another member.
+    /// A member's address has port 0 or an unspecified IP address, or is also another member's.
     #[error("{node} cannot have the address {address}: give each member its own host and port")]
     Address {
         /// The member.
@@ -162,7 +164,7 @@ pub enum StartError {
         path = .0.display()
     )]
     NoJournal(PathBuf),
-    /// There is a journal where one was to be created. It was not changed.
+    /// The node was to create a journal, but one exists already. That journal was not changed.
     #[error(
         "there is a journal in {path}: only the first start of a node is `Options::bootstrap`",
         path = .0.display()
@@ -171,7 +173,8 @@ pub enum StartError {
     /// The journal cannot be used for another reason. It was not changed.
     #[error(transparent)]
     Journal(JournalError),
-    /// The operating system refused a thread, a poll or random numbers.
+    /// The operating system could not provide a resource, such as a thread, an I/O poller or random
+    /// numbers.
     #[error("cannot start: {0}")]
     System(#[from] io::Error),
     /// The machine had to stop while it booted.
@@ -180,7 +183,8 @@ pub enum StartError {
 }
 
 impl From<JournalError> for StartError {
-    /// Replaces the advice that is meant for the command line.
+    /// Gives a missing or unexpected journal its own variant, because the advice in a
+    /// `JournalError` is meant for users of the command line.
     fn from(error: JournalError) -> Self {
         if matches!(error.problem, Problem::Missing) {
             Self::NoJournal(error.path)
@@ -195,19 +199,21 @@ impl From<JournalError> for StartError {
 /// Starts a node of a [`Protocol`]. Call it with [`Handle::call`].
 ///
 /// `name` labels the datagrams and the journal, together with [`Protocol::VERSION`], the protocol's
-/// settings and the members' ids. A node refuses those with another label.
+/// settings and the members' ids. A node refuses datagrams and journals that have another label.
 ///
 /// # Changing a setting
 ///
-/// The label covers every setting in `protocol`, including its timeouts: only the protocol's author
-/// knows which may differ, and a protocol with leases is unsafe if its timeouts do. So after any
-/// change a node refuses its own journal, and the members that still have the old settings. An author
-/// exempts a setting by `#[serde(skip)]`, as Raft does with its timeouts.
+/// The label covers every setting in `protocol`, including its timeouts. Only the protocol's author
+/// knows which settings may differ between members, and a protocol with leases is unsafe if its
+/// timeouts differ. So after any change of a setting, a node refuses its own journal, and ignores
+/// the members that still have the old settings. An author exempts a setting from the label with
+/// `#[serde(skip)]`, as Raft does with its timeouts.
 ///
-/// To change a setting on which the members need not agree, use [`start`] with the label of the
-/// first start: the name `format!("{name}/{}", P::VERSION)`, the parameters
-/// `&(first_protocol, members)` where `members` is the [`NodeSet`](quorate_machine::NodeSet) of all
-/// ids, and a [`Member`] with the changed protocol.
+/// To change a setting on which the members need not agree, call [`start`] with the label of the
+/// node's first start. Pass the name `format!("{name}/{}", P::VERSION)`, the parameters
+/// `&(first_protocol, members)`, and a [`Member`] with the changed protocol. Here `first_protocol`
+/// is the protocol with its original settings, and `members` is the
+/// [`NodeSet`](quorate_machine::NodeSet) of all ids.
 ///
 /// # Errors
 ///
@@ -237,8 +243,8 @@ pub fn start_protocol<P: Protocol>(
 /// Starts a node of any [`Machine`], and returns once its journal is open and its socket bound.
 ///
 /// `name` labels the datagrams and the journal: change it whenever their encoding changes, as from
-/// `counter/1` to `counter/2`. `parameters` are the settings on which all members must agree, such as
-/// their ids and the quorum sizes. A node refuses datagrams and journals that differ in either.
+/// `counter/1` to `counter/2`. `parameters` are the settings on which all members must agree, such
+/// as their ids and the quorum sizes. A node refuses datagrams and journals that differ in either.
 ///
 /// # Errors
 ///
@@ -250,7 +256,8 @@ pub fn start<M: Machine>(
     options: Options,
 ) -> Result<Handle<M>, StartError> {
     let address = options.validate()?;
-    // The address is bound first, so that a node that is started twice by mistake creates no journal.
+    // The address is bound first, so that a node that is started twice by mistake creates no
+    // journal.
     let socket = UdpSocket::bind(address).map_err(|error| StartError::Listen { address, error })?;
     let identity = Identity::new(options.cluster, name, parameters, options.node);
     let (journal, durable, roster) = open_journal(&options.data, &identity, options.start)?;
@@ -272,11 +279,14 @@ pub fn start<M: Machine>(
     )?)
 }
 
-/// Opens or creates the journal in the directory `data`. Returns it with its content and its roster.
+/// Opens or creates the journal in the directory `data`. Returns the journal, the durable state
+/// that it contains, and the roster, in which the node records what it knows of its peers'
+/// journals.
 ///
 /// # Errors
 ///
-/// If the journal is missing or exists, contrary to `start`; is damaged; or belongs to another node.
+/// If the journal is missing with `Start::Recover`, exists with `Start::Bootstrap`, is damaged, or
+/// belongs to another node.
 pub fn open_journal<D: Durable>(
     data: &Path,
     identity: &Identity,

@@ -4,7 +4,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::path::Path;
 
-/// Options to write a file. If they create it, its mode is 0600.
+/// Returns options that open a file for writing. On Unix, a file that they create has mode 0600.
 pub fn private() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true);
@@ -21,8 +21,8 @@ pub fn private_directory() -> DirBuilder {
     builder
 }
 
-/// Writes the file `temporary`, flushes it, and renames it to `path`, which is thus never incomplete. A
-/// failure leaves no temporary file.
+/// Creates the file `temporary`, fills it by calling `write`, flushes it, and renames it to `path`.
+/// So `path` never holds an incomplete file. A failure leaves no temporary file behind.
 ///
 /// # Errors
 ///
@@ -34,12 +34,14 @@ pub fn write_atomically<T>(
 ) -> io::Result<T> {
     let parent = path.parent().filter(|parent| *parent != Path::new(""));
     let directory = File::open(parent.unwrap_or(Path::new(".")))?;
-    // A crash may have left one. If it cannot be removed, creating it fails.
+    // A crash may have left the temporary file behind. If it cannot be removed, `create_new` below
+    // reports an error.
     let _ = fs::remove_file(temporary);
     let mut file = private().create_new(true).open(temporary)?;
     let written = write(&mut file).and_then(|written| {
         file.sync_all()?;
         fs::rename(temporary, path)?;
+        // The rename is durable only once the directory is flushed.
         directory.sync_all()?;
         Ok(written)
     });

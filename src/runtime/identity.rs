@@ -3,7 +3,8 @@
 use quorate_machine::NodeId;
 use serde::Serialize;
 
-/// The labels of a process's datagrams and journal. Whatever carries other labels is refused.
+/// The labels that a node puts on its datagrams and its journal. The node refuses datagrams and
+/// journals whose labels do not match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster id from the settings.
@@ -12,8 +13,8 @@ pub struct Identity {
     pub protocol: String,
     /// CRC-32 of the protocol and of the parameters on which all members must agree.
     pub parameters_digest: u32,
-    /// The revision of the messages alone. Nodes of different revisions ignore each other, but
-    /// read the same journals.
+    /// The revision of the message format alone. Nodes of different revisions ignore each other's
+    /// datagrams, but can read the same journals.
     pub revision: u32,
     /// The node's id.
     pub node: NodeId,
@@ -27,9 +28,10 @@ impl Identity {
 
     /// The identity of `node` in a cluster.
     ///
-    /// `parameters` is everything on which all members must agree beside the protocol: the members, the
-    /// quorum sizes. A node with others would count replies that mean something else. So its datagrams are
-    /// dropped, and a journal written under others is refused.
+    /// `parameters` is everything besides the protocol on which all members must agree, such as the
+    /// set of members and the quorum sizes. A node with other parameters would misinterpret
+    /// replies, for example by counting them towards a different quorum. So its datagrams are
+    /// dropped, and a journal that was written with other parameters is refused.
     pub fn new(cluster: u64, protocol: &str, parameters: &impl Serialize, node: NodeId) -> Self {
         let agreed = postcard::to_stdvec(&(protocol, parameters))
             .expect("plain data in memory always has an encoding");

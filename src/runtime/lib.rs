@@ -27,7 +27,8 @@ fn random() -> std::io::Result<u64> {
     getrandom::u64().map_err(|error| std::io::Error::other(format!("no random numbers: {error}")))
 }
 
-/// Locks a mutex even if a thread panicked while it held the lock: for data without invariants.
+/// Locks a mutex even if a thread panicked while it held the lock. Use this only for data that a
+/// panic cannot leave inconsistent.
 fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,26 +8,29 @@
 //!   (RFC 9221), and each long one on a stream of its own.
 //! - A **plain datagram** has a short message, a header and a checksum: see [`Wire`].
 //!
-//! A transport [with keys](Transport::with_keys) uses sessions only, and members prove their keys
-//! to each other in the handshake (TLS 1.3 with raw public keys, RFC 7250). A transport without keys
-//! is for trusted networks. It sends plain datagrams until it has a long message for a member, or a
-//! [`Roster`]. Then it opens a session under a key that everybody knows, which protects nothing.
+//! A transport [with keys](Transport::with_keys) uses sessions only, and members authenticate each
+//! other in the handshake (TLS 1.3 with raw public keys, RFC 7250). A transport without keys is for
+//! trusted networks. It sends plain datagrams, unless it has a long message for a member or has a
+//! [`Roster`]. In those cases it opens a session with a publicly known key, which gives no
+//! security.
 //!
 //! # Order
 //!
-//! Machines tolerate any order, but it costs them: a heartbeat that overtakes an entry makes Raft
-//! send that entry again. So long messages are delivered in the order in which they were sent, and
-//! short messages queue behind a long one that is under way. To keep a slow link from looking like
-//! a dead leader, a session repeats the last delivered heartbeat past that queue. The order holds
-//! within a session, so messages may overtake each other while one is opened or replaced.
+//! Machines tolerate any order of messages, but reordering makes them slower: a heartbeat that
+//! overtakes an entry makes Raft send that entry again. So long messages are delivered in the order
+//! in which they were sent, and short messages queue behind a long one that is in flight. To keep a
+//! slow link from looking like a dead leader, a session repeats the last delivered heartbeat,
+//! bypassing that queue. The order holds only within a session, so messages may overtake each other
+//! while a session is opened or replaced.
 //!
 //! # Limits
 //!
-//! - A message has at most [`MESSAGE_BYTES_MAX`] bytes. At most 32 MiB wait in one session; further
-//!   messages are lost.
-//! - At most 1 MiB of short messages wait for congestion control; the oldest are lost, uncounted.
+//! - A message has at most [`MESSAGE_BYTES_MAX`] bytes. One session queues at most 32 MiB, and
+//!   drops further messages.
+//! - At most 1 MiB of short messages wait for congestion control. Beyond that, the oldest are
+//!   dropped, and no counter records the loss.
 //! - Datagrams have at most [`DATAGRAM_BYTES_MAX`] bytes and are never fragmented, so each path
-//!   needs an MTU of 1,228 bytes (with IPv6, 1,248). A larger one is not used.
+//!   needs an MTU of 1,228 bytes (with IPv6, 1,248). The transport makes no use of a larger MTU.
 //! - A session needs packets in both directions, so a link that works one way carries nothing.
 //! - The key exchange is X25519, which a quantum computer would break.
 //! - Plain datagrams are not subject to congestion control.

@@ -1,8 +1,8 @@
 //! A node without I/O: a machine, its state and its timers, advanced batch by batch.
 //!
-//! Nothing here names a clock, a socket or a file. Time is an argument, counted from the boot, and timer
-//! delays are drawn from a seed. So the same seed, inputs and times give the same outputs, whether a socket,
-//! a simulator or a recording delivers the inputs.
+//! This module uses no clock, socket or file. Time is an argument, counted from the boot, and timer
+//! delays are drawn from a seed. So the same seed, inputs and times give the same outputs, whether
+//! a socket, a simulator or a recording delivers the inputs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -12,12 +12,14 @@ use std::time::Duration;
 use crate::statistics::Histogram;
 use quorate_machine::{Input, Machine, NodeId, Output, Sealed, State, Step};
 
-/// Messages from a node to itself that may wait. One more is lost, as any message may be.
+/// The maximum number of queued messages from a node to itself. Further ones are dropped, which is
+/// safe because any message may be lost.
 pub const SELF_MESSAGES_MAX: usize = 1024;
-/// Timers that fire in one batch at most, so that timers without delay do not starve other inputs.
+/// The maximum number of timers that fire in one batch, so that timers without delay do not starve
+/// other inputs.
 pub const TIMERS_PER_BATCH_MAX: usize = 64;
 
-/// A node in memory.
+/// A running machine with its state and its timers. The caller does all I/O.
 #[derive(Debug)]
 pub struct Node<M: Machine> {
     machine: M,
@@ -30,7 +32,7 @@ pub struct Node<M: Machine> {
     timer_lateness: Histogram,
 }
 
-/// An output that may leave the node.
+/// An output that is ready to leave the node, because the state that it depends on is durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<M: Machine> {
     /// A message to another node.
@@ -44,8 +46,8 @@ pub enum Effect<M: Machine> {
     Event(M::Event),
 }
 
-/// The error of a machine that reached a state in which [`Machine::holds`] is false: a bug in the protocol.
-/// Nothing of the batch was persisted or sent, and the node must stop.
+/// The error of a machine that reached a state in which [`Machine::holds`] is false: a bug in the
+/// protocol. Nothing of the batch was persisted or sent, and the node must stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvariantViolation {
     /// `Debug` output of the machine and the violating state.
@@ -65,8 +67,8 @@ impl fmt::Display for InvariantViolation {
 impl std::error::Error for InvariantViolation {}
 
 impl<M: Machine> Node<M> {
-    /// Boots the node from the durable state on its disk. As with any batch, persist the sealed step and hand
-    /// its outputs to [`Node::release`].
+    /// Boots the node from the durable state on its disk. As with any batch, persist the sealed
+    /// step and hand its outputs to [`Node::release`].
     ///
     /// # Errors
     ///
@@ -121,7 +123,8 @@ impl<M: Machine> Node<M> {
         &self.state
     }
 
-    /// The time of the next timer, or zero if a message to itself waits.
+    /// Returns the time at which the next batch is due: the earliest deadline of a timer, or zero
+    /// if the node has queued a message to itself. Returns `None` if nothing is scheduled.
     pub fn wakes_at(&self) -> Option<Duration> {
         if self.self_messages.is_empty() {
             self.timers.next()
@@ -140,8 +143,8 @@ impl<M: Machine> Node<M> {
         self.recorded_inputs = Some(Vec::new());
     }
 
-    /// The inputs since the last call, in the order of the steps; empty unless [`Node::keep_inputs`] was
-    /// called.
+    /// The inputs since the last call, in the order of the steps; empty unless
+    /// [`Node::keep_inputs`] was called.
     pub(crate) fn take_inputs(&mut self) -> Vec<Input<M>> {
         self.recorded_inputs
             .as_mut()
@@ -149,16 +152,18 @@ impl<M: Machine> Node<M> {
             .unwrap_or_default()
     }
 
-    /// Runs one batch: due timers, messages from the node to itself, then `inputs`. Each is a step, and all
-    /// are sealed together, so that one write makes them durable. None if there was nothing to do.
+    /// Runs one batch: first the timers that are due, then the node's messages to itself, then
+    /// `inputs`. Each of these is one step. The outputs of all steps are sealed together, which
+    /// means that they are held back until one write has made the batch durable. Returns `None` if
+    /// there was nothing to do.
     ///
-    /// The next batch need not wait for the disk: timers are set at once ([`Sealed::timers`]), and all other
-    /// outputs stay sealed until their batch is durable.
+    /// The next batch need not wait for the disk: timers are set at once ([`Sealed::timers`]), and
+    /// all other outputs stay sealed until their batch is durable.
     ///
     /// # Errors
     ///
-    /// If the machine violated its own invariant. The state is then that before the batch, and the node must
-    /// stop.
+    /// If the machine violated its own invariant. The state then remains as it was before the
+    /// batch, and the node must stop.
     pub fn run_batch(
         &mut self,
         now: Duration,
@@ -220,8 +225,8 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// Takes the outputs of durable batches: queues messages from the node to itself, and returns the rest in
-    /// order.
+    /// Releases the outputs of batches that are now durable. Queues the node's messages to itself,
+    /// and returns the other messages and the events in order.
     pub fn release(&mut self, outputs: Vec<Output<M>>) -> Vec<Effect<M>> {
         let mut effects = Vec::with_capacity(outputs.len());
         for output in outputs {
@@ -233,7 +238,7 @@ impl<M: Machine> Node<M> {
                 }
                 Output::Send { to, message } => effects.push(Effect::Send { to, message }),
                 Output::Event(event) => effects.push(Effect::Event(event)),
-                // Set when the step was sealed.
+                // Timers were already set or cancelled when the step ran.
                 Output::SetTimer(_) | Output::CancelTimer(_) => {}
             }
         }
@@ -242,7 +247,7 @@ impl<M: Machine> Node<M> {
 
     fn violation(&self, state: &State<M>) -> InvariantViolation {
         let state = format!("{:?} {state:?}", self.machine);
-        // The state holds the keys and values of clients, so no message above this level shows it.
+        // The state holds the keys and values of clients, so it is logged only at the debug level.
         tracing::debug!(node = %self.me, event = "invariant_violated", "{state}");
         InvariantViolation { state }
     }
@@ -269,7 +274,7 @@ impl<T: Clone + Ord> Timers<T> {
         self.order.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Sets a timer. One that is set already starts anew.
+    /// Sets a timer. If the timer is already set, its deadline is replaced.
     fn set(&mut self, timer: T, deadline: Duration) {
         self.cancel(&timer);
         self.deadlines.insert(timer.clone(), deadline);
@@ -293,8 +298,8 @@ impl<T: Clone + Ord> Timers<T> {
     }
 }
 
-/// Splitmix64 (Steele, Lea, Flood, *Fast Splittable Pseudorandom Number Generators*, OOPSLA 2014). It draws
-/// timer delays, for which its quality suffices.
+/// Splitmix64 (Steele, Lea, Flood, *Fast Splittable Pseudorandom Number Generators*, OOPSLA 2014).
+/// It draws timer delays, for which its quality suffices.
 #[derive(Clone, Debug)]
 struct Random(u64);
 

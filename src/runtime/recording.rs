@@ -16,9 +16,9 @@
 //! | 4 | CRC-32 of the content |
 //! | any | the content, in postcard |
 //!
-//! Each frame is passed to the operating system before its outputs leave the node, so the recording of a
-//! killed node has everything that it sent. Frames are not flushed to the disk: a power failure may lose
-//! them. The last frame may be cut off.
+//! Each frame is passed to the operating system before its outputs leave the node, so the recording
+//! of a killed node has everything that it sent. Frames are not flushed to the disk: a power
+//! failure may lose them. The last frame may be cut off.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -31,12 +31,12 @@ use serde::{Deserialize, Serialize};
 /// The first bytes of a recording, which end in the version of the format.
 pub const MAGIC: [u8; 8] = *b"qrtrec\0\x02";
 
-/// The origin of a recording.
+/// The first frame of a recording, which says how and when the node was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// The node's settings, in any form from which its program can make the machine again.
+    /// The node's settings, in any form from which its program can rebuild the machine.
     pub settings: String,
-    /// Time of the boot by the machine's clock, in microseconds since 1970.
+    /// The time of the boot by the host's clock, in microseconds since the Unix epoch.
     pub booted_at_us: u64,
 }
 
@@ -50,23 +50,23 @@ pub struct Header {
 pub enum Entry<M: Machine, C = (), A = ()> {
     /// The node boots from this state.
     Boot(M::Durable),
-    /// Inputs of the machine, each a step.
+    /// The inputs of one batch. Each input is one step of the machine.
     Inputs {
-        /// The time.
+        /// The time of the batch, in microseconds since the boot.
         at_us: u64,
         /// The inputs, in order.
         inputs: Vec<Input<M>>,
     },
-    /// Outputs that are durable and leave the node.
+    /// Outputs that leave the node, because their batch is durable.
     Outputs {
-        /// The time.
+        /// The time of their release, in microseconds since the boot.
         at_us: u64,
         /// The outputs, in order.
         outputs: Vec<Output<M>>,
     },
     /// A client's command.
     Request {
-        /// The time.
+        /// The time of the request, in microseconds since the boot.
         at_us: u64,
         /// The id of its call.
         call_id: CallId,
@@ -75,7 +75,7 @@ pub enum Entry<M: Machine, C = (), A = ()> {
     },
     /// The answer to a client. Without one, the outcome of the command is unknown.
     Reply {
-        /// The time.
+        /// The time of the answer, in microseconds since the boot.
         at_us: u64,
         /// The id of its call.
         call_id: CallId,
@@ -94,11 +94,12 @@ impl fmt::Debug for Recorder {
 }
 
 impl Recorder {
-    /// Begins a recording of a boot at the time `booted_at_us`.
+    /// Begins a recording by writing its header to `to`. `booted_at_us` is the time of the node's
+    /// boot, in microseconds since the Unix epoch.
     ///
     /// # Errors
     ///
-    /// If it cannot be written.
+    /// If the header cannot be written.
     pub fn begin(
         mut to: impl Write + Send + 'static,
         settings: String,
@@ -117,7 +118,7 @@ impl Recorder {
     ///
     /// # Errors
     ///
-    /// If it cannot be written.
+    /// If the entry cannot be written.
     pub fn boot<M: Machine>(&mut self, durable: &M::Durable) -> io::Result<()> {
         self.write(&Entry::<M>::Boot(durable.clone()))
     }
@@ -126,7 +127,7 @@ impl Recorder {
     ///
     /// # Errors
     ///
-    /// If it cannot be written.
+    /// If the entry cannot be written.
     pub fn inputs<M: Machine>(&mut self, at: Duration, inputs: Vec<Input<M>>) -> io::Result<()> {
         if inputs.is_empty() {
             return Ok(());
@@ -139,7 +140,7 @@ impl Recorder {
     ///
     /// # Errors
     ///
-    /// If it cannot be written.
+    /// If the entry cannot be written.
     pub fn outputs<M: Machine>(&mut self, at: Duration, outputs: &[Output<M>]) -> io::Result<()> {
         let at_us = micros(at);
         let outputs = outputs.to_vec();
@@ -150,7 +151,7 @@ impl Recorder {
     ///
     /// # Errors
     ///
-    /// If it cannot be written.
+    /// If the entry cannot be written.
     pub fn request<M: Machine>(
         &mut self,
         at: Duration,
@@ -169,7 +170,7 @@ impl Recorder {
     ///
     /// # Errors
     ///
-    /// If it cannot be written.
+    /// If the entry cannot be written.
     pub fn reply<M: Machine>(
         &mut self,
         at: Duration,

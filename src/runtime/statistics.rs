@@ -1,10 +1,10 @@
-//! Measurements that a node collects for whoever exports its metrics.
+//! The histograms and counters that a node collects, for the application to export as metrics.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Write as _};
 use std::time::Duration;
 
-/// Upper bounds of a histogram's buckets. One more bucket has all larger values.
+/// The inclusive upper bounds of a histogram's buckets. One more bucket holds all larger values.
 const BUCKETS: [u64; 12] = [
     50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 1_000_000,
 ];
@@ -17,19 +17,19 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Counts a time.
+    /// Records a duration, in microseconds.
     pub fn time(&mut self, time: Duration) {
         self.count(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     }
 
-    /// Counts a number.
+    /// Records a number.
     pub fn count(&mut self, value: u64) {
         let bucket = BUCKETS.partition_point(|bound| *bound < value);
         self.counts[bucket] += 1;
         self.sum = self.sum.saturating_add(value);
     }
 
-    /// Count of all values.
+    /// The number of recorded values.
     pub fn total(&self) -> u64 {
         self.counts.iter().sum()
     }
@@ -49,7 +49,7 @@ impl Histogram {
     }
 }
 
-/// Counts of messages or events by type, the name of their variant.
+/// Counts of messages or events by type. The type of a value is the name of its enum variant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TypeCounts(BTreeMap<String, u64>);
 
@@ -64,7 +64,7 @@ impl TypeCounts {
         }
     }
 
-    /// The count of this type.
+    /// Returns the count for the type called `name`, or 0 if none was counted.
     pub fn of(&self, name: &str) -> u64 {
         self.0.get(name).copied().unwrap_or(0)
     }
@@ -90,7 +90,7 @@ pub(crate) fn type_of(what: &impl Debug) -> String {
 impl VariantName {
     fn of(what: &impl Debug) -> Self {
         let mut name = Self::default();
-        // The error ends the formatting after the name.
+        // The writer returns an error on purpose, to stop the formatting after the name.
         let _ = write!(name, "{what:?}");
         name
     }

@@ -12,16 +12,18 @@ use crate::journal::{Flush as _, Writer};
 use crate::locked;
 use crate::net::Udp;
 
-/// The calls that may wait for the event loop, and likewise those that may wait for their answers.
+/// The maximum number of calls that may wait for the event loop. The same limit applies separately
+/// to the calls that wait for their answers.
 pub(super) const CALLS_MAX: usize = 4096;
-/// The longest wait of the event loop, which is the precision of the timeouts of calls.
+/// The longest time for which the event loop sleeps. A call may therefore time out this much too
+/// late.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// A request of the program to the node's thread.
+/// A request from the application to the node's thread.
 pub(super) enum Request<M: Machine> {
-    /// A call whose answer, if it has one, is for the subscribers only.
+    /// A call that no caller waits for. Its answer, if it has one, goes only to the subscribers.
     Submit(M::Call),
-    /// A call that waits for its answer.
+    /// A call whose caller waits for the answer on `answer_to`.
     Call {
         id: CallId,
         call: M::Call,
@@ -31,7 +33,8 @@ pub(super) enum Request<M: Machine> {
     Subscribe(Subscriber<M>),
 }
 
-/// The end of a call. If the node drops the call instead, its outcome is unknown.
+/// The result of a call. If the node drops the channel without sending a result, the outcome of the
+/// call is unknown.
 pub(super) enum Outcome<M: Machine> {
     Answered(M::Event),
     Busy,
@@ -40,7 +43,8 @@ pub(super) enum Outcome<M: Machine> {
 
 /// The sending side of a subscription to events.
 pub(super) struct Subscriber<M: Machine> {
-    /// Each event, with the number of events that were missed right before it.
+    /// The channel that carries each event, with the number of events that the subscriber missed
+    /// just before it.
     pub(super) events: flume::Sender<(u64, M::Event)>,
     pub(super) missed: u64,
 }
@@ -53,7 +57,7 @@ struct Waiting<M: Machine> {
 /// The state that the handle and the node's thread share.
 pub(super) struct Shared<M: Machine> {
     pub(super) is_stopping: AtomicBool,
-    /// True while [`CALLS_MAX`] calls or more wait for room on the disk.
+    /// True while [`CALLS_MAX`] or more calls are held back because the disk is lagging.
     pub(super) is_backlogged: AtomicBool,
     pub(super) is_heartbeat: Mutex<fn(&M::Message) -> bool>,
     pub(super) next_call_id: AtomicU64,
@@ -69,7 +73,7 @@ pub(super) struct Driver<M: Machine> {
     started: Instant,
     call_id_of: fn(&M::Event) -> Option<CallId>,
     waiting: BTreeMap<CallId, Waiting<M>>,
-    /// The calls that the machine gets once the disk has room.
+    /// The calls that are held back until the event loop has room for more unflushed writes.
     held: Vec<M::Call>,
     subscribers: Vec<Subscriber<M>>,
 }
@@ -96,7 +100,7 @@ impl<M: Machine> Driver<M> {
         }
     }
 
-    /// Runs the node until it is asked to stop, or has to.
+    /// Runs the node until the handle asks it to stop, or a fatal error stops it.
     pub(super) fn run(mut self) -> Result<(), Stop> {
         let outcome = self.serve();
         if let Err(stop) = &outcome {
@@ -125,6 +129,8 @@ impl<M: Machine> Driver<M> {
             self.log_drops();
             self.wait()?;
         }
+        // The node is shutting down. It takes no more input, but waits for the writes in flight and
+        // releases the outputs that depend on them.
         loop {
             let events = self.event_loop.release(self.started.elapsed())?;
             self.publish(events);
@@ -136,7 +142,8 @@ impl<M: Machine> Driver<M> {
         }
     }
 
-    /// Takes requests even while the disk has no room, so that calls time out if it hangs.
+    /// Takes the queued requests from the channel. This happens even while the disk is lagging, so
+    /// that calls still time out if the disk hangs.
     fn take_requests(&mut self, now: Duration) {
         let is_rejected = self.note_rejection();
         // Submitted calls cannot be refused here. The handle refuses them during a backlog, which
@@ -169,7 +176,8 @@ impl<M: Machine> Driver<M> {
         }
     }
 
-    /// Silences the node while others know that its journal had more. Returns true if they do.
+    /// Mutes the node while more than `byzantine_max` members report that its journal has lost
+    /// data. Returns true if the node is muted.
     fn note_rejection(&mut self) -> bool {
         let node = self.event_loop.node_id();
         let transport = &mut self.event_loop.io_mut().transport;
@@ -203,7 +211,8 @@ impl<M: Machine> Driver<M> {
         }
     }
 
-    /// Drops the calls whose time is over. Ids grow, so the first call is the oldest.
+    /// Drops the calls that have timed out. Call ids increase, so the first call in the map is the
+    /// oldest.
     fn expire_calls(&mut self, now: Duration) {
         while let Some(oldest) = self
             .waiting
@@ -239,8 +248,8 @@ impl<M: Machine> Driver<M> {
 }
 
 impl<M: Machine> Drop for Driver<M> {
-    /// Drops the queued requests, so that their callers stop waiting even after a panic. The channel
-    /// itself would keep them for as long as the handle lives.
+    /// Drops the queued requests, so that their callers stop waiting even after a panic. The
+    /// channel itself would keep them for as long as the handle lives.
     fn drop(&mut self) {
         self.shared.is_stopping.store(true, Ordering::SeqCst);
         self.requests.drain();

@@ -1,4 +1,4 @@
-//! The program's side of an embedded node: calls, events, and shutting down.
+//! The application's interface to an embedded node: calls, events, and shutdown.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -15,23 +15,25 @@ use crate::journal::Writer;
 use crate::net::Udp;
 use crate::{locked, random};
 
-/// The events that may wait for one subscriber.
+/// The maximum number of events that are queued for one subscriber.
 const EVENTS_MAX: usize = 4096;
 
 /// A machine whose events answer its calls, so that [`Handle::call`] can wait for an answer.
 ///
-/// Every [`Protocol`] has this. Implement it for a [`Machine`] of your own.
+/// The member of every [`Protocol`] implements this trait. Implement it for a [`Machine`] of your
+/// own.
 pub trait Calls: Machine {
     /// A call without its id.
     type Request;
     /// The reply to a call that took effect.
     type Reply;
 
-    /// Makes the call with this id. Ids are drawn so that they differ between nodes and restarts.
+    /// Builds the machine's call from a request and its id. The handle counts ids from a random
+    /// start, so that they differ between nodes and restarts.
     fn call(id: CallId, request: Self::Request) -> Self::Call;
     /// The id of the call that an event answers, if it answers one.
     fn call_id(event: &Self::Event) -> Option<CallId>;
-    /// The answer in an event for which [`Calls::call_id`] gave an id.
+    /// Extracts the answer from an event for which [`Calls::call_id`] returned an id.
     fn answer(event: Self::Event) -> Answer<Self::Reply>;
 }
 
@@ -56,19 +58,20 @@ impl<P: Protocol> Calls for Member<P> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// The protocol refused the call, as a node of Raft does that is not the leader. A
-    /// refusal names no other node, because [`Answer::Refused`] does not. Some refusals last: Raft
-    /// takes no command of more than 32 KiB.
+    /// The protocol refused the call, as a Raft node does if it is not the leader. The error does
+    /// not say which node to try instead, because [`Answer::Refused`] does not. Some refusals are
+    /// permanent: for example, Raft refuses every command of more than 32 KiB.
     #[error("the node refused the call: try again, or at another node")]
     Refused,
     /// The call may have taken effect, may take effect later, or never: the protocol gave up, the
     /// call timed out, or the node stopped meanwhile.
     #[error("the outcome of the call is unknown")]
     Unknown,
-    /// Thousands of calls wait already.
+    /// The node is overloaded: 4,096 or more calls are already waiting. Try again later.
     #[error("the node has too many calls: try again later")]
     Busy,
-    /// Other members know that this node's journal had more than it has now.
+    /// Other members have detected that this node's journal has lost data, so the node no longer
+    /// takes part.
     #[error("the node has less on its disk than it had, and takes no part")]
     Rejected,
     /// The node no longer runs. [`Handle::shutdown`] returns the reason.
@@ -78,14 +81,15 @@ pub enum CallError {
 
 /// A running node. Share it between threads or tasks by reference or in an [`Arc`].
 ///
-/// Dropping the handle stops the node as [`Handle::shutdown`] does, which blocks for up to a flush.
+/// Dropping the handle stops the node as [`Handle::shutdown`] does, and blocks until the writes in
+/// flight are flushed.
 pub struct Handle<M: Machine> {
     node: NodeId,
     requests: flume::Sender<Request<M>>,
     waker: Arc<mio::Waker>,
     shared: Arc<Shared<M>>,
     call_timeout: Duration,
-    /// None once the thread was joined.
+    /// The node's thread, or `None` once it has been joined.
     thread: Option<JoinHandle<Result<(), Stop>>>,
 }
 
@@ -123,11 +127,12 @@ impl<M: Machine> Handle<M> {
         })
     }
 
-    /// Names the machine's heartbeats: short messages that show that their sender is alive. By
-    /// default there are none.
+    /// Tells the node which messages are heartbeats: short messages that show that their sender is
+    /// alive. By default, no message counts as a heartbeat.
     ///
     /// While the node waits for its disk, it repeats its last heartbeat to each member for up to
-    /// two seconds. Without that, the others take a node with a slow disk for dead.
+    /// two seconds. Otherwise the other members would mistake a node with a slow disk for a dead
+    /// one.
     #[must_use = "dropping the handle stops the node"]
     pub fn with_heartbeats(self, is_heartbeat: fn(&M::Message) -> bool) -> Self {
         *locked(&self.shared.is_heartbeat) = is_heartbeat;
@@ -143,7 +148,8 @@ impl<M: Machine> Handle<M> {
     ///
     /// # Errors
     ///
-    /// [`CallError::Busy`] or [`CallError::Stopped`]; [`CallError::Unknown`] while it stops.
+    /// [`CallError::Busy`] if too many calls are waiting, [`CallError::Stopped`] if the node has
+    /// stopped, and [`CallError::Unknown`] if it is stopping.
     pub fn submit(&self, call: M::Call) -> Result<(), CallError> {
         if self.shared.is_backlogged.load(Ordering::Relaxed) && !self.requests.is_disconnected() {
             return Err(CallError::Busy);
@@ -151,8 +157,8 @@ impl<M: Machine> Handle<M> {
         self.request(Request::Submit(call))
     }
 
-    /// Subscribes to the machine's events from now on, including those of all later calls. An event
-    /// is published once the state that it rests on is durable.
+    /// Subscribes to the machine's events from now on, including the events of all later calls. An
+    /// event is published once the state that it depends on is durable.
     ///
     /// # Errors
     ///
@@ -167,12 +173,13 @@ impl<M: Machine> Handle<M> {
         }
     }
 
-    /// Stops the node. It takes no further input, finishes the writes that it has begun, sends what
-    /// rests on them, and closes its socket and its journal. The node can then be started again.
+    /// Stops the node. The node takes no further input, finishes the writes that it has begun,
+    /// sends the messages that depend on them, and closes its socket and its journal. It can then
+    /// be started again.
     ///
     /// # Errors
     ///
-    /// The reason why the node had stopped by itself, such as a full disk.
+    /// If the node had already stopped by itself, for example because its disk was full.
     ///
     /// # Panics
     ///
@@ -210,15 +217,15 @@ impl<M: Machine> Handle<M> {
 }
 
 impl<M: Calls> Handle<M> {
-    /// Calls the machine, and blocks until it answers or [`call_timeout`](super::Options::call_timeout)
-    /// has passed.
+    /// Calls the machine, and blocks until it answers or
+    /// [`call_timeout`](super::Options::call_timeout) has passed.
     ///
     /// # Errors
     ///
     /// See [`CallError`]. Only after [`CallError::Unknown`] may the call have an effect.
     pub fn call(&self, request: M::Request) -> Result<M::Reply, CallError> {
         let answer = self.begin(request)?;
-        // The node's thread ends the call too, but a long handler may hold that thread up.
+        // The node's thread enforces the timeout too, but a slow handler may block that thread.
         let outcome = match Instant::now().checked_add(self.call_timeout) {
             Some(deadline) => answer.recv_deadline(deadline).ok(),
             None => answer.recv().ok(),
@@ -226,13 +233,13 @@ impl<M: Calls> Handle<M> {
         reply(outcome)
     }
 
-    /// As [`Handle::call`], for any async executor. Dropping the future does not undo the call.
-    /// The node's thread keeps the timeout: a disk that hangs does not delay it, but a long handler
-    /// does.
+    /// Like [`Handle::call`], but for any async executor. Dropping the future does not undo the
+    /// call. The node's thread enforces the timeout, so a hanging disk does not delay the timeout,
+    /// but a slow handler does.
     ///
     /// # Errors
     ///
-    /// As [`Handle::call`].
+    /// The same as for [`Handle::call`].
     pub async fn call_async(&self, request: M::Request) -> Result<M::Reply, CallError> {
         reply(self.begin(request)?.into_recv_async().await.ok())
     }
@@ -277,8 +284,8 @@ impl<M: Machine> fmt::Debug for Handle<M> {
 
 /// A subscription to the events of a node, in the order in which they happened.
 ///
-/// The node never waits for a subscriber. One that falls 4,096 events behind misses the next ones,
-/// and is told how many by [`EventsError::Missed`].
+/// The node never waits for a subscriber. A subscriber that falls 4,096 events behind misses the
+/// next events, and [`EventsError::Missed`] tells it how many.
 #[derive(Debug)]
 pub struct Events<M: Machine> {
     receiver: flume::Receiver<(u64, M::Event)>,
@@ -289,19 +296,20 @@ pub struct Events<M: Machine> {
 /// The reason why a subscription returned no event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EventsError {
-    /// So many events were dropped here, because the subscriber was too slow. Later ones follow.
+    /// This many events were dropped at this point, because the subscriber was too slow. The
+    /// subscription continues with later events.
     #[error("{0} events were missed: read them faster")]
     Missed(u64),
     /// No event happened in time.
     #[error("no event happened in time")]
     TimedOut,
-    /// The node has stopped, and its remaining events were read.
+    /// The node has stopped, and all of its events have been read.
     #[error("the node has stopped")]
     Stopped,
 }
 
 impl<M: Machine> Events<M> {
-    /// Blocks until the next event, or for the time `longest`.
+    /// Blocks until the next event arrives, but at most for the time `longest`.
     ///
     /// # Errors
     ///

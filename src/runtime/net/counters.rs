@@ -14,17 +14,19 @@ pub struct Counters {
     pub messages_in: u64,
     /// Messages passed to the kernel or to a session.
     pub messages_out: u64,
-    /// Messages for which the kernel or a session had no room, and repetitions of long messages.
+    /// Messages that were dropped because the kernel or a session had no room, or because they
+    /// repeated a long message.
     pub messages_lost: u64,
     /// Messages to nodes whose address is unknown.
     pub messages_unaddressed: u64,
-    /// Messages too long to send: a bug in the machine.
+    /// Messages that were too long to send. Any such message indicates a bug in the machine.
     pub messages_unsendable: u64,
     /// Datagrams passed to the kernel.
     pub datagrams_out: u64,
     /// The bytes of those datagrams, without the headers of UDP and IP.
     pub bytes_out: u64,
-    /// Messages in both directions that an injected partition dropped, and those of an excluded member.
+    /// Messages, sent or received, that were dropped because of an injected partition or because a
+    /// member is excluded from the cluster.
     pub messages_cut: u64,
     /// Messages passed to the machine, by type.
     pub received: TypeCounts,
@@ -32,7 +34,7 @@ pub struct Counters {
     pub sent: TypeCounts,
     /// Events of the machine, by type.
     pub events: TypeCounts,
-    /// Batches with at least one step.
+    /// Batches of the event loop in which the machine took at least one step.
     pub batches: u64,
     /// Batches that changed durable state.
     pub commits: u64,

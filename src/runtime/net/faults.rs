@@ -10,11 +10,11 @@ use quorate_machine::{NodeId, NodeSet};
 /// Faults to inject into a node's datagrams, for demonstrations and tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Chaos {
-    /// Drops everything between the node and these.
+    /// Drops all traffic between the node and the given nodes, in both directions.
     Cut(NodeSet),
-    /// Drops what the node receives from these, and nothing that it sends.
+    /// Drops the traffic from the given nodes. The node can still send to them.
     Deaf(NodeSet),
-    /// Drops this percentage of what the node sends.
+    /// Drops this percentage of the datagrams that the node sends, at random.
     Lose(u8),
     /// Delays each datagram that the node sends by up to this many milliseconds.
     Delay(u16),
@@ -34,14 +34,15 @@ impl fmt::Display for Chaos {
     }
 }
 
-/// The faults that are injected now.
+/// The injected faults that are currently in effect.
 #[derive(Debug, Default)]
 pub(super) struct InjectedFaults {
     cut: NodeSet,
     unheard: NodeSet,
     lost_percent: u8,
     delay_ms: u16,
-    /// Delayed datagrams, by the time when they leave and the order in which they were sent.
+    /// The delayed datagrams with their destinations. The key is the time at which a datagram is
+    /// due, and then a counter that preserves the order of sending.
     held: BTreeMap<(Duration, u64), (Vec<u8>, SocketAddr)>,
     count: u64,
 }

@@ -1,4 +1,4 @@
-//! The Ed25519 keys by which members know each other.
+//! The Ed25519 keys with which members authenticate each other.
 
 use std::fmt;
 use std::fs;
@@ -9,7 +9,8 @@ use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-/// The DER encodings of an Ed25519 secret key and public key, up to the key's bytes (RFC 8410).
+/// The bytes that precede the key itself in the DER encodings of an Ed25519 secret key (PKCS #8)
+/// and public key (SPKI), as given in RFC 8410.
 const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 const SPKI_PREFIX: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 
@@ -36,20 +37,20 @@ pub enum KeyError {
         path = .0.display()
     )]
     Exists(PathBuf),
-    /// Others than its owner can access the file, which has these permissions.
+    /// The file's permissions, given here, let users other than its owner access it.
     #[error(
         "others can read {path} (its permissions are {1:o}): chmod 600 it, and if someone may have \
          read it, make another",
         path = .0.display()
     )]
     Exposed(PathBuf, u32),
-    /// The file was not written by [`SecretKey::write`].
+    /// The file does not have the format that [`SecretKey::write`] produces.
     #[error("{path} is no key: give a file that `SecretKey::write` wrote", path = .0.display())]
     Malformed(PathBuf),
-    /// The file has no password.
+    /// A password file has no password on its first line.
     #[error("{path} has no password: write it on the first line", path = .0.display())]
     Empty(PathBuf),
-    /// The operating system gives no random numbers.
+    /// The operating system could not provide random numbers.
     #[error("no random numbers: {0}")]
     Random(io::Error),
     /// The text is not a public key.
@@ -57,7 +58,7 @@ pub enum KeyError {
     NotPublic(String),
 }
 
-/// Prints the public key alone.
+/// Prints only the public key, so that the secret cannot end up in a log.
 impl fmt::Debug for SecretKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the secret of {}", self.public())
@@ -82,7 +83,8 @@ impl SecretKey {
         Self(SigningKey::from_bytes(seed))
     }
 
-    /// The key of all members that run without keys. It is no secret.
+    /// Returns the fixed key that all members use for their sessions when they run without keys. It
+    /// is publicly known, so it gives no security.
     pub(super) fn well_known() -> Self {
         Self::from_seed(&[0; 32])
     }
@@ -92,8 +94,8 @@ impl SecretKey {
         PublicKey(self.0.verifying_key())
     }
 
-    /// Signs a message, for a protocol that needs signatures. Begin the message with a label of that
-    /// protocol, since the same key signs the handshakes of TLS.
+    /// Signs a message, for a protocol that needs signatures. Begin the message with a label that
+    /// is unique to the protocol (domain separation), because the same key signs TLS handshakes.
     pub fn sign(&self, message: &[u8]) -> [u8; 64] {
         self.0.sign(message).to_bytes()
     }
@@ -106,7 +108,7 @@ impl SecretKey {
     ///
     /// # Errors
     ///
-    /// As [`Self::generate`] and [`Self::write`].
+    /// The errors of [`Self::generate`] and [`Self::write`].
     pub fn create(path: &Path) -> Result<Self, KeyError> {
         let secret = Self::generate()?;
         secret.write(path)?;
@@ -128,7 +130,8 @@ impl SecretKey {
     ///
     /// # Errors
     ///
-    /// If the file cannot be read, is not a key, or can be read by others than its owner.
+    /// If the file cannot be read, does not contain a key, or is accessible to users other than its
+    /// owner.
     pub fn read(path: &Path) -> Result<Self, KeyError> {
         let text = read_secret(path)?;
         let malformed = || KeyError::Malformed(path.into());
@@ -160,7 +163,7 @@ pub fn write_secret(path: &Path, text: &str) -> Result<(), KeyError> {
     })
 }
 
-/// Reads a file that only its owner can read.
+/// Reads a file that holds a secret. On Unix, the file must be accessible only to its owner.
 ///
 /// # Errors
 ///
@@ -194,8 +197,9 @@ impl fmt::Debug for PublicKey {
 }
 
 impl PublicKey {
-    /// True if the owner of this key signed the message. The check is strict (RFC 8032, and no key
-    /// or nonce of small order), so nobody else can turn a valid signature into another valid one.
+    /// True if the owner of this key signed the message. Verification is strict: beyond the checks
+    /// of RFC 8032, it rejects keys and nonces of small order. So a third party cannot turn a valid
+    /// signature into another valid one.
     pub fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
         let signature = ed25519_dalek::Signature::from_slice(signature);
         signature.is_ok_and(|signature| self.0.verify_strict(message, &signature).is_ok())
@@ -221,7 +225,7 @@ impl std::str::FromStr for PublicKey {
             Ok(()) => VerifyingKey::from_bytes(&bytes).ok(),
             Err(_) => None,
         };
-        // For weak keys there are signatures that fit almost any statement.
+        // A weak key (one of small order) has signatures that are valid for almost any message.
         let key = key.filter(|key| !key.is_weak());
         key.map(Self)
             .ok_or_else(|| KeyError::NotPublic(text.chars().take(80).collect()))

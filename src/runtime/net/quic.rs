@@ -1,4 +1,4 @@
-//! The configuration of QUIC and TLS, and the check of the other side of a handshake.
+//! The configuration of QUIC and TLS, and the authentication of the peer in a handshake.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,26 +27,28 @@ use super::refusal::Refusal;
 use super::wire::{DATAGRAM_BYTES_MAX, PREFIX};
 use crate::Identity;
 
-/// The bytes of messages that may wait in one session, unsent or unacknowledged.
+/// The maximum size of the messages that one session queues, unsent or unacknowledged, in bytes.
 pub(super) const BACKLOG_BYTES_MAX: usize = 32 << 20;
 /// The time without a packet after which a session ends.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// The bytes that a member may send beyond those that the receiver has read. They bound the memory
-/// of a session, and suffice for 800 Mbit/s at a round trip of 80 ms.
+/// The number of bytes that a member may send beyond what the receiver has read. This window bounds
+/// the memory of a session, and suffices for 800 Mbit/s at a round-trip time of 80 ms.
 const RECEIVE_WINDOW_BYTES: u32 = 8 << 20;
-/// The long messages that may be under way in one direction of a session.
+/// The maximum number of long messages in flight in one direction of a session. Each long message
+/// has its own stream.
 const STREAMS_MAX: u32 = 256;
-/// The round trip that a handshake assumes. With RFC 9002's 333 ms, a lost packet would cost a second.
+/// The round-trip time that is assumed until one has been measured. With RFC 9002's default of 333
+/// ms, a lost handshake packet would cost a second.
 const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(30);
-/// The version of what sessions carry. It is the last label of the server name.
+/// The version of the format of the data in a session. It is the last label of the TLS server name.
 const VERSION: &str = "quorate-1";
 const CONNECTION_ID_BYTES: usize = 8;
 
 /// Creates the endpoint of a node, and the configuration of the connections that it opens.
 ///
-/// `seed` determines all choices that affect the length or the time of a packet. The secrets of TLS
-/// always come from the operating system.
+/// `seed` determines all random choices that affect the length or the timing of a packet, so that a
+/// simulation is reproducible. The secrets of TLS always come from the operating system.
 pub(super) fn endpoint(me: NodeId, secret: &SecretKey, seed: [u8; 32]) -> (Endpoint, ClientConfig) {
     let (client, server) = tls(secret).expect("ring supports TLS 1.3 with Ed25519");
     let transport = Arc::new(transport());
@@ -129,15 +131,15 @@ fn tls(secret: &SecretKey) -> Result<(rustls::ClientConfig, rustls::ServerConfig
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(key)));
-    // Every handshake is a full one, so that it proves the key that the member has now.
+    // Session resumption is off, so that every handshake proves the member's current key.
     client.resumption = Resumption::disabled();
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
     Ok((client, server))
 }
 
-/// The facts on which both sides of a session must agree. The side that opens the session sends them
-/// as TLS's server name, which the handshake authenticates.
+/// The facts on which both sides of a session must agree. The side that opens the session sends
+/// them as the dot-separated labels of the TLS server name, which the handshake authenticates.
 pub(super) struct Labels<'a> {
     pub(super) identity: &'a Identity,
     pub(super) has_keys: bool,
@@ -174,7 +176,8 @@ impl Labels<'_> {
         let data = data.and_then(|data| data.downcast::<HandshakeData>().ok());
         let name = data.and_then(|data| data.server_name).unwrap_or_default();
         let mut sent = name.rsplit('.');
-        // From the last label, whose difference explains those of the others.
+        // The comparison starts at the last label, the version, because a mismatch there would
+        // explain mismatches in the other labels.
         for (label, refusal) in self.all().into_iter().rev() {
             if sent.next() != Some(&label) {
                 return Err(refusal);
@@ -191,8 +194,8 @@ pub(super) fn has_proved(connection: &Connection, key: &PublicKey) -> bool {
     proved.is_some_and(|proved| *proved == [key.subject_public_key_info().into()])
 }
 
-/// Accepts any key whose owner signs the handshake. Whether the key is that of the expected member is
-/// checked by [`has_proved`], before the session sends or reads anything.
+/// A TLS verifier that accepts any key whose owner signs the handshake. [`has_proved`] then checks
+/// that the key belongs to the expected member, before the session sends or reads anything.
 #[derive(Debug)]
 struct ProofOfKey(WebPkiSupportedAlgorithms);
 
@@ -260,7 +263,8 @@ impl ClientCertVerifier for ProofOfKey {
     }
 }
 
-/// Connection ids that follow from a seed, and that nobody without the seed can predict.
+/// A generator of connection ids that are derived from a seed. They are reproducible with the seed,
+/// and unpredictable without it.
 #[derive(Clone)]
 struct ConnectionIds {
     key: hmac::Key,
@@ -272,7 +276,8 @@ impl ConnectionIds {
         loop {
             let count = self.count.fetch_add(1, Ordering::Relaxed);
             let tag = hmac::sign(&self.key, &count.to_le_bytes());
-            // The id follows the first byte of a packet, which must not look like a plain datagram.
+            // The id comes right after the first byte of a short-header packet. Ids that could make
+            // such a packet look like a plain datagram are skipped.
             if !tag.as_ref().starts_with(&PREFIX[1..]) {
                 return ConnectionId::new(&tag.as_ref()[..CONNECTION_ID_BYTES]);
             }
@@ -294,7 +299,7 @@ impl ConnectionIdGenerator for ConnectionIds {
     }
 }
 
-/// The number of frames, of the kinds that members send each other.
+/// Returns the total number of QUIC frames in `counts`, of the kinds that members send each other.
 pub(super) fn frames(counts: &FrameStats) -> u64 {
     let flow_control = counts.max_data + counts.max_stream_data + counts.max_streams_uni;
     let blocked = counts.data_blocked + counts.stream_data_blocked + counts.streams_blocked_uni;

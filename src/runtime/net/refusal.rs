@@ -1,15 +1,15 @@
 //! The reasons to drop a datagram.
 
-/// The reason why a datagram was dropped. The datagram changed nothing but a counter.
+/// The reason why a datagram was dropped. A dropped datagram changes nothing but a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 pub enum Refusal {
-    /// Shorter than its header says, or than any header.
+    /// The datagram is shorter than a header, or shorter than a length in it says.
     #[error("too short")]
     TooShort,
-    /// Longer than any datagram, or announcing more than any message has.
+    /// The datagram exceeds the maximum size, or its message would exceed the size limit.
     #[error("too long")]
     TooLong,
-    /// Neither a plain datagram nor one from the address of a member.
+    /// The datagram is not a plain datagram, and does not come from the address of a member.
     #[error("from an address that is no member's")]
     WrongMagic,
     /// Sent by a version of quorate with another format.
@@ -18,7 +18,7 @@ pub enum Refusal {
     /// The checksum is wrong.
     #[error("damaged")]
     Damaged,
-    /// Sent to another cluster.
+    /// The datagram carries another cluster id.
     #[error("another cluster")]
     WrongCluster,
     /// Sent by a node with another protocol, other members or other quorum sizes.
@@ -27,19 +27,20 @@ pub enum Refusal {
     /// Sent to another node.
     #[error("for another node")]
     NotForUs,
-    /// Not a message of the protocol.
+    /// The payload does not decode as a message of the protocol.
     #[error("undecodable")]
     Undecodable,
-    /// Bytes follow the message.
+    /// Extra bytes follow the encoded message.
     #[error("trailing bytes")]
     Trailing,
-    /// Not the canonical encoding of its message.
+    /// The payload decodes, but is not the canonical encoding of its message.
     #[error("not canonical")]
     NotCanonical,
     /// Sent by a node that is not a member, or whose public key is unknown.
     #[error("an unknown sender")]
     UnknownSender,
-    /// Sent in a member's name, from an address that is not that member's.
+    /// The datagram names a member as its sender, but comes from another address than that
+    /// member's.
     #[error("a member's number from another address")]
     WrongAddress,
     /// Sent by a node without keys to a node with keys.
@@ -48,16 +49,16 @@ pub enum Refusal {
     /// Sent by a node with keys to a node without keys.
     #[error("protected by keys, and this node runs without keys")]
     Protected,
-    /// Not part of an open session. Its sender will open another.
+    /// The packet belongs to no open session. Its sender will open a new session.
     #[error("an unknown session")]
     NoSession,
-    /// Forged, changed on the way, or received before.
+    /// The packet was forged, was modified in transit, or is a duplicate.
     #[error("not authentic, or repeated")]
     Forged,
-    /// The other side of a handshake proved a key that is not the member's.
+    /// The peer in a handshake authenticated with a key that is not the expected member's.
     #[error("a key that is not the member's")]
     WrongKey,
-    /// One of too many handshakes.
+    /// The datagram starts a handshake, and there are too many new sessions already.
     #[error("too many new sessions")]
     TooMany,
     /// Sent by a member whose journal the [`Roster`](crate::net::Roster) has not admitted.

@@ -1,4 +1,5 @@
-//! The roster, by which a member notices another that returns with less on its disk than it had.
+//! The roster, with which a member detects that another member has come back with a lost or
+//! outdated journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,13 +18,13 @@ const FILE: &str = "roster";
 const MAGIC: &[u8] = b"qrtros\0\x02";
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
-/// The silence after which a member counts as unreachable.
+/// The time without a report after which a member counts as unreachable.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
-/// The members of a cluster from some position of its log on.
+/// The members of a cluster, as of some index of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
-    /// The position.
+    /// The index of the log entry that set this membership.
     pub index: u64,
     /// The members, with or without a vote.
     pub nodes: NodeSet,
@@ -31,13 +32,14 @@ pub struct Membership {
     pub is_committed: bool,
 }
 
-/// The report of one member to another.
+/// The periodic report that one member sends to another.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Report {
     mark: Mark,
-    /// The sender's verdict on the receiver, once it has one. It confirms only numbers that it has saved.
+    /// Whether the sender admits the receiver's journal, or `None` if it has not decided yet. The
+    /// sender reports an admission only after it has saved the journal numbers that it has learned.
     admits: Option<bool>,
-    /// The latest committed membership that the sender has had.
+    /// The latest committed membership that the sender has used.
     membership: Option<Membership>,
     links: Links,
 }
@@ -45,17 +47,19 @@ struct Report {
 /// The sender's view of the network.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Links {
-    /// The time since the last report of the receiver arrived, if one did lately.
+    /// The time since the sender last got a report from the receiver, or `None` if it got none
+    /// recently.
     silence: Option<Duration>,
     reachable: NodeSet,
     rejected: NodeSet,
 }
 
-/// The latest report of an admitted member.
+/// The facts from the latest report of an admitted member.
 #[derive(Clone, Copy, Debug)]
 struct Contact {
     received: Duration,
-    /// The time at which this member will have been silent for too long, as the other hears it.
+    /// The time until which the other member counts as hearing this one, judging by the silence
+    /// that it reported.
     heard_until: Duration,
     links: Links,
 }
@@ -63,36 +67,48 @@ struct Contact {
 /// The roster's state in one session.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Admission {
-    /// The other side.
+    /// The member at the other end of the session.
     peer: Option<NodeId>,
-    /// The commits reported before the session began. Later reports may overtake each other.
+    /// The highest commit count that the peer reported before this session began. The peer must not
+    /// report fewer. Counts within the session are not compared with each other, because reports
+    /// may be reordered.
     commits_min: u64,
-    /// True if the other side's messages count; unknown before its first report.
+    /// Whether the peer is admitted, so that its messages are accepted. This is `None` until its
+    /// first report arrives.
     pub(crate) verdict: Option<bool>,
 }
 
-/// The facts that a member knows of the others' journals, so that it notices one that comes back with less.
+/// A member's record of the other members' journals, with which it detects a member that has lost
+/// data.
 ///
-/// Every protocol assumes that a disk keeps what it acknowledged. A member with a new or an older journal
-/// breaks that assumption, and cannot know it. The others can. Each journal has a random number, drawn when it
-/// is bootstrapped or restored. Members report it, with their count of durable commits, at the start of each
-/// session and then once a second. A member is *rejected*, and exchanges only reports, if
+/// Every protocol assumes that a disk keeps what it acknowledged. A member with a new or an
+/// outdated journal breaks that assumption. It cannot detect this itself, but the other members
+/// can. Each journal has a random number, drawn when the journal is bootstrapped or restored. This
+/// number and the count of durable commits form the journal's *mark*. Members report their marks at
+/// the start of each session, and then once a second. A member is *rejected*, and from then on
+/// exchanges only reports, in two cases:
 ///
-/// - its number is not the one that it had. A number is saved as soon as it is first reported.
-/// - it has fewer commits than it reported before the session began, as after its files were replaced by a
-///   copy. Counts are saved every five seconds, so a copy that lacks only the last seconds may pass.
+/// - Its journal number differs from the one that it reported before. A number is saved as soon as
+///   it is first reported.
+/// - It has fewer commits than it reported before the session began, as happens when its files are
+///   replaced by an old copy. Counts are saved every five seconds, so a copy that lacks only the
+///   last few seconds may go undetected.
 ///
-/// It stays rejected until the others [forget](crate::net::Transport::forget) its journal, and remembers that.
-/// Reports also tell a removed member of its removal.
+/// A member stays rejected until the others [forget](crate::net::Transport::forget) its journal.
+/// The rejected member also saves who rejects it, so that it still knows after a restart. Reports
+/// also tell a removed member of its removal.
 ///
-/// Each report says when its sender last heard the receiver. A member is *reachable* if its reports
-/// arrive and say that it hears this one, so a link that works in one direction does not count.
+/// Each report says when its sender last heard from the receiver. A peer is *reachable* if its
+/// reports arrive and say that it hears this member. So a link that works in only one direction
+/// does not count.
 ///
-/// In a large cluster a member knows only the journals of those that it has met, and reports to each of its
-/// present peers twice a minute.
+/// In a large cluster, a member knows only the journals of the members that it has had a session
+/// with, and it reports to each of its current peers only twice a minute.
 ///
-/// The file `roster` beside the journal holds `qrtros`, the format's version in two bytes, the numbers and the
-/// members that reject this one in postcard, and the CRC-32 of all that.
+/// The roster is saved in the file `roster` beside the journal. The file holds `qrtros`, the
+/// format's version in two bytes, the content in postcard, and the CRC-32 of all preceding bytes.
+/// The content is this journal's number, the marks of the others, and the members that reject this
+/// one.
 #[derive(Debug)]
 pub struct Roster {
     me: NodeId,
@@ -101,18 +117,21 @@ pub struct Roster {
     marks: BTreeMap<NodeId, Mark>,
     membership: Option<Membership>,
     reported_membership: Option<Membership>,
-    /// The time of each admitted member's last verdict on this one, and that verdict.
+    /// For each admitted member, the time of its last verdict on this member, and whether that
+    /// verdict was an admission.
     heard: BTreeMap<NodeId, (Duration, bool)>,
     contacts: BTreeMap<NodeId, Contact>,
     rejected: BTreeSet<NodeId>,
     now: Duration,
     report_due: Duration,
-    /// The count of numbers learned since the start, and of those among them that are saved.
+    /// The count of other members' journal numbers that were learned since the start. `saved`
+    /// counts how many of them are on disk.
     learned: u64,
     saved: u64,
     /// The time of the next save, if anything has changed.
     save_due: Option<Duration>,
-    /// The save in progress, and `learned` when it began. The event loop does not wait for the disk.
+    /// The thread of the save in progress, and the value of `learned` when that save began. Saves
+    /// run on their own thread, so that the event loop does not wait for the disk.
     saving: Option<(JoinHandle<io::Result<()>>, u64)>,
 }
 
@@ -121,7 +140,7 @@ impl Roster {
     ///
     /// # Errors
     ///
-    /// If it is damaged, or cannot be read or written.
+    /// If the roster's file is damaged, or cannot be read or written.
     pub fn open(journal: &Journal) -> Result<Self, JournalError> {
         let path = journal.place().join(FILE);
         let fails = |problem| JournalError {
@@ -170,7 +189,8 @@ impl Roster {
         Ok(roster)
     }
 
-    /// Writes the roster of a rebuilt journal, which has this `number` and knows these `marks`.
+    /// Writes the roster of a rebuilt journal. `number` is that journal's number, and `marks` are
+    /// the known marks of the other members' journals.
     ///
     /// # Errors
     ///
@@ -188,7 +208,9 @@ impl Roster {
         })
     }
 
-    /// This member's mark, if the journal that it admits of `node` has this number.
+    /// Returns this member's own mark if `journal` is the journal number that it has on record for
+    /// `node`, which means that any other journal of `node` is fenced off. Returns `None`
+    /// otherwise.
     pub fn mark_if_fenced(&self, node: NodeId, journal: u64) -> Option<Mark> {
         (self.marks.get(&node)?.journal == journal).then_some(self.own)
     }
@@ -226,15 +248,15 @@ impl Roster {
         self.reported_membership
     }
 
-    /// The members that have lately reported that they admit this one.
+    /// The members that have recently reported that they admit this member.
     fn admitting(&self) -> impl Iterator<Item = NodeId> {
         let heard = self.heard.iter();
         let recent = heard.filter(|(_, (at, admits))| *admits && self.now < *at + SILENCE_MAX);
         recent.map(|(node, _)| *node)
     }
 
-    /// This member, and those that it has lately exchanged reports with in both directions, without
-    /// a rejection.
+    /// Returns the reachable members: this member, and those with which it has recently exchanged
+    /// reports in both directions, without a rejection by either side.
     pub fn reachable(&self) -> NodeSet {
         let hears_me = |node: &NodeId| {
             let contact = self.contacts.get(node);
@@ -243,19 +265,19 @@ impl Roster {
         self.admitting().filter(hears_me).chain([self.me]).collect()
     }
 
-    /// The other reachable members, each with the members that are reachable from there.
+    /// Returns each other reachable member, with the members that it last reported as reachable.
     pub fn reachable_from_others(&self) -> BTreeMap<NodeId, NodeSet> {
         let view = |node| Some((node, self.contacts.get(&node)?.links.reachable));
         self.reachable().iter().filter_map(view).collect()
     }
 
-    /// The members that `node` has lately said it rejects.
+    /// Returns the members that `node` rejects, according to its latest report.
     pub fn rejected_by(&self, node: NodeId) -> NodeSet {
         let links = self.contacts.get(&node).map(|it| it.links);
         links.map_or(NodeSet::EMPTY, |it| it.rejected)
     }
 
-    /// The members of which a journal was ever reported.
+    /// The members that have ever reported a journal to this member.
     pub fn known(&self) -> impl Iterator<Item = NodeId> {
         self.marks.keys().copied()
     }
@@ -281,7 +303,8 @@ impl Roster {
         self.rejected.contains(&node)
     }
 
-    /// Advances the time. True if all others are to get a report now.
+    /// Advances the time, and saves the roster in the background if that is due. Returns true if a
+    /// report should be sent to the other members now.
     pub(crate) fn advance(&mut self, now: Duration) -> bool {
         self.now = now;
         if let Err(error) = self.save_in_background() {
@@ -304,7 +327,7 @@ impl Roster {
         is_due
     }
 
-    /// The state of a session with `node` that begins now.
+    /// Returns the initial admission state for a new session with `node`.
     pub(crate) fn admission(&self, node: NodeId) -> Admission {
         Admission {
             peer: Some(node),
@@ -313,7 +336,7 @@ impl Roster {
         }
     }
 
-    /// This member's report in a session.
+    /// Encodes this member's report for the session whose state is `admission`.
     pub(crate) fn report(&self, admission: Admission) -> Vec<u8> {
         let contact = admission.peer.and_then(|peer| self.contacts.get(&peer));
         let links = Links {
@@ -331,10 +354,12 @@ impl Roster {
         postcard::to_stdvec(&report).expect("plain data in memory always has an encoding")
     }
 
-    /// Takes a report of `from`. The first in a session decides its verdict.
+    /// Handles a report from `from`. The first report in a session decides whether the sender is
+    /// admitted for that session.
     pub(crate) fn on_report(&mut self, from: NodeId, payload: &[u8], admission: &mut Admission) {
         if payload.is_empty() {
-            // The other side keeps no roster. That passes unless it is known to have had a journal.
+            // An empty report means that the peer keeps no roster. Such a peer is admitted unless
+            // it is known to have had a journal.
             admission.verdict = Some(!self.knows(from));
         }
         let Ok(report) = postcard::from_bytes::<Report>(payload) else {
@@ -402,7 +427,9 @@ impl Roster {
         false
     }
 
-    /// Forgets a member's journal, and admits the one with the number `next`, or else the next that it reports.
+    /// Forgets the journal of `node`, and saves the roster. From now on, the journal with the
+    /// number `next` is admitted. If `next` is `None`, the next journal that `node` reports is
+    /// admitted.
     pub(crate) fn forget(&mut self, node: NodeId, next: Option<u64>) -> io::Result<()> {
         self.marks.remove(&node);
         self.marks.extend(next.map(|journal| {
@@ -421,7 +448,7 @@ impl Roster {
     }
 
     fn save(&mut self) -> io::Result<()> {
-        // This write supersedes that of the thread, whatever its outcome.
+        // This write supersedes the background save, whose result therefore does not matter.
         let _ = self.saving.take().map(|(thread, _)| thread.join());
         self.writer()()?;
         self.saved = self.learned;
@@ -441,7 +468,7 @@ impl Roster {
         Ok(())
     }
 
-    /// A function that writes the roster as it is now.
+    /// Returns a closure that writes a copy of the current roster to its file.
     fn writer(&self) -> impl FnOnce() -> io::Result<()> + use<> {
         let content = (
             self.own.journal,
@@ -455,7 +482,8 @@ impl Roster {
 
 impl Drop for Roster {
     fn drop(&mut self) {
-        // After a failure the file knows less, which rejects nobody wrongly.
+        // If this save fails, the file is only out of date, which cannot make this member reject
+        // another one wrongly.
         if self.save_due.is_some() || self.saving.is_some() {
             let _ = self.save();
         }

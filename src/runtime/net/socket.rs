@@ -1,4 +1,5 @@
-//! Datagram sockets: the interface, and the one of the operating system.
+//! Datagram sockets: the `Socket` trait, and its implementations with UDP sockets of the operating
+//! system.
 
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
@@ -10,33 +11,36 @@ use mio::{Events, Interest, Poll, Token, Waker};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use socket2::SockRef;
 
-/// The receive buffer that a socket asks for. Linux grants at most `net.core.rmem_max`.
+/// The size of the receive buffer that a socket asks for, in bytes. Linux grants at most
+/// `net.core.rmem_max`.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 const DATAGRAM: Token = Token(usize::MAX - 1);
 const WOKEN: Token = Token(usize::MAX - 2);
 
 /// A non-blocking, unreliable datagram socket.
 pub trait Socket {
-    /// Reads the next datagram into `buffer`, and returns its length and its sender. A datagram longer than
-    /// `buffer` is truncated.
+    /// Reads the next datagram into `buffer`, and returns its length and its sender. A datagram
+    /// longer than `buffer` is truncated.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::WouldBlock`] and the like if none waits; any other kind if the socket fails.
+    /// [`ErrorKind::WouldBlock`] or a similar kind if no datagram is waiting. Any other kind means
+    /// that the socket has failed.
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
     /// Sends a datagram.
     ///
     /// # Errors
     ///
-    /// If it was not taken. It is then lost.
+    /// If the socket did not accept the datagram, which is then lost.
     fn send(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<()>;
 
-    /// Sends `datagrams`, cut into pieces of `length` bytes. The last one may be shorter.
+    /// Splits `datagrams` into pieces of `length` bytes, and sends each piece as one datagram. The
+    /// last piece may be shorter.
     ///
     /// # Errors
     ///
-    /// If a datagram was not taken. The later ones may be lost as well.
+    /// If the socket did not accept one of the datagrams. The later ones may be lost as well.
     fn send_all(&mut self, datagrams: &[u8], length: usize, to: SocketAddr) -> io::Result<()> {
         datagrams
             .chunks(length)
@@ -50,7 +54,8 @@ pub trait Socket {
 pub struct SystemSocket {
     socket: UdpSocket,
     state: UdpSocketState,
-    /// The datagrams of the last read, their description, and the part that is yet to be returned.
+    /// The datagrams that the last system call received. `meta` describes them, and `unread` is the
+    /// range of bytes that `receive` has not returned yet.
     received: Box<[u8]>,
     meta: [RecvMeta; 1],
     unread: Range<usize>,
@@ -61,11 +66,11 @@ impl SystemSocket {
     ///
     /// # Errors
     ///
-    /// If the operating system refuses.
+    /// If the operating system refuses to set the socket's options.
     pub fn new(socket: UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
-        // The system grants what it allows. With less, more datagrams are lost while the event loop
-        // is busy, and congestion control slows a large transfer down.
+        // A failure is ignored, because a smaller buffer only costs speed: more datagrams are lost
+        // while the event loop is busy, and congestion control slows a large transfer down.
         let _ = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER_BYTES);
         Ok(Self {
             socket,
@@ -111,7 +116,7 @@ impl Socket for SystemSocket {
     }
 }
 
-/// A [`SystemSocket`] for which a thread can wait.
+/// A [`SystemSocket`] with a poller, so that a thread can sleep until a datagram arrives.
 #[derive(Debug)]
 pub struct Udp {
     socket: SystemSocket,
@@ -120,7 +125,8 @@ pub struct Udp {
     poll: Poll,
     events: Events,
     waker: Arc<Waker>,
-    /// The last read found no datagram. Polling is edge-triggered, so only then does it report the next one.
+    /// True if the last read found no datagram. Polling is edge-triggered, so it reports the next
+    /// datagram only after the socket has been drained.
     drained: bool,
 }
 
@@ -129,7 +135,7 @@ impl Udp {
     ///
     /// # Errors
     ///
-    /// If the operating system refuses.
+    /// If the operating system cannot configure the socket or register it for polling.
     pub fn new(socket: UdpSocket) -> io::Result<Self> {
         let mut registered = mio::net::UdpSocket::from_std(socket.try_clone()?);
         let socket = SystemSocket::new(socket)?;
@@ -147,12 +153,14 @@ impl Udp {
         })
     }
 
-    /// True if the last read found no datagram, so that a wait ends with the next one.
+    /// True if the last read found no datagram. Only then is a wait sure to end when the next
+    /// datagram arrives.
     pub(super) fn is_drained(&self) -> bool {
         self.drained
     }
 
-    /// Waits for a new datagram, the waker, a signal or the time `longest`.
+    /// Blocks until a datagram arrives, the waker is woken or a signal interrupts the wait, but at
+    /// most for the time `longest`.
     pub(super) fn wait(&mut self, longest: Duration) -> io::Result<()> {
         match self.poll.poll(&mut self.events, Some(longest)) {
             Err(error) if error.kind() != ErrorKind::Interrupted => Err(error),
@@ -181,8 +189,8 @@ impl Socket for Udp {
     }
 }
 
-/// True of errors that mean only that no datagram waits. An ICMP reply to an earlier datagram, such as port
-/// unreachable, is one of them: that datagram is lost.
+/// True if a receive error means only that no datagram is waiting. This includes ICMP errors such
+/// as "port unreachable", which merely report that an earlier datagram was lost.
 pub(super) fn is_nothing(error: &io::Error) -> bool {
     let kind = error.kind();
     [

@@ -10,31 +10,33 @@ use super::compress;
 use super::refusal::Refusal;
 use crate::Identity;
 
-/// The longest message, in bytes of its encoding.
+/// The maximum length of an encoded message, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 5 << 20;
-/// The longest datagram, in bytes. Every path that QUIC can use carries so much (RFC 9000, §14).
+/// The maximum length of a datagram, in bytes. Every path that QUIC can use carries datagrams of
+/// this length (RFC 9000, §14).
 pub const DATAGRAM_BYTES_MAX: usize = 1200;
-/// The bytes of a plain datagram around its payload.
+/// The overhead of a plain datagram, in bytes: its header and its checksum.
 pub const FRAME_BYTES: usize = 34 + CHECKSUM_BYTES;
 /// The longest payload of a plain datagram, in bytes. A message with a longer one is *long*.
 pub(super) const PAYLOAD_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - FRAME_BYTES;
-/// The bytes of the length before each of [several](Form::Several) messages.
+/// The size of the length prefix of each message in a payload with [several](Form::Several)
+/// messages, in bytes.
 pub(super) const LENGTH_BYTES: usize = 2;
 
 const CHECKSUM_BYTES: usize = 4;
-/// The first bytes of the datagrams of every version of quorate, except QUIC's.
+/// The bytes with which the datagrams of every version of quorate begin, except QUIC packets.
 pub(super) const PREFIX: [u8; 3] = *b"qrt";
 const MAGIC: [u8; 4] = *b"qrtm";
 const VERSION: u8 = 4;
 
-/// The form of a payload.
+/// The encoding of a datagram's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Form {
     /// One message, in postcard.
     Whole = 1,
-    /// One message, in postcard and then LZ4.
+    /// One message, encoded with postcard and then compressed with LZ4.
     Compressed = 2,
-    /// Several whole messages, each after its length in two bytes.
+    /// Several uncompressed messages, each preceded by its length in two bytes.
     Several = 3,
 }
 
@@ -65,10 +67,12 @@ impl Form {
     }
 }
 
-/// The reason why a message was not sent. A machine that bounds its messages causes neither.
+/// The reason why a message could not be sent. Neither error occurs if a machine keeps its messages
+/// serializable and bounded in size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsendable {
-    /// The encoding is longer than [`MESSAGE_BYTES_MAX`], or, for [`Wire::seal`], than one datagram.
+    /// The encoding is longer than [`MESSAGE_BYTES_MAX`], or, for [`Wire::seal`], than one
+    /// datagram.
     #[error("the message is too long")]
     TooLong,
     /// The message's implementation of `Serialize` failed.
@@ -95,8 +99,8 @@ pub fn pack<T: Serialize>(message: &T) -> Result<(Form, Vec<u8>), Unsendable> {
     }
 }
 
-/// Decodes a message, and accepts only its canonical encoding, so that nodes that agree on a message
-/// agree on its bytes. postcard itself ignores trailing bytes, and accepts padded numbers.
+/// Decodes a message, and accepts only its canonical encoding, so that nodes that agree on a
+/// message agree on its bytes. postcard itself ignores trailing bytes, and accepts padded numbers.
 ///
 /// # Errors
 ///
@@ -119,7 +123,8 @@ pub fn is_plain(datagram: &[u8]) -> bool {
     datagram.starts_with(&PREFIX)
 }
 
-/// Makes and reads the plain datagrams of one node.
+/// Encodes and decodes the plain datagrams of one node. A plain datagram is one that is sent
+/// outside a QUIC session, without encryption.
 ///
 /// | bytes | content |
 /// |---|---|
@@ -178,7 +183,7 @@ impl Wire {
         datagram
     }
 
-    /// Decodes any datagram into its claimed sender and its first message. It never panics.
+    /// Decodes a datagram into its claimed sender and its first message. No input makes this panic.
     ///
     /// # Errors
     ///
@@ -191,7 +196,8 @@ impl Wire {
         Ok((from, decode(messages.first().ok_or(Refusal::Undecodable)?)?))
     }
 
-    /// Checks the frame of a datagram. Returns its claimed sender and the encodings of its messages.
+    /// Checks the frame of a datagram. Returns its claimed sender and the encodings of its
+    /// messages.
     pub(super) fn unframe(&self, datagram: &[u8]) -> Result<(NodeId, Vec<Bytes>), Refusal> {
         if datagram.len() < FRAME_BYTES {
             return Err(Refusal::TooShort);
@@ -205,7 +211,8 @@ impl Wire {
         if !is_plain(framed) {
             return Err(Refusal::WrongMagic);
         }
-        // The version comes before the checksum, which another version may have elsewhere.
+        // The version is checked before the checksum, because another version of the format may put
+        // the checksum elsewhere.
         check_version(framed)?;
         let mut rest = framed;
         let [.., form] = take::<6>(&mut rest)?;
