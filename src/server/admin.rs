@@ -7,9 +7,10 @@
 //! | `/readyz` | 200 if this member expects to serve a command, or names a leader; else 503 and why |
 //!
 //! Readiness counts only links that work in both directions: see [`quorate_runtime::net`].
-//! The interface is read-only and has no authentication: let it
-//! listen where only operators can reach it. A connection has one request, whose head is bounded in
-//! length and time. No body is read.
+//!
+//! The interface is read-only and has no authentication, so let it listen only where operators
+//! alone can reach it. Each connection carries one request. The request's head (its request line
+//! and headers) is limited in length and must arrive within a timeout. No body is read.
 //!
 //! The interface has a thread of its own, so that it answers even if the event loop hangs.
 
@@ -43,7 +44,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 const OK: &str = "200 OK";
 const UNAVAILABLE: &str = "503 Service Unavailable";
 
-/// The meaning of a request.
+/// The resource that an HTTP request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
     /// `/metrics`.
@@ -52,11 +53,12 @@ pub enum Route {
     Health,
     /// `/readyz`.
     Readiness,
-    /// Anything else, with the status and the text of its response.
+    /// Any other request, with the status line and the body of the error response.
     Refused(&'static str, &'static str),
 }
 
-/// Parses the head of a request. `None` if it is incomplete, and shorter than [`HEAD_BYTES_MAX`].
+/// Parses the head of a request. Returns `None` if the head is incomplete and still shorter than
+/// [`HEAD_BYTES_MAX`], in which case the caller should read more.
 pub fn route(head: &[u8]) -> Option<Route> {
     let mut headers = [httparse::EMPTY_HEADER; 64];
     let mut request = httparse::Request::new(&mut headers);
@@ -82,7 +84,7 @@ pub fn route(head: &[u8]) -> Option<Route> {
     })
 }
 
-/// The sources of the admin interface's answers.
+/// The admin interface, with its handles on the event loop and on the sources of metrics.
 pub(crate) struct Admin {
     pub(crate) requests: SyncSender<Request>,
     /// Wakes the event loop.
@@ -110,7 +112,7 @@ impl Drop for AdminThread {
 }
 
 impl Admin {
-    /// Listens on a thread of its own.
+    /// Starts a thread that serves the admin interface on `port`.
     pub(crate) fn listen(self, node: NodeId, port: TcpListener) -> io::Result<AdminThread> {
         let runtime = crate::single_threaded_runtime()?;
         let port = {
@@ -191,7 +193,8 @@ impl Admin {
         self.wake.notify_one();
         let replied = async move {
             loop {
-                // Created before the check, so that an iteration in between is not missed.
+                // The future is created before the reply is checked, so that a notification between
+                // the check and the wait is not missed.
                 let iterated = self.iterated.notified();
                 match reply.try_recv() {
                     Err(TryRecvError::Empty) => {}

@@ -1,21 +1,21 @@
-//! The adapter's errors in the words of the `quorate` command.
+//! The runtime's errors, reworded for users of the `quorate` command.
 //!
-//! The adapter advises the author of a program that embeds a node. An operator needs the names of
-//! flags, settings and commands instead.
+//! The runtime's own messages advise the author of a program that embeds a node. An operator needs
+//! the names of flags, settings and commands instead.
 
 use std::fmt::{self, Display};
 
 use quorate_runtime::journal::{JournalError, Problem};
 use quorate_runtime::net::KeyError;
 
-/// The advice for a journal that lacks something.
+/// The advice for a journal that is missing, incomplete or damaged.
 const REPLACE: &str = "put the original back, or replace the member (\"A lost disk\" in \
     OPERATIONS.md); with less than it acknowledged it must not take part";
 
 /// The advice for a journal that is not this member's.
 const OWN_DIRECTORY: &str = "set `data` to this node's own directory";
 
-/// An error of the adapter that is displayed with advice for operators.
+/// A wrapper that displays an error of the runtime with advice for operators.
 #[derive(Debug)]
 pub(crate) struct ForOperators<'a, E>(pub(crate) &'a E);
 

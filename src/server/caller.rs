@@ -35,11 +35,13 @@
 //! # }
 //! ```
 //!
-//! The retries and limits are in the machine of [`quorate_protocols::clients::service`], the same
-//! one that is model-checked. This module gives it threads and a clock. To the machine, the cluster
-//! is one server; each attempt finds the member that can execute a command. The clients of one
-//! [`Caller`] share its breaker, its budget and its idle connections, and each tenant has a share
-//! of its places. [`Caller::start_observed`] reports the machine's events.
+//! The retries and limits are implemented by the state machine in
+//! [`quorate_protocols::clients::service`], the same one that is model-checked. This module gives
+//! that machine threads and a clock. The machine treats the cluster as one server, and each attempt
+//! finds the member that can execute the command. The clients of one [`Caller`] share its circuit
+//! breaker, its retry budget and its idle connections. The bulkhead limits the calls in progress of
+//! each tenant, so that one tenant cannot crowd out the others. [`Caller::start_observed`] reports
+//! the machine's events.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -68,18 +70,18 @@ mod pool;
 use attempt::{AttemptOutcome, Router};
 pub use command::{Commands, Unsupported};
 
-/// The cluster's id in the machine.
+/// The node id by which the retry machine addresses the whole cluster.
 const SERVER: NodeId = NodeId(0);
-/// The caller's id in the machine.
+/// The node id of the retry machine itself.
 const ME: NodeId = NodeId(1);
 /// The maximum number of inputs in a batch.
 const INPUTS_PER_TURN_MAX: usize = 256;
 /// The pause between attempts of a client.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The age at which an idle client discards its session: the cluster may have forgotten its request ids, and
-/// would refuse a command that carries one.
+/// The age at which an idle client discards its session. The cluster may have forgotten the request
+/// ids of an older session, and would then refuse a command that carries one.
 const SESSION_AGE_MAX: Duration = Duration::from_secs(10);
-/// The maximum number of sessions that dropped clients leave to new ones.
+/// The maximum number of sessions of dropped clients that are kept for new clients to reuse.
 const SPARE_SESSIONS_MAX: usize = 64;
 /// The maximum wait when no timer is set.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
@@ -89,10 +91,11 @@ const WAIT_MAX: Duration = Duration::from_secs(3600);
 pub struct ClusterRequest {
     /// The client's id in the caller.
     pub client: u64,
-    /// The client's session, as `SESSION` printed it, by which the cluster recognises a retry. `None` if
-    /// retries need not be recognised.
+    /// The client's session token, as `SESSION` returned it, by which the cluster recognises a
+    /// retry. This is `None` if retries need not be recognised.
     pub session: Option<String>,
-    /// The only member that knows the session, if others do not.
+    /// The member to which the request must go, because no other member knows the session. With
+    /// `None`, any member will do.
     pub at: Option<NodeId>,
     /// True if the command must not be sent twice.
     pub once: bool,
@@ -111,7 +114,8 @@ pub struct ClusterReply {
     pub by: NodeId,
 }
 
-/// The service as the machine sees it. The cluster executes the commands, so that this side executes none.
+/// The service type for the retry machine. It executes nothing locally, because the cluster
+/// executes the commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RemoteWork;
 
@@ -130,31 +134,34 @@ type CallerMachine = Service<RemoteWork>;
 /// An event of a caller: an attempt, the end of a call, or a change of the circuit breaker.
 pub type CallerEvent = Event<ClusterRequest, ClusterReply>;
 
-/// The limits of retries and calls.
+/// The limits on a caller's retries and concurrent calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// The limits of retries.
+    /// The number of attempts, their timeouts, and the retry budget.
     pub retry: RetryLimits,
     /// The limits of the circuit breaker.
     pub breaker: BreakerLimits,
     /// The maximum number of calls in progress per tenant.
     pub share: u32,
-    /// The retries that the cluster recognises.
+    /// The extent to which the cluster recognises retries. It determines which commands are safe to
+    /// send again.
     pub deduplication: Deduplication,
 }
 
 /// The retries that a cluster recognises, so that a command sent twice takes effect once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deduplication {
-    /// All commands with a client's request id.
+    /// The cluster recognises the retry of any command that carries a client's request id.
     PerClient,
-    /// Commands with a client's request id, if the retry goes through the same member.
+    /// The cluster recognises a retry by its request id, but only if the retry goes through the
+    /// same member as the first attempt.
     PerMember,
-    /// Commands with a request id that was assigned for their key.
+    /// The cluster recognises a retry if its request id was issued for the command's key.
     PerKey,
-    /// Commands with a request id for their key that add or compare. Plain writes take effect each time they are sent.
+    /// Like `PerKey`, but only for commands that depend on the previous value, such as increments
+    /// and compare-and-swap. Plain writes take effect each time they are sent.
     PerAgreedKey,
-    /// None: only reads are retried.
+    /// The cluster recognises no retries, so only reads are retried.
     None,
 }
 
@@ -165,7 +172,7 @@ impl Deduplication {
         matches!(self, Self::PerClient | Self::PerMember | Self::PerKey)
     }
 
-    /// The permitted retries of these commands.
+    /// Returns how `commands` may be retried after an attempt with an unknown outcome.
     fn retry(self, commands: &Commands) -> Retry {
         match self {
             _ if commands.is_read() => Retry::Safe,
@@ -200,8 +207,9 @@ impl Policy {
         // A command that must not be sent twice has one attempt, with all the time.
         let (attempts_max, wait_ms) = match deduplication {
             Deduplication::PerClient | Deduplication::PerKey => (4, half_ms.min(150)),
-            // A retry shows whether the first member is still waiting for others. A command that must not be
-            // sent twice has the time of all attempts.
+            // A retry shows whether the first member is still waiting for other members. A command
+            // that must not be sent twice waits for its one attempt as long as all attempts
+            // together would take.
             Deduplication::PerMember | Deduplication::PerAgreedKey => (4, half_ms.min(500)),
             Deduplication::None => (1, half_ms),
         };
@@ -236,7 +244,7 @@ pub struct ServerError {
 }
 
 /// The kind of an error reply. The caller itself handles `NOTLEADER`, `BUSY`, `UNANSWERED` and
-/// `UNKNOWN`, so those have no kind.
+/// `UNKNOWN`, so those codes have no variant here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerErrorKind {
     /// `ERR`: usually the command, an argument or the key's value is invalid.
@@ -277,13 +285,15 @@ pub enum CallError {
     /// The outcome is unknown: the command may have taken effect, or may do so later.
     #[error("unknown outcome: no reply in time; it may or may not take effect, now or later")]
     Unknown,
-    /// The command did not take effect: the store discarded its request id because of many other commands.
+    /// The command did not take effect: the store discarded its request id because of many other
+    /// commands.
     #[error("not done: too many other clients changed the same key; try again")]
     Forgotten,
-    /// The call was not attempted: its tenant has used up its share.
+    /// The call was not attempted, because its tenant already has the maximum number of calls in
+    /// progress.
     #[error("not tried: too many calls of this tenant are in progress")]
     Shed,
-    /// The call was not attempted: the breaker is open.
+    /// The call was not attempted, because recent failures have opened the circuit breaker.
     #[error("not tried: the last calls failed, and the breaker is open; try again in a moment")]
     BreakerOpen,
     /// An attempt failed, and the retry budget is empty.
@@ -291,7 +301,8 @@ pub enum CallError {
         "not retried: too many calls fail, and the retry budget is empty; try again in a moment"
     )]
     NoRetryBudget,
-    /// The command did not take effect: no member could execute it in time. This is the last error.
+    /// The command did not take effect, because no member could execute it in time. The text is the
+    /// last error that a member or a connection gave.
     #[error("no member executed it in time; the last error: {0}")]
     NotDone(String),
     /// The caller has stopped. Calls in progress may have taken effect.
@@ -315,7 +326,7 @@ enum Command {
         attempt: u32,
         outcome: AttemptOutcome,
     },
-    /// The end of the caller.
+    /// The request to stop, which is sent when the `Caller` is dropped.
     Stop,
 }
 
@@ -330,11 +341,12 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Starts a caller of a cluster. Nothing is sent yet.
+    /// Starts the thread of a caller for `cluster`. No connection is opened until the first call.
     ///
     /// # Errors
     ///
-    /// If the operating system provides no thread or no random numbers, or the password cannot be read.
+    /// If the operating system provides no thread or no random numbers, or the password cannot be
+    /// read.
     pub fn start(cluster: &Cluster, policy: Policy) -> io::Result<Self> {
         Self::start_observed(cluster, policy, |_| {})
     }
@@ -344,7 +356,7 @@ impl Caller {
     ///
     /// # Errors
     ///
-    /// As [`Caller::start`].
+    /// The same as for [`Caller::start`].
     pub fn start_observed(
         cluster: &Cluster,
         policy: Policy,
@@ -407,7 +419,7 @@ impl Drop for Caller {
     }
 }
 
-/// A client with one call at a time.
+/// A client of the cluster, which makes one call at a time.
 #[derive(Debug)]
 pub struct Client<'a> {
     caller: &'a Caller,
@@ -422,12 +434,12 @@ pub struct Client<'a> {
 /// A client's session at the cluster, which holds its next request id.
 #[derive(Clone, Debug)]
 struct ClusterSession {
-    /// The text that `SESSION` printed.
+    /// The session token that the `SESSION` command returned.
     text: String,
-    /// The member that printed it.
+    /// The member that returned the token.
     by: NodeId,
     since: Instant,
-    /// The key to whose commands the request id applies, or `None` for all.
+    /// The key for which the request id is valid, or `None` if it is valid for every key.
     key: Option<Bytes>,
 }
 
@@ -443,9 +455,10 @@ impl ClusterSession {
 }
 
 impl ClusterReply {
-    /// True of an error that says nothing about other attempts: it may be due to the member's state
-    /// or the connection's. `ERR` is not one. It is either the result under the request id, or a
-    /// fault of the command for which every attempt is rejected.
+    /// True if this reply is an error that says nothing about other attempts of the call, because
+    /// it may be due to the state of this member or this connection. `ERR` is not such an error: it
+    /// is either the recorded result for the request id, or a fault in the command for which every
+    /// attempt is rejected.
     fn is_refusal(&self) -> bool {
         let Err(CallError::Server(error)) = self.value() else {
             return false;
@@ -503,9 +516,9 @@ impl Client<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Client::call`], for the whole transaction. If the member rejects a command before the
-    /// execution, none is executed and that error is returned. Protocols other than `raft` and
-    /// `pbft` give [`Unsupported::NoTransactions`] at once.
+    /// The same as for [`Client::call`], for the whole transaction. If the member rejects one of
+    /// the commands before execution starts, no command is executed and that error is returned.
+    /// Protocols other than `raft` and `pbft` give [`Unsupported::NoTransactions`] at once.
     pub fn transaction<Word: AsRef<[u8]>>(
         &mut self,
         commands: &[impl AsRef<[Word]>],
@@ -527,7 +540,8 @@ impl Client<'_> {
     }
 
     fn execute(&mut self, commands: &Commands, timeout: Duration) -> Result<Value, CallError> {
-        // `None` if the deadline is not representable.
+        // The deadline is `None` if the timeout is too long for an `Instant`, and then the call
+        // never times out.
         let until = Instant::now().checked_add(timeout);
         let retry = self.caller.policy.deduplication.retry(commands);
         loop {
@@ -565,7 +579,8 @@ impl Client<'_> {
         }
     }
 
-    /// Asks for a session with a request id for the next command, on `key` if ids are per key.
+    /// Asks the cluster for a session with a request id for the next command. If request ids are
+    /// per key, `key` is the key of that command.
     fn start_session(
         &mut self,
         before: Option<ClusterSession>,
@@ -576,7 +591,8 @@ impl Client<'_> {
         let mut session = None;
         if let Some(key) = key {
             words.extend([Bytes::from("KEY"), key.clone()]);
-            // Keep the client id: the records of a new one would displace those of other clients.
+            // The previous session is passed along to keep the client id, because the records of a
+            // new client id would displace those of other clients.
             session = before.map(|before| before.text);
         }
         let request = ClusterRequest {
@@ -605,14 +621,14 @@ impl Client<'_> {
             Deduplication::PerKey | Deduplication::PerAgreedKey => commands.key(),
             Deduplication::PerClient | Deduplication::PerMember | Deduplication::None => None,
         };
-        // With `PerAgreedKey`, a plain write discards request ids, so that ids assigned before it are
-        // useless.
+        // With `PerAgreedKey`, a plain write to a key invalidates the request ids that were issued
+        // for the key before. So a session is never reused.
         let lasts = self.caller.policy.deduplication != Deduplication::PerAgreedKey;
         let fresh = |session: &ClusterSession| {
             lasts && session.since.elapsed() < SESSION_AGE_MAX && session.key.as_ref() == key
         };
-        // After a call with an unknown outcome, the cluster must not mistake the next call for its retry. So
-        // the session is removed here, and replaced by that in the reply.
+        // After a call with an unknown outcome, the cluster must not mistake the next call for a
+        // retry. So the session is removed here, and only a reply provides the next one.
         let session = match self.session.take() {
             Some(session) if fresh(&session) => session,
             before => self.start_session(before, key, until)?,
@@ -640,7 +656,8 @@ impl Client<'_> {
     ) -> Result<ClusterReply, CallError> {
         self.serial += 1;
         let mut may_be_done = false;
-        // The error of the last attempt, if there was one. Any later attempt is a retry, and uses the budget.
+        // The error of the last attempt, if there was one. Any later attempt is a retry, and uses
+        // the budget.
         let mut attempted = None;
         loop {
             let error = match self.once(request.clone(), attempted.is_some(), until) {
@@ -656,7 +673,8 @@ impl Client<'_> {
                     return Err(CallError::Unknown);
                 }
                 Err(CallError::Forgotten) => {
-                    // An earlier attempt may have taken effect, and asking again would reveal no more.
+                    // The cluster has forgotten the request id. If there was an earlier attempt, it
+                    // may have taken effect, and asking again would reveal no more.
                     return Err(match attempted {
                         None => CallError::Forgotten,
                         Some(_) => CallError::Unknown,
@@ -714,13 +732,14 @@ impl Client<'_> {
 /// The permitted retries of a call with an unknown outcome.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Retry {
-    /// The command is a read: any.
+    /// The command is a read, so it can always be sent again.
     Safe,
-    /// With its request id, at any member.
+    /// The command can be sent again with its request id, to any member.
     ByRequestId,
-    /// With its request id, at the member that assigned it.
+    /// The command can be sent again with its request id, but only to the member that issued the
+    /// id.
     ByRequestIdAtMember,
-    /// None.
+    /// The command must not be sent again.
     Never,
 }
 
@@ -736,7 +755,7 @@ struct Waiting {
     answer: SyncSender<Result<Answered, CallError>>,
     /// The call's deadline.
     until: Option<Instant>,
-    /// The number of attempts, and of those that may have taken effect.
+    /// The number of attempts so far. `open` counts those that may have taken effect.
     attempts: u32,
     open: u32,
     /// The first member that the last attempt contacted.
@@ -744,7 +763,8 @@ struct Waiting {
 }
 
 impl Waiting {
-    /// The time to give up. The first attempt has the full time that the policy allows.
+    /// Returns the time at which to give up. There is none during the first attempt, which gets the
+    /// full time that the policy allows.
     fn ends(&self) -> Option<Instant> {
         self.until.filter(|_| self.attempts > 1)
     }
@@ -787,7 +807,8 @@ impl CallLoop {
             }
             let now = self.started.elapsed();
             self.expire();
-            // A violated invariant is a bug. Returning tells all waiting clients that the caller has stopped.
+            // A violated invariant is a bug. Returning tells all waiting clients that the caller
+            // has stopped.
             let Ok(turn) = self.node.run_batch(now, inputs.into_iter().flatten()) else {
                 return;
             };
@@ -901,7 +922,8 @@ impl CallLoop {
         }
     }
 
-    /// Prefers another member for the next attempt, after one without an answer.
+    /// Makes the next attempt start at another member, if an attempt of this call is still
+    /// unanswered.
     fn suspect(&self, call_id: CallId) {
         let waiting = self.waiting.get(&call_id);
         if let Some(waiting) = waiting.filter(|waiting| waiting.open > 0) {
@@ -949,7 +971,8 @@ impl CallLoop {
                         response,
                         has_other_attempt: self.open(call_id) > 1,
                     }),
-                    // This attempt counts as one that may have taken effect, and did not.
+                    // The attempt that got this reply is itself counted as open, although it had no
+                    // effect. So a count of 1 means that no attempt had an effect.
                     Outcome::Collected if self.open(call_id) <= 1 => Err(CallError::Forgotten),
                     Outcome::Conflict | Outcome::Collected | Outcome::Declined | Outcome::Full => {
                         Err(CallError::Unknown)

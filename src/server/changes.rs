@@ -1,5 +1,6 @@
-//! Logs the changes of a member that matter to operators: of its leader, its readiness and the
-//! members. Machines do not log, so this compares each state with the one that was logged last.
+//! Logs the changes at a member that matter to operators: changes of its leader, of its readiness
+//! and of the membership. Machines do not log, so this module compares each state with the one that
+//! was logged last.
 
 use std::time::Duration;
 
@@ -7,24 +8,25 @@ use quorate_machine::{NodeId, NodeSet};
 
 use crate::served::Leadership;
 
-/// The time between two samples of the readiness and the members, which cost too much for each
-/// batch.
+/// The interval at which the readiness and the membership are sampled. They are too expensive to
+/// compute after every batch.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// The time for which a change of readiness must last to be logged. An ordinary election is
 /// shorter.
 const STEADY_MIN: Duration = Duration::from_secs(1);
-/// The time after its start in which a member may wait for the others without a warning.
+/// The time after a member's start during which it may wait for the other members without logging a
+/// warning.
 const START_GRACE: Duration = Duration::from_secs(10);
 
 /// A member's ability to serve commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Readiness {
     Ready,
-    /// The members that it reaches, itself included, are no quorum.
+    /// The reachable members, including this one, are not a quorum.
     NoQuorum {
         reachable: NodeSet,
     },
-    /// Something else is in the way, such as an election.
+    /// The member cannot serve for another reason, such as an election.
     NotReady {
         reason: String,
     },
@@ -44,7 +46,8 @@ pub(crate) struct ChangeLog {
 }
 
 impl ChangeLog {
-    /// Begins with the members that the node found on its disk, which are no change.
+    /// Creates the log. `members` is the membership that the node found on its disk, which is not
+    /// logged as a change.
     pub(crate) fn new(node: NodeId, members: Option<String>) -> Self {
         Self {
             node,

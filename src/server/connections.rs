@@ -1,8 +1,9 @@
 //! The TCP connections of one port, bounded in number.
 //!
-//! A new connection is *anonymous* until it is admitted as a client or as an operator. There are more places
-//! than both together may take, and when all are taken, the oldest anonymous connection is closed. So silent
-//! connections lock nobody out, and clients do not lock operators out.
+//! A new connection is *anonymous* until it is admitted as a client or as an operator. Each open
+//! connection occupies a *place* (a slot). There are more places than clients and operators
+//! together may occupy, and when all are occupied, the oldest anonymous connection is closed. So
+//! silent connections lock nobody out, and clients do not lock operators out.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,13 +18,15 @@ use tokio::sync::Notify;
 
 use crate::locked;
 
-/// Places beyond those of clients. Operators may take a quarter of them.
+/// The number of connections that may be open beyond the limit for clients. Operators may use a
+/// quarter of them, and the rest are left for connections that are not yet admitted.
 pub const EXTRA_PLACES: usize = 32;
-/// The pause after a failed `accept`, which would fail again at once.
+/// The pause after a failed `accept`, which would otherwise fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The time that the other side may take to read an answer.
 pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The silence before each TCP keepalive probe. Linux gives a vanished host up after nine of them.
+/// The idle time before each TCP keepalive probe. By default, Linux closes the connection after
+/// nine unanswered probes.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 /// The shortest time between two log lines of one kind.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
@@ -42,13 +45,13 @@ pub struct Connections {
     node: NodeId,
     port: &'static str,
     clients_max: usize,
-    /// The connections by number, which is the order of their arrival.
+    /// The open connections by their numbers, which are assigned in the order of arrival.
     open: Mutex<BTreeMap<u64, (Role, Arc<TcpStream>)>>,
     closed: Notify,
     logged: Mutex<BTreeMap<&'static str, Instant>>,
 }
 
-/// A connection. Dropping it frees its place.
+/// An open connection, which counts towards the port's limit until this value is dropped.
 pub(crate) struct Place {
     pub(crate) number: u64,
     pub(crate) stream: Arc<TcpStream>,
@@ -56,7 +59,8 @@ pub(crate) struct Place {
 }
 
 impl Connections {
-    /// Places for `clients_max` clients, and [`EXTRA_PLACES`]. Log lines name the `port`.
+    /// Creates an empty table with room for `clients_max` clients and [`EXTRA_PLACES`] further
+    /// connections. `port` is the name of the port in log messages.
     pub fn new(node: NodeId, port: &'static str, clients_max: usize) -> Arc<Self> {
         Arc::new(Self {
             node,
@@ -73,7 +77,7 @@ impl Connections {
         locked(&self.open).len()
     }
 
-    /// The number of places for clients.
+    /// The maximum number of client connections.
     pub(crate) fn clients_max(&self) -> usize {
         self.clients_max
     }
@@ -103,7 +107,8 @@ impl Connections {
     async fn place(self: &Arc<Self>, number: u64, stream: TcpStream) -> Place {
         while self.count() >= self.clients_max + EXTRA_PLACES {
             self.evict();
-            // The descriptor is free only when the connection's task has seen the end of its input.
+            // The file descriptor is freed only once the evicted connection's task has seen the end
+            // of its input.
             self.closed.notified().await;
         }
         let stream = Arc::new(stream);
@@ -150,7 +155,8 @@ impl Place {
         self.stream.set_nodelay(true)
     }
 
-    /// Gives the connection a role. False if there is no place for that role.
+    /// Admits the connection as a client or as an operator. Returns false if the connection limit
+    /// for that role is reached.
     pub(crate) fn admit(&self, role: Role) -> bool {
         let connections = &self.connections;
         let most = match role {

@@ -1,10 +1,11 @@
-//! Commits in the thread of the event loop, for nodes that have only one thread: those of
-//! Maelstrom, of replayed traces and of tests. A served member has the runtime's `Writer` instead.
+//! Synchronous commits on the thread of the event loop, for nodes that have only one thread: nodes
+//! under Maelstrom, in replayed traces and in tests. A served member uses the runtime's `Writer`
+//! instead, which has a thread of its own.
 
 use quorate_machine::{Durable, Machine, Output, Sealed};
 use quorate_runtime::journal::{Disk, Flush, JournalError};
 
-/// A disk that blocks the loop in every batch.
+/// A `Flush` that commits each batch synchronously, so that the event loop waits for the disk.
 #[derive(Debug)]
 pub struct Inline<M: Machine, D> {
     disk: D,
@@ -12,7 +13,7 @@ pub struct Inline<M: Machine, D> {
 }
 
 impl<M: Machine, D> Inline<M, D> {
-    /// Commits to this disk.
+    /// Creates a flusher that commits to `disk`.
     pub fn new(disk: D) -> Self {
         Self {
             disk,
@@ -42,7 +43,8 @@ impl<M: Machine, D: Disk<M::Durable>> Flush<M> for Inline<M, D> {
     }
 }
 
-/// The disk of a node that never restarts, such as a client, which draws a new id each time.
+/// A disk that discards everything. It is for a node that never restarts under the same id, such as
+/// a client, which draws a new id at each start.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoDisk;
 

@@ -1,8 +1,9 @@
 //! Ed25519 keys of members, and signatures for Byzantine fault tolerance.
 //!
-//! A member's secret key is in a file that only its owner can read. The public keys of all members are in the
-//! settings, and part of the cluster's parameters. The transport authenticates members by them, whatever
-//! the protocol. The machine of [`quorate_protocols::consensus::pbft`] signs and verifies with a [`KeyRing`].
+//! A member's secret key is in a file that only its owner can read. The public keys of all members
+//! are in the settings, and with PBFT they are also part of the cluster's parameters. The transport
+//! uses the keys to authenticate members, whatever the protocol. The machine of
+//! [`quorate_protocols::consensus::pbft`] signs and verifies its statements with a [`KeyRing`].
 //!
 //! # Signed bytes
 //!
@@ -13,9 +14,9 @@
 //! | 1 | the kind of statement, so that no prepare passes as a commit |
 //! | any | the statement, in postcard |
 //!
-//! The transport drops messages that are not in canonical encoding, so the verified bytes are those that
-//! arrived. Verification is strict (RFC 8032, and no key or nonce of small order): each statement has one
-//! valid signature by each key.
+//! The transport drops messages that are not in canonical encoding, so the verified bytes are the
+//! bytes that arrived. Verification is strict (RFC 8032, and no key or nonce of small order), so a
+//! third party cannot turn a valid signature into another valid one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,7 +36,7 @@ use zeroize::Zeroizing;
 
 const CONTEXT: &[u8; 15] = b"quorate/pbft/1\n";
 
-/// The password of clients on TCP. It is never printed.
+/// A password with which TCP clients authenticate. It is never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password(Zeroizing<String>);
 
@@ -61,7 +62,8 @@ impl Password {
     ///
     /// # Errors
     ///
-    /// If the file cannot be read, can be read by others than its owner, or begins with an empty line.
+    /// If the file cannot be read, is accessible to users other than its owner, or begins with an
+    /// empty line.
     pub fn read(path: &Path) -> Result<Self, KeyError> {
         let text = read_secret(path)?;
         match text.lines().next() {
@@ -70,7 +72,8 @@ impl Password {
         }
     }
 
-    /// True if `given` is the password. Comparing digests hides from timing how much of it is right.
+    /// True if `given` is the password. Digests are compared, so that the time of the comparison
+    /// does not reveal how much of `given` is right.
     pub fn is(&self, given: &str) -> bool {
         Sha256::digest(given.as_bytes()) == Sha256::digest(self.0.as_bytes())
     }
@@ -95,9 +98,10 @@ struct Counts {
 pub struct KeyStats {
     /// Signatures made.
     pub made: u64,
-    /// Valid signatures.
+    /// Signatures that were checked and found valid.
     pub verified: u64,
-    /// Invalid signatures. Whatever they signed was dropped.
+    /// Signatures that were checked and found invalid. The statements that carried them were
+    /// dropped.
     pub refused: u64,
     /// Time spent on signatures and digests.
     pub time: Duration,
@@ -111,19 +115,21 @@ struct KeyRingId {
     public: BTreeMap<NodeId, PublicKey>,
 }
 
-/// A node's secret key and the public keys of all members of one cluster. Clones share their counters.
+/// A node's secret key and the public keys of all members of one cluster. Clones share their
+/// counters.
 #[derive(Clone)]
 pub struct KeyRing(Arc<Ring>);
 
 struct Ring {
     id: KeyRingId,
-    /// Without one the signatures are invalid.
+    /// The node's secret key. Without it, the ring produces empty signatures, which never verify.
     secret: Option<SecretKey>,
     counts: Counts,
 }
 
 impl KeyRing {
-    /// Keys that anybody can compute, for a test without Byzantine members.
+    /// Returns a key ring whose keys anybody can compute from the node ids. Use it only in tests
+    /// without Byzantine members.
     pub(crate) fn predictable(
         cluster: u64,
         node: NodeId,
@@ -197,7 +203,8 @@ impl KeyRing {
     }
 }
 
-/// The signed number of each kind. Numbers are never reused.
+/// Returns the byte that stands for `kind` in the signed bytes. A number must never be reused for
+/// another kind.
 fn tag(kind: Kind) -> u8 {
     match kind {
         Kind::Request => 1,
@@ -245,8 +252,9 @@ impl Keys for KeyRing {
     }
 }
 
-/// Key ring equality: the same node, cluster and public keys, from which the secret key follows. Counters do
-/// not matter.
+/// Two key rings are equal if they have the same node, cluster and public keys, and either both or
+/// neither have a secret key. The public keys determine the secret key, and the counters do not
+/// matter.
 impl PartialEq for KeyRing {
     fn eq(&self, other: &Self) -> bool {
         self.0.id == other.0.id && self.0.secret.is_some() == other.0.secret.is_some()

@@ -1,8 +1,8 @@
 //! Clusters whose members are child processes of this process.
 //!
-//! The demonstrations, the simulator's nemesis, the tests and the benchmarks all start their members
-//! here. The module is part of the runtime because the `quorate` command needs it for its
-//! demonstrations, and must not depend on the simulator and the checker.
+//! The demonstrations, the simulator's nemesis, the tests and the benchmarks all start their
+//! members with this module. It is part of the server because the `quorate` command needs it for
+//! its demonstrations, and must not depend on the simulator or the checker.
 //!
 //! No member outlives its parent. Dropping a [`LocalCluster`] kills the members, and if the parent
 //! is killed, each member stops because its standard input ends.
@@ -24,7 +24,7 @@ use crate::operations::init::{self, InitError};
 /// may start a hundred members at once.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The reason why a cluster could not be created, or a member not be started or stopped.
+/// The reason why a cluster could not be created, or a member could not be started or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum LocalClusterError {
     /// The settings and keys could not be written.
@@ -115,7 +115,8 @@ impl Drop for Process {
     }
 }
 
-/// The command line of one start of a member. [`LocalCluster::launch`] gives the usual one.
+/// The command line for one start of a member. [`LocalCluster::launch`] returns the default command
+/// line, which the caller may change.
 #[derive(Clone, Debug)]
 pub struct Launch {
     id: usize,
@@ -151,7 +152,7 @@ impl Launch {
 
 /// The members of a cluster on this machine, each with keys, a journal and a log file.
 ///
-/// Members are numbered from 0. A method panics if it is given the id of no member.
+/// Members are numbered from 0. The methods that take an id panic if no member has that id.
 #[derive(Debug)]
 pub struct LocalCluster {
     /// The configuration that all members share.
@@ -196,7 +197,7 @@ impl LocalCluster {
         Self::open(program, directory, settings)
     }
 
-    /// The cluster of existing settings files, of which there must be at least one. Logs and
+    /// Opens a cluster from existing settings files, of which there must be at least one. Logs and
     /// recordings go into `directory`.
     ///
     /// # Errors
@@ -300,7 +301,8 @@ impl LocalCluster {
         process.ok_or(LocalClusterError::NotRunning(id))
     }
 
-    /// The members that were started, and have not been killed or awaited since.
+    /// The members that were started, and have not since been killed or waited for with
+    /// `await_exit`.
     pub fn running(&self) -> Vec<usize> {
         let ids = 0..self.processes.len();
         ids.filter(|id| self.processes[*id].is_some()).collect()
@@ -312,7 +314,7 @@ impl LocalCluster {
         processes.find_map(|(id, process)| Some((id, process.as_mut()?.0.try_wait().ok()??)))
     }
 
-    /// Sends a signal to a member by its name, such as `TERM`.
+    /// Sends a member the signal called `name`, such as `TERM`.
     ///
     /// # Errors
     ///

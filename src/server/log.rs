@@ -1,4 +1,4 @@
-//! The log of the command line: a subscriber of `tracing` that writes to standard error.
+//! The log of the `quorate` command: a `tracing` subscriber that writes to standard error.
 //!
 //! The libraries only emit events, so a program that embeds them may install any subscriber.
 //!
@@ -60,8 +60,9 @@ impl LogOptions {
     /// Installs the log for the whole process, unless the program has a subscriber of its own.
     pub fn install(self) {
         let registry = tracing_subscriber::registry().with(self.log_level.filter());
-        // The layer writes each line at once, so the lines of several processes do not mix. It must
-        // not report a failed write: it would do so by `eprintln!`, which then panics.
+        // The layer writes each line in one call, so the lines of several processes do not mix. It
+        // must not report a failed write, because it would use `eprintln!`, which panics if
+        // standard error is broken.
         let layer = tracing_subscriber::fmt::layer()
             .with_writer(io::stderr)
             .log_internal_errors(false);
@@ -71,7 +72,7 @@ impl LogOptions {
         };
     }
 
-    /// True if the reader of standard error expects nothing but JSON.
+    /// True if the log is in JSON, in which case nothing else should be written to standard error.
     pub fn is_json(self) -> bool {
         self.log_format == Format::Json
     }
@@ -79,8 +80,9 @@ impl LogOptions {
 
 impl Level {
     fn filter(self) -> Targets {
-        // A target is matched by its prefix, so this covers all of our crates. Others, such as
-        // quinn, warn of single packets, by which a stranger could fill the log.
+        // A target is matched by its prefix, so this covers all of our crates. Other crates are
+        // left out: quinn, for example, warns about single packets, so an outsider could fill the
+        // log.
         let ours = |level: LevelFilter| Targets::new().with_target("quorate", level);
         match self {
             Self::Error => ours(LevelFilter::ERROR),
@@ -95,8 +97,8 @@ impl Level {
     }
 }
 
-/// The text format, known as logfmt. Unlike the subscriber's own, it quotes only the values that
-/// need it, and no value can begin a new line.
+/// The text format, known as logfmt. Unlike the default format of `tracing_subscriber`, it quotes
+/// only the values that need quotes, and no value can begin a new line.
 struct KeyValue;
 
 impl<S, N> FormatEvent<S, N> for KeyValue
@@ -127,7 +129,7 @@ where
 /// The fields of one event as text.
 #[derive(Default)]
 struct Fields {
-    /// All fields but the message, each after a space.
+    /// All fields except the message, as `key=value` pairs that are each preceded by a space.
     pairs: String,
     message: String,
 }

@@ -6,8 +6,8 @@ use crate::random;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
-/// Ports outside the ephemeral range. The system could give an ephemeral port to another socket before its
-/// member binds it.
+/// The ports to choose from. They are outside the ephemeral range, because the system could give an
+/// ephemeral port to another socket before the member binds it.
 const PORTS: Range<u64> = 10_000..32_000;
 const ATTEMPTS: u32 = 100;
 
@@ -16,8 +16,8 @@ const ATTEMPTS: u32 = 100;
 pub struct Host(Ipv4Addr);
 
 impl Host {
-    /// Draws a random address of 127.0.0.0/8 on Linux, where all of them are this machine's; elsewhere
-    /// returns 127.0.0.1.
+    /// Draws a random address from 127.0.0.0/8 on Linux, where that whole range is loopback. On
+    /// other systems, returns 127.0.0.1.
     ///
     /// # Errors
     ///
@@ -27,12 +27,13 @@ impl Host {
             return Ok(Self(Ipv4Addr::LOCALHOST));
         }
         let [a, b, c, ..] = random()?.to_be_bytes();
-        // Not the first or last address of a network.
+        // The last byte is never 0 or 255, which could be a network or broadcast address.
         Ok(Self(Ipv4Addr::new(127, a, b, c.clamp(1, 254))))
     }
 
-    /// Binds a UDP or TCP socket to a random port. The port stays free between closing the socket and binding
-    /// it again.
+    /// Binds a UDP or TCP socket to a random port, by calling `bind`. The port is outside the
+    /// ephemeral range, so the system does not hand it out if the socket is closed and bound again
+    /// later.
     ///
     /// # Errors
     ///
@@ -51,7 +52,8 @@ impl Host {
     }
 }
 
-/// Free addresses for `count` members, each with one for its clients.
+/// Returns free addresses for `count` members. Each member gets a UDP address for the other members
+/// and a TCP address for its clients.
 ///
 /// # Errors
 ///
@@ -59,7 +61,7 @@ impl Host {
 pub fn free_addresses(count: usize) -> io::Result<Vec<(SocketAddr, SocketAddr)>> {
     let host = Host::draw()?;
     let bind = |_| Ok((host.bind(UdpSocket::bind)?, host.bind(TcpListener::bind)?));
-    // All are open at the same time, so that the addresses differ.
+    // All sockets are open at the same time, so that no address is drawn twice.
     let sockets: Vec<(UdpSocket, TcpListener)> = (0..count).map(bind).collect::<io::Result<_>>()?;
     let sockets = sockets.iter();
     sockets

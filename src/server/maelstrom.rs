@@ -1,12 +1,14 @@
-//! Runs one node of a cluster under Jepsen's Maelstrom, which simulates its network: `quorate maelstrom`.
+//! Runs one node of a cluster under Jepsen's Maelstrom, which simulates its network:
+//! `quorate maelstrom`.
 //!
-//! - **Source.** Maelstrom, <https://github.com/jepsen-io/maelstrom>: `doc/protocol.md` for messages and
-//!   errors, `doc/workloads.md` for the requests of clients.
+//! - **Source.** Maelstrom, <https://github.com/jepsen-io/maelstrom>: `doc/protocol.md` for
+//!   messages and errors, `doc/workloads.md` for the requests of clients.
 //!
-//! Messages are lines of JSON on standard input and output; the log goes to standard error. The machines, the
-//! event loop and the request table ([`crate::member`]) are those of [`crate::serve`]; only the socket
-//! differs. A datagram is a message with the body `{"type": "quorate", "datagram": "..."}`, which holds the
-//! frame of [`quorate_runtime::net`] in hexadecimal. Node ids are the positions of the sorted node names.
+//! Messages are lines of JSON on standard input and output; the log goes to standard error. The
+//! machines, the event loop and the request table ([`crate::member`]) are those of
+//! [`crate::serve`]; only the socket differs. A datagram is a message with the body
+//! `{"type": "quorate", "datagram": "..."}`, which holds the frame of [`quorate_runtime::net`] in
+//! hexadecimal. Node ids are the positions of the sorted node names.
 //!
 //! | workload | machine | |
 //! |---|---|---|
@@ -29,18 +31,21 @@
 //!
 //! Lines that are not valid messages, or that cannot be answered, are dropped and logged.
 //!
-//! With a data directory, a node keeps a [`Journal`] there, under its id, and may be killed and restarted
-//! (Maelstrom 0.2 does not do that). Use a new directory for each test: no message distinguishes a restart from a new test.
-//! Without a directory the node uses [`NoDisk`] and loses its state in a restart. This is correct only while
-//! all faults are network faults.
+//! With a data directory, a node keeps a [`Journal`] in a subdirectory named by its id, and may be
+//! killed and restarted (Maelstrom 0.2 does not do that). Use a new directory for each test,
+//! because no message distinguishes a restart from a new test. Without a directory, the node uses
+//! [`NoDisk`] and loses its state in a restart. That is correct only if all faults are network
+//! faults.
 //!
 //! # Limits
 //!
-//! - Keys and values have the machine's maximum length, elements at most 64 bytes of JSON, and a cluster at most
-//!   64 nodes, on gossip 1,000. Integers have 64 bits; larger ones become floating-point numbers.
+//! - Keys and values are limited to the machine's maximum lengths, and the elements of a set to 64
+//!   bytes of JSON. A cluster has at most 64 nodes, or 1,000 with gossip. Integers have 64 bits;
+//!   larger ones become floating-point numbers.
 //! - `topology` is acknowledged and ignored: gossip chooses its own partners.
-//! - The timeouts are those of the machines, for networks with a latency of a few milliseconds. A vote
-//!   takes a round trip, and election timeouts begin at 150 ms: give `--timer-factor` 1 for each 40 ms of `--latency`.
+//! - The machines' timeouts suit networks with a latency of a few milliseconds: a vote takes a
+//!   round trip, and election timeouts begin at 150 ms. For slower networks, set `--timer-factor`
+//!   to 1 for each 40 ms of `--latency`.
 
 use std::time::{Duration, Instant};
 
@@ -89,7 +94,7 @@ const LINES_PER_BATCH_MAX: usize = 64;
 const LINES_MAX: usize = 256;
 /// The maximum wait of a node without timers.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// The type of messages that carry datagrams.
+/// The `type` of the Maelstrom messages that carry quorate's datagrams.
 const DATAGRAM: &str = "quorate";
 
 /// Maelstrom's workloads, which define the requests of its clients.
@@ -133,7 +138,7 @@ impl Workload {
     ///
     /// # Errors
     ///
-    /// A message with the valid names, if there is none.
+    /// If no workload has this name. The message lists the valid names.
     pub fn from_name(name: &str) -> Result<Self, String> {
         let found = Self::ALL
             .into_iter()
@@ -224,7 +229,7 @@ impl Options {
     }
 }
 
-/// The reason why a node ended before its input.
+/// The reason why a node stopped before its input ended.
 #[derive(Debug, thiserror::Error)]
 pub enum MaelstromError {
     /// The operating system refused a resource. Nothing was started.
@@ -238,7 +243,8 @@ pub enum MaelstromError {
     Stopped(#[from] Stop),
 }
 
-/// A node after its `init` message. Times never decrease.
+/// A node that has received its `init` message. The times that are passed to its methods never
+/// decrease.
 trait Node {
     /// Receives a datagram from another node.
     fn receive(&mut self, from: NodeId, datagram: Vec<u8>);
@@ -400,7 +406,8 @@ impl<W: Write> Process<W> {
         Ok(Reply::of("init_ok"))
     }
 
-    /// Handles a datagram. Before `init` it is lost, like any datagram may be.
+    /// Handles a datagram from another node. A datagram that arrives before `init` is dropped,
+    /// which is safe because any datagram may be lost.
     fn on_datagram(&mut self, message: &Message) {
         let Some((names, node)) = &mut self.initialized else {
             return;

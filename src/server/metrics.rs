@@ -34,8 +34,8 @@
 //! | `quorate_uncollected` | gauge | | those of them that it has yet to free: 0 in an idle, healthy cluster |
 //! | `quorate_state_info` | gauge | `what`, `value` | words of the protocol's state, such as `role`; 1 |
 //!
-//! Machines do not know of metrics: messages and events are counted by the names of their variants. With
-//! `--log events` each event is also a log line.
+//! Machines do not know of metrics: messages and events are counted by the names of their variants.
+//! With `--log events` each event is also a log line.
 
 use std::time::Duration;
 
@@ -48,11 +48,12 @@ use quorate_runtime::{Histogram, TypeCounts};
 
 use crate::served::Stored;
 
-/// The upper bounds of the buckets for commands, in seconds: from a local read to a timeout.
+/// The upper bounds of the buckets for command durations, in seconds. They range from the duration
+/// of a local read to that of a timeout.
 const COMMAND_BUCKETS: [f64; 15] = [
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0,
 ];
-/// The length of the longest word that counts as the code of an error.
+/// The maximum length of an error code, in bytes. A longer first word is not taken for a code.
 const CODE_BYTES_MAX: usize = 16;
 /// The runtime's histograms count times in microseconds.
 const MICROS_PER_SECOND: f64 = 1e6;
@@ -107,7 +108,8 @@ impl CommandMetrics {
         }
     }
 
-    /// The text of these metrics, and of the number of clients' connections and its limit.
+    /// Renders these metrics in Prometheus's text format, together with the number of client
+    /// connections and its limit.
     pub fn page(&self, connections: usize, connections_max: usize) -> String {
         let mut families = Families(self.registry.gather());
         families.gauge(
@@ -124,7 +126,8 @@ impl CommandMetrics {
     }
 }
 
-/// The code with which an error begins. Any other text would make a time series of each message.
+/// Returns the code with which an error text begins, or `ERR` if it begins with no code. Using the
+/// whole text as a label would create a time series for each distinct message.
 fn code(error: &str) -> &str {
     let word = error.split_once(' ').map_or(error, |(word, _)| word);
     let is_code = (1..=CODE_BYTES_MAX).contains(&word.len())
@@ -132,8 +135,8 @@ fn code(error: &str) -> &str {
     if is_code { word } else { "ERR" }
 }
 
-/// The measurements of a member at one moment. The event loop counts in plain integers, which
-/// become metrics only when somebody asks for them.
+/// The measurements of a member at one moment. The event loop counts in plain integers, which are
+/// converted to metrics only when the metrics are scraped.
 pub(crate) struct Scrape<'a> {
     pub(crate) protocol: &'static str,
     pub(crate) node: NodeId,
@@ -349,8 +352,8 @@ pub(crate) fn journal_status(journal: &JournalStatistics) -> [(&'static str, u64
     ]
 }
 
-/// Metrics in the data model of the `prometheus` crate. Its live metrics cannot take over a
-/// histogram that was counted elsewhere.
+/// Metrics in the data model of the `prometheus` crate. The model is built directly, because that
+/// crate's own metric types cannot import a histogram that was counted elsewhere.
 struct Families(Vec<MetricFamily>);
 
 impl Families {
@@ -370,7 +373,8 @@ impl Families {
         self.add(name, help, MetricType::GAUGE, Vec::from_iter(metrics));
     }
 
-    /// Adds a histogram whose values are `scale` times those of the metric's unit.
+    /// Adds a histogram. Its values are divided by `scale` to get the metric's unit, for example by
+    /// a million to turn microseconds into seconds.
     fn histogram(&mut self, name: &str, help: &str, counted: &Histogram, scale: f64) {
         let buckets = counted.cumulative().map(|(bound, count)| {
             let mut bucket = proto::Bucket::default();

@@ -49,7 +49,7 @@ pub enum Protocol {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(usize);
 
-/// The first protocol that was registered, or else the quorum register.
+/// The default is the first protocol that was registered, or the quorum register if none was.
 impl Default for Protocol {
     fn default() -> Self {
         Self::registered().next().unwrap_or(Self::Register)
@@ -90,7 +90,9 @@ impl Protocol {
             .map(Self::Registered)
     }
 
-    /// Keeps a value with a registered protocol, one of each type: its settings, or code for its machine.
+    /// Attaches a value to a registered protocol, such as its settings or code for its machine.
+    /// Values are looked up by type, so attach at most one of each type. Does nothing for a
+    /// built-in protocol.
     pub fn attach(self, value: impl Any + Sync) {
         if let Self::Registered(Key(at)) = self {
             locked(&REGISTERED)[at]
@@ -109,11 +111,12 @@ impl Protocol {
             .find_map(|value| (*value as &dyn Any).downcast_ref())
     }
 
-    /// The protocol with this name. A registered one hides a built-in one.
+    /// Returns the protocol with this name. A registered protocol takes precedence over a built-in
+    /// one of the same name.
     ///
     /// # Errors
     ///
-    /// A sentence with the names that there are.
+    /// If no protocol has this name. The message lists the valid names.
     pub fn from_name(name: &str) -> Result<Self, String> {
         let built_in = Self::ALL.into_iter().filter(|_| cfg!(feature = "built-in"));
         let all = Self::registered().chain(built_in);
@@ -142,12 +145,14 @@ impl Protocol {
         }
     }
 
-    /// True if the protocol replicates a keyspace: bytes, transactions and deadlines.
+    /// True if the protocol replicates a full keyspace, with binary keys and values, transactions
+    /// and expiring keys.
     pub fn has_keyspace(self) -> bool {
         matches!(self, Self::Raft | Self::Pbft)
     }
 
-    /// The number of members unless somebody chooses: of a registered protocol the least, else at least three.
+    /// The default number of members. For a registered protocol this is its minimum, and for a
+    /// built-in one it is three or its minimum, whichever is larger.
     pub fn usual_size(self) -> usize {
         let least = *self.members().start();
         if let Self::Registered(_) = self {
@@ -179,7 +184,8 @@ impl Protocol {
     }
 }
 
-/// True if a member reads and writes its own copy, without waiting for another.
+/// True if each member of this protocol reads and writes its own copy of the data, without waiting
+/// for other members.
 pub fn answers_alone(protocol: Protocol) -> bool {
     matches!(
         protocol,

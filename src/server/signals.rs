@@ -1,5 +1,6 @@
-//! The requests that a process gets from outside. Only commands use them, as a library must leave
-//! signals and the standard streams to its program.
+//! Requests to stop or reload that reach the process from outside: signals, and the end of standard
+//! input. Only the command-line code uses this module, because a library must leave signals and the
+//! standard streams to the program that embeds it.
 
 use std::io;
 use std::sync::Arc;

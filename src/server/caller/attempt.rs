@@ -38,7 +38,7 @@ pub(super) struct Router {
     last_refusal: Mutex<String>,
 }
 
-/// The outcome of an attempt.
+/// The outcome of an attempt, which may have contacted several members.
 pub(super) enum AttemptOutcome {
     /// A member executed the command, or refused it permanently.
     Replied(ClusterReply),
@@ -54,7 +54,8 @@ pub(super) enum AttemptOutcome {
 enum MemberOutcome {
     /// The member executed the command, or refused it permanently.
     Replied(ClusterReply),
-    /// The member did not execute the command. Another one may: this one, if it is known.
+    /// The member did not execute the command, but another member may. The fields are the leader
+    /// that the member named, if any, and the error text.
     NotExecuted(Option<NodeId>, String),
     /// The outcome is unknown.
     Unknown,
@@ -63,8 +64,11 @@ enum MemberOutcome {
 }
 
 impl Router {
-    /// An attempt that no member accepts ends before the machine's timer fires, so that the caller knows it
-    /// had no effect. A member that accepted the command has as long as the client waits.
+    /// Creates a router for the members of `cluster`.
+    ///
+    /// The timeouts are chosen so that an attempt that no member accepts ends before the retry
+    /// machine's timer fires. The caller then knows that the attempt had no effect. A member that
+    /// accepted the command gets as long to reply as the client waits.
     pub(super) fn new(cluster: &Cluster, password: Option<Password>, policy: Policy) -> Self {
         let retry = policy.retry;
         let members = cluster.clients.clone();
@@ -90,8 +94,9 @@ impl Router {
         NodeId(self.leader.load(Ordering::Relaxed))
     }
 
-    /// Records that `node`, contacted first, did not execute or answer a command. This can last, so that the
-    /// next attempt begins with the next member, unless the preference has changed since.
+    /// Records that `node`, which was contacted first, did not execute or answer a command. The
+    /// problem may persist, so the next attempt begins with the next member, unless the preferred
+    /// member has changed in the meantime.
     pub(super) fn suspect(&self, node: NodeId) {
         let after = self.members.keys().find(|other| node < **other);
         if let Some(next) = after.or(self.members.keys().next()) {
@@ -101,8 +106,9 @@ impl Router {
         }
     }
 
-    /// Contacts one member after the other until one executes the command, for a limited time. A member that
-    /// refuses has not executed it. If a member does not answer, the outcome is unknown and the attempt ends.
+    /// Contacts one member after another, until one executes the command or the search time is
+    /// over. A member that refuses the command has not executed it. If a member does not answer,
+    /// the outcome is unknown and the attempt ends.
     pub(super) fn run(&self, request: &ClusterRequest) -> AttemptOutcome {
         let started = Instant::now();
         let allowed: Vec<NodeId> = match request.at {
@@ -160,7 +166,7 @@ impl Router {
         match outcome {
             // The member may still be executing the command in this connection's session.
             MemberOutcome::Unknown => {}
-            // A full member closes the connection.
+            // A member that has reached its connection limit closes the connection.
             MemberOutcome::NotExecuted(_, ref error) if error == FULL => {}
             MemberOutcome::Replied(_)
             | MemberOutcome::NotExecuted(..)
@@ -178,7 +184,8 @@ impl Router {
         outcome
     }
 
-    /// An idle or new connection that has the request's session. The command is not sent yet.
+    /// Returns an idle or new connection to `node`, switched to the request's session if it has
+    /// one. The command itself is not sent yet.
     fn connection(
         &self,
         node: NodeId,
@@ -186,8 +193,8 @@ impl Router {
         request: &ClusterRequest,
     ) -> Result<Remote, RemoteError> {
         let mut remote = if let Some(mut remote) = self.pool.take(node, usage) {
-            // A connection can be dead without a sign. Finding that out by a command that cannot
-            // be retried would leave its outcome unknown.
+            // An idle connection can be dead without any sign. A `PING` detects that, whereas a
+            // failure of the command, which cannot be retried, would leave its outcome unknown.
             if request.once {
                 remote.ask(&["PING"])?;
             }

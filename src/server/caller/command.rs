@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 /// The commands that change nothing.
 const READS: &str = "GET MGET EXISTS TYPE STRLEN TTL PTTL EXPIRETIME PEXPIRETIME SCAN KEYS DBSIZE \
     LRANGE INFO PING ECHO";
-/// The commands for operators that change something. Request ids cover only changes of values.
+/// The operator commands that change state. They are never retried, because request ids cover only
+/// changes of values.
 const OF_OPERATORS: &str = "MEMBERS TRANSFER FENCE CHAOS";
 /// The commands that begin or end a transaction.
 const OF_TRANSACTIONS: &str = "MULTI EXEC DISCARD";
@@ -49,7 +50,7 @@ pub enum Unsupported {
     NoTransactions,
 }
 
-/// Copies the words of a command, if a caller can send it.
+/// Returns a copy of the words of a command, or the reason why a caller cannot send the command.
 pub(super) fn checked(words: &[impl AsRef<[u8]>]) -> Result<Vec<Bytes>, Unsupported> {
     let words: Vec<Bytes> = words.iter().map(Bytes::from).collect();
     if words.is_empty() {
@@ -64,7 +65,8 @@ pub(super) fn checked(words: &[impl AsRef<[u8]>]) -> Result<Vec<Bytes>, Unsuppor
     Ok(words)
 }
 
-/// The name of a command, if it is one of these, which are separated by spaces.
+/// Returns the command's name as it is spelled in `names`, a list that is separated by spaces.
+/// Returns `None` if the name is not in the list. Case is ignored.
 fn name_among(words: &[Bytes], names: &'static str) -> Option<&'static str> {
     let first = words.first()?;
     let mut names = names.split(' ');

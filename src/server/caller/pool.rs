@@ -1,9 +1,9 @@
 //! The idle connections to each member.
 //!
-//! A connection is not neutral: the member keeps a session for it, with the next request id and,
-//! in some protocols, with the versions that its client has seen. [`Usage`] says who may use a
-//! connection next. Only a connection whose replies have all been read is put here, so a late
-//! reply cannot be taken for that of another command.
+//! Connections are not interchangeable: the member keeps a session for each one. The session holds
+//! the next request id and, in some protocols, the versions that its client has seen. [`Usage`]
+//! says which requests may use a connection next. A connection enters the pool only after all its
+//! replies have been read, so a late reply cannot be mistaken for the reply to another command.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
@@ -21,8 +21,8 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 /// The requests that a connection may serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Usage {
-    /// Requests that first replace the connection's session by their own. The present session
-    /// belongs to some client, whose request id any other request would use up.
+    /// Requests that first replace the connection's session with their own. The current session
+    /// belongs to some client, and any other request would use up that client's request id.
     Resuming,
     /// Requests without a session, of any client.
     Shared,
@@ -58,7 +58,8 @@ impl Pool {
         }
     }
 
-    /// Keeps a connection, in place of the oldest one if the member has too many.
+    /// Returns a connection to the pool. If the pool for that member is full, the oldest connection
+    /// is closed.
     pub(super) fn put(&self, node: NodeId, usage: Usage, remote: Remote) {
         let mut all = locked(&self.idle);
         let idle = all.entry(node).or_default();
@@ -72,8 +73,8 @@ impl Pool {
         });
     }
 
-    /// Closes the connections to a member after one has failed. If its host has restarted, they
-    /// all look open, and each would cost an attempt.
+    /// Closes all idle connections to a member, after one connection has failed. If the member's
+    /// host has restarted, they all still look open, and each would waste an attempt.
     pub(super) fn close_member(&self, node: NodeId) {
         locked(&self.idle).remove(&node);
     }

@@ -1,5 +1,7 @@
-//! CAP: a consistent and an available cluster of the same machine, both partitioned. The consistent one
-//! refuses what the available one accepts, and never returns what the available one then returns.
+//! The CAP demonstration: two clusters run the same machine, one configured for consistency and one
+//! for availability, and both are partitioned. The minority of the consistent cluster refuses
+//! commands. The available cluster accepts writes on both sides, and the sides return different
+//! values until the partition heals.
 
 use super::{DemoCluster, Result, eventually, wrong};
 use quorate_machine::NodeId;

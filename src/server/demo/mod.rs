@@ -1,5 +1,5 @@
-//! Demonstrations of Raft and of CAP: `quorate demo` starts members as processes on this machine, kills,
-//! partitions and restarts them, and checks the protocol's guarantees.
+//! Demonstrations of Raft and of CAP: `quorate demo` starts members as processes on this machine,
+//! kills, partitions and restarts them, and checks the protocol's guarantees.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ macro_rules! say {
     ($($text:tt)+) => { { crate::cli::print(&format!($($text)+)); } };
 }
 
-/// Prints a result after the time that it took.
+/// Prints a result, preceded by the time that it took to get.
 macro_rules! report {
     ($started:expr, $($text:tt)+) => {
         say!("  {:>8}  {}", crate::demo::time($started.elapsed()), format!($($text)+))
@@ -37,7 +37,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that a cluster may take to settle on a busy machine.
 const SETTLING_MAX: Duration = Duration::from_secs(20);
 
-/// A failure is a sentence for the user.
+/// The result type of the demonstrations. An error is a sentence for the user.
 type Result<T = (), E = String> = std::result::Result<T, E>;
 
 fn cannot<E: fmt::Display>(what: &str) -> impl Fn(E) -> String {
@@ -65,7 +65,8 @@ pub enum Demonstration {
 ///
 /// # Errors
 ///
-/// At the first result that differs from the expected one. The processes are stopped and their files removed.
+/// At the first result that differs from the expected one. The processes are then stopped and their
+/// files removed.
 pub fn demo(show: Demonstration, executable: &Path) -> Result {
     let stop = Arc::new(AtomicBool::new(false));
     stop_on_signals(&stop).map_err(cannot("handle signals"))?;
@@ -173,8 +174,8 @@ impl DemoCluster {
             .map_err(cannot(&format!("ask {node} {command}")))
     }
 
-    /// Sends a command, prints the reply, and expects `expected`: all of a value, or the beginning of an
-    /// error.
+    /// Sends a command and prints the reply. Fails unless the reply equals `expected`, or is an
+    /// error that begins with `expected`.
     fn expect(&self, node: NodeId, command: &str, expected: &str) -> Result {
         let started = Instant::now();
         let value = self.ask(node, command)?;
@@ -186,7 +187,7 @@ impl DemoCluster {
         self.ask(node, command).map(|reply| display(&reply))
     }
 
-    /// Repeats a command until it has the expected reply, and returns that.
+    /// Repeats a command until it gets the expected reply, and returns that reply.
     fn poll(&self, node: NodeId, command: &str, expected: &str) -> Result<Value> {
         eventually(&format!("{node}: {command}"), expected, || {
             let value = self.ask(node, command)?;
@@ -195,7 +196,7 @@ impl DemoCluster {
         })
     }
 
-    /// As [`Self::poll`], and prints the reply.
+    /// Like [`Self::poll`], but prints the reply.
     fn await_reply(&self, node: NodeId, command: &str, expected: &str) -> Result {
         let started = Instant::now();
         let value = self.poll(node, command, expected)?;
@@ -263,8 +264,8 @@ impl Drop for Directory {
     }
 }
 
-/// Repeats an attempt until it succeeds or a timeout passes. An attempt returns its result, or the reply that
-/// it got instead.
+/// Repeats an attempt until it succeeds or a timeout passes. An attempt returns its result, or the
+/// reply that it got instead.
 fn eventually<T>(
     request: &str,
     expected: &str,

@@ -1,4 +1,5 @@
-//! Raft: the leader is killed and partitioned during writes. No acknowledged write is lost.
+//! The Raft demonstration: the leader is killed and partitioned between writes, and no acknowledged
+//! write is lost.
 
 use super::{DemoCluster, Result, TIMEOUT, cannot, check_reply, eventually, verify, words};
 use crate::redis::remote::{Remote, display};
@@ -55,7 +56,8 @@ fn leader(cluster: &DemoCluster) -> Result<NodeId> {
     leader_but(cluster, None)
 }
 
-/// Waits for a leader other than `not`, which answers a read and so has a majority.
+/// Waits for a leader other than `not`. The leader must answer a read, which shows that a majority
+/// follows it.
 fn leader_but(cluster: &DemoCluster, not: Option<NodeId>) -> Result<NodeId> {
     let started = Instant::now();
     let leader = eventually("every member", "a leader", || {
@@ -83,8 +85,8 @@ fn expect(cluster: &DemoCluster, leader: &mut NodeId, command: &str, expected: &
     check_reply(started, *leader, command, &reply, expected)
 }
 
-/// Executes a command once. A busy machine causes elections at any time: the command is then repeated at the
-/// new leader, with the same request id.
+/// Executes a command exactly once. On a busy host, an election can happen at any time. The command
+/// is then repeated at the new leader, with the same request id.
 fn execute(cluster: &DemoCluster, node: &mut NodeId, command: &str) -> Result<Value> {
     let asking = format!("ask {command}");
     let failed = &cannot(&asking);
@@ -104,7 +106,8 @@ fn execute(cluster: &DemoCluster, node: &mut NodeId, command: &str) -> Result<Va
     })
 }
 
-/// Continues counting: each increment takes effect once.
+/// Increments the counter, which stands at `from`, `INCREMENTS` times, and checks that each
+/// increment takes effect exactly once.
 fn count(cluster: &DemoCluster, leader: &mut NodeId, from: i64) -> Result {
     let started = Instant::now();
     for number in from + 1..=from + INCREMENTS {

@@ -3,13 +3,14 @@
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::sync::mpsc::SyncSender;
 
-/// The maximum length of a line in bytes. A datagram takes less than 3,000.
+/// The maximum length of a line, in bytes. A line that carries a datagram has fewer than 3,000
+/// bytes.
 pub const LINE_BYTES_MAX: usize = 1 << 16;
 
 /// An item of input.
 #[derive(Debug)]
 pub(super) enum Input {
-    /// A line, without its end.
+    /// A line, without its newline.
     Line(Vec<u8>),
     /// A line that was too long and was skipped.
     TooLong,

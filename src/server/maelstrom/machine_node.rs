@@ -25,7 +25,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 pub(super) trait MachineWorkload {
     /// The machine.
     type Machine: Served;
-    /// The data of a request that its reply needs.
+    /// The information about a request that is needed later to build its reply.
     type RequestKind;
 
     /// The machine of a node.
@@ -33,7 +33,8 @@ pub(super) trait MachineWorkload {
         Self::Machine::machine(cluster, node)
     }
 
-    /// Translates a request, for a machine in this state.
+    /// Translates a Maelstrom request into a command for the machine, or answers it directly from
+    /// `state`.
     ///
     /// # Errors
     ///
@@ -73,7 +74,7 @@ type MaelstromMember<M> = Member<M, Inline<M, NodeDisk>, MaelstromSocket>;
 
 /// The node's storage.
 enum NodeDisk {
-    /// None: the node is never restarted.
+    /// No storage, for a node that is never restarted.
     Nothing,
     /// A journal.
     Journal(Journal),
@@ -112,9 +113,10 @@ fn open<D: Durable>(directory: &Path, identity: &Identity) -> Result<(NodeDisk, 
 pub(super) struct MachineNode<W: MachineWorkload> {
     workload: W,
     member: MaelstromMember<W::Machine>,
-    /// Requests in progress, by connection. As on TCP, each connection has one at a time.
+    /// The requests in progress, by the number of their simulated connection. As with TCP clients,
+    /// each connection has one request at a time.
     waiting: BTreeMap<u64, Waiting<W::RequestKind>>,
-    /// Connections without a request.
+    /// The connections that have no request in progress, and can be reused.
     idle: Vec<u64>,
     /// The number of connections so far.
     connections: u64,
@@ -129,11 +131,13 @@ struct Waiting<A> {
 }
 
 impl<W: MachineWorkload> MachineNode<W> {
-    /// Starts the member that `names` describes, at time zero, from its journal in `data` if there is one.
+    /// Starts the member that `names` describes, at time zero, from its journal in `data` if there
+    /// is one.
     ///
     /// # Errors
     ///
-    /// If it cannot start.
+    /// If the protocol does not support the cluster, the journal cannot be used, or the member
+    /// fails to boot.
     pub(super) fn boot(
         workload: W,
         names: &NodeNames,
@@ -242,8 +246,8 @@ impl<W: MachineWorkload> MachineNode<W> {
         Ok(())
     }
 
-    /// Closes a connection whose answer is late. The answer could otherwise be taken for that of a later
-    /// request.
+    /// Closes a connection whose answer is overdue. That answer could otherwise be mistaken for the
+    /// answer to a later request on the connection.
     fn disconnect(&mut self, now: Duration, connection: u64) -> Result<(), Stop> {
         let (answer, _) = sync_channel(1);
         let request = Request {
@@ -317,7 +321,7 @@ impl<W: MachineWorkload> Node for MachineNode<W> {
     }
 }
 
-/// The error for an answer that is not the hoped-for one.
+/// Converts an answer that is not the expected success into a Maelstrom error.
 pub(super) fn failure(answer: Answer) -> Failure {
     let (code, text) = match answer {
         Answer::NotLeader(Some(_)) => (Code::TemporarilyUnavailable, "another node is the leader"),
@@ -345,7 +349,8 @@ pub(super) fn failure(answer: Answer) -> Failure {
     Failure::new(code, text)
 }
 
-/// The error for an answer of the wrong kind, which is a bug. The outcome of the request is unknown.
+/// The error for an answer of the wrong kind, which is a bug. The outcome of the request is
+/// unknown.
 pub(super) fn unexpected() -> Failure {
     Failure::new(
         Code::Crash,
@@ -353,7 +358,8 @@ pub(super) fn unexpected() -> Failure {
     )
 }
 
-/// The reply to a write.
+/// Converts the answer to a write into a reply of type `kind`, or into an error if the write did
+/// not succeed.
 pub(super) fn done(answer: Answer, kind: &'static str) -> Result<Reply, Failure> {
     match answer {
         Answer::Done => Ok(Reply::of(kind)),

@@ -76,7 +76,7 @@ impl Failure {
         Self { code, text }
     }
 
-    /// The request is not valid.
+    /// An error that says that the request is malformed.
     pub(super) fn malformed(text: &str) -> Self {
         Self::new(Code::MalformedRequest, text)
     }
@@ -132,8 +132,9 @@ impl Message {
     ///
     /// # Errors
     ///
-    /// The reason why the message cannot be answered. Then it must not be executed either. Replies to replies
-    /// could go on for ever.
+    /// The reason why the message cannot be answered. Such a message must not be executed either. A
+    /// message that is itself a reply gets no answer, because replies to replies could go on
+    /// forever.
     pub(super) fn requester(&self) -> Result<Requester, &'static str> {
         if self.body.contains_key("in_reply_to") {
             return Err("a reply to no request");
@@ -177,7 +178,8 @@ impl Message {
         number.ok_or_else(|| Failure::malformed(&format!("`{name}` is not a 64-bit integer")))
     }
 
-    /// A field of the body as JSON. Objects that differ only in the order of their fields are equal.
+    /// Returns a field of the body as JSON text. Objects that differ only in the order of their
+    /// fields give the same text.
     ///
     /// # Errors
     ///

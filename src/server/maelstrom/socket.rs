@@ -10,7 +10,7 @@ use quorate_protocols::values::group::MEMBERS_MAX;
 use quorate_runtime::net::Socket;
 use std::io::{self, ErrorKind};
 
-/// The number of the cluster: Maelstrom's network has only one.
+/// The cluster id. Any constant will do, because Maelstrom's network has only one cluster.
 const CLUSTER: u64 = 1;
 
 /// The sorted names of all nodes, and the position of this node's name.
@@ -25,7 +25,7 @@ impl NodeNames {
     ///
     /// # Errors
     ///
-    /// If they are missing, not unique, or too many.
+    /// If the names are missing, are not unique, are too many, or do not include this node's name.
     pub(super) fn read(init: &Message) -> Result<Self, Failure> {
         let me = init.text("node_id")?;
         let wrong = || Failure::malformed("`node_ids` is not a list of names");
@@ -117,7 +117,7 @@ impl MaelstromSocket {
         }
     }
 
-    /// Adds a received datagram. A batch follows at once, so that few are queued.
+    /// Queues a received datagram. A batch runs soon afterwards, so the queue stays short.
     pub(super) fn deliver(&mut self, from: NodeId, datagram: Vec<u8>) {
         self.arrived.push_back((address(from), datagram));
     }

@@ -16,7 +16,8 @@ use quorate_protocols::values::crdt::{Join, PnCounter};
 use quorate_runtime::Stop;
 use quorate_runtime::net::decode;
 
-/// `broadcast` and `g-set`, on gossip: the keys are the elements.
+/// The `broadcast` and `g-set` workloads, which run on the gossip store with one key for each
+/// element. The fields are the names that the workload uses in its messages.
 pub(super) struct Elements {
     add: &'static str,
     element: &'static str,
@@ -25,14 +26,14 @@ pub(super) struct Elements {
 }
 
 impl Elements {
-    /// The names of `broadcast`.
+    /// The message and field names of the `broadcast` workload.
     pub(super) const BROADCAST: Self = Self {
         add: "broadcast",
         element: "message",
         added: "broadcast_ok",
         all: "messages",
     };
-    /// The names of `g-set`.
+    /// The message and field names of the `g-set` workload.
     pub(super) const G_SET: Self = Self {
         add: "add",
         element: "element",
@@ -68,7 +69,8 @@ impl MachineWorkload for Elements {
     }
 }
 
-/// `pn-counter`, on gossip: each node writes its own counter, and reads all.
+/// The `pn-counter` and `g-counter` workloads, which run on the gossip store. Each node writes its
+/// own counter, and a read combines the counters of all nodes.
 pub(super) struct Counter {
     me: NodeId,
 }
@@ -142,7 +144,8 @@ impl MachineWorkload for Counter {
     }
 }
 
-/// `unique-ids`, from a clock that never returns the same time twice.
+/// The `unique-ids` workload. An id combines the node's id with the time of a clock that never
+/// returns the same time twice.
 pub(super) struct Ids {
     me: NodeId,
     clock: Hybrid,
@@ -203,7 +206,7 @@ impl Node for Ids {
     }
 }
 
-/// `echo`.
+/// The `echo` workload, which returns each request's payload.
 #[derive(Default)]
 pub(super) struct Echo {
     output: Vec<Output>,

@@ -1,9 +1,10 @@
 //! `quorate backup` and `quorate restore`: checks and copies the journal of a stopped member.
 //!
-//! A member that restarts from an old copy of its journal has forgotten the votes and acknowledgements it
-//! gave since, and may contradict them. So stop all members, back up all of them, and restore all. A
-//! restored journal gets a new number, so the [`Roster`]s of the others reject a member that was restored alone.
-//! [`crate::operations::export`] backs up a cluster that runs.
+//! A member that restarts from an old copy of its journal has forgotten the votes and
+//! acknowledgements that it gave after the copy was made, and may contradict them. So stop all
+//! members, back up all of them, and restore all of them together. A restored journal gets a new
+//! random journal number, so the [`Roster`]s of the other members reject a member that was restored
+//! alone. To back up a running cluster, use [`crate::operations::export`].
 
 use crate::advice::ForOperators;
 use crate::configuration::{Cluster, ConfigurationError, Settings};
@@ -29,7 +30,7 @@ pub enum BackupError {
         path = .0.display()
     )]
     Exists(PathBuf),
-    /// A member that runs would reject the restored journal. Nothing was restored.
+    /// A running member would reject the restored journal. Nothing was restored.
     #[error(
         "{other} runs and has met another journal of {node}, so it would reject this one, and \
          nothing was restored: use `quorate replace {id}`, or stop all members and restore all",
@@ -38,7 +39,7 @@ pub enum BackupError {
     Alone {
         /// The member to restore.
         node: NodeId,
-        /// The member that runs.
+        /// The running member that knows another journal of `node`.
         other: NodeId,
     },
 }
@@ -46,18 +47,19 @@ pub enum BackupError {
 /// The direction of the copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction<'a> {
-    /// From the member's directory to this one.
+    /// From the member's data directory to the given directory.
     Backup(&'a Path),
-    /// From this directory to the member's.
+    /// From the given directory to the member's data directory.
     Restore(&'a Path),
 }
 
-/// Reads and checks the journal of the member with these settings, and copies it. Returns a summary.
+/// Reads and checks the journal of the member with these settings, and copies it. Returns a
+/// summary.
 ///
 /// # Errors
 ///
-/// If the journal is damaged, in use or another member's, if the copy cannot be written, or if a
-/// member that runs would reject the restored journal.
+/// If the journal is damaged, is in use or belongs to another member, if the copy cannot be
+/// written, or if a running member would reject the restored journal.
 pub fn copy(settings: &Settings, direction: Direction<'_>) -> Result<String, BackupError> {
     let cluster = settings.cluster().map_err(BackupError::Configuration)?;
     let place = settings
@@ -65,7 +67,8 @@ pub fn copy(settings: &Settings, direction: Direction<'_>) -> Result<String, Bac
         .map_err(BackupError::Configuration)?;
     if let Direction::Restore(_) = direction {
         let node = place.node;
-        // Members that were restored before this one have new rosters, and have not met it.
+        // Members that were restored before this one have new rosters, which do not know this
+        // member. So they do not prevent its restore.
         let mut running = survey(&cluster, node).into_iter();
         if let Some((other, _)) = running.find(|(_, info)| info.nodes("known").contains(node)) {
             return Err(BackupError::Alone { node, other });

@@ -1,16 +1,21 @@
-//! `quorate export` and `quorate import`: the keys and values of a running cluster, in a file that depends on
-//! no protocol, size or version.
+//! `quorate export` and `quorate import`: copy the keys and values of a running cluster to and from
+//! a file. The file's format does not depend on the protocol, the size of the cluster or the
+//! version of quorate.
 //!
-//! Raft's export is the leader's state at one moment. With other protocols the members list their keys, and
-//! each key is read as a client reads it, at a moment of its own. Either way an export has every write that a
-//! read at its start would have seen. Request ids are keys, too ([`imported`]): those whose commands were
-//! executed before the values were read.
+//! With Raft, the export is the leader's state at one moment. With other protocols, the members
+//! list their keys, and each key is then read separately, as a client would read it. Either way, an
+//! export contains every write that a read at the start of the export would have seen. Request ids
+//! are exported as keys too ([`imported`]), for the commands that were executed before the values
+//! were read.
 //!
-//! Where one member acknowledges a write alone, all that answer have to agree on each key. The export may lack
-//! the last writes of the others, and its summary names them.
+//! In protocols where a single member acknowledges a write, all members that answer have to agree
+//! on each key. The export may lack the last writes of the members that did not answer, and its
+//! summary names those members.
 //!
-//! The file has a JSON value on each line. The last has the CRC-32 of all bytes before it. Bytes that are not
-//! UTF-8 are a list of numbers. A third element is a deadline, in milliseconds since 1970.
+//! The file has one JSON value on each line: a header, one array for each key, and the CRC-32 of
+//! all preceding bytes. An array holds the key, the value and, if the key expires, its deadline in
+//! milliseconds since the Unix epoch. A key or value that is not UTF-8 is written as a list of
+//! numbers.
 //!
 //! ```json
 //! {"quorate_export":1}
@@ -39,7 +44,7 @@ use crate::registry::answers_alone;
 use crate::served::Requests;
 use quorate_runtime::files;
 
-/// A value, and its deadline.
+/// A value and, if its key expires, the deadline in milliseconds since the Unix epoch.
 pub(crate) type Stored = (Bytes, Option<i64>);
 
 /// A line of the file.
@@ -53,7 +58,8 @@ struct Line(
 const HEADER: &str = "{\"quorate_export\":1}\n";
 /// The number of keys that are read or written at the same time.
 const WORKERS: usize = 6;
-/// The number of keys on one connection, whose session may grow with each.
+/// The number of keys after which a worker opens new connections, because a connection's session
+/// may grow with each key.
 const CHUNK_KEYS: usize = 256;
 
 /// The members that have to answer an export.
@@ -61,7 +67,8 @@ const CHUNK_KEYS: usize = 256;
 pub enum Needed {
     /// A quorum of the protocol.
     Quorum,
-    /// One is enough, where members answer alone.
+    /// Any single member. This is permitted only for protocols whose members answer without a
+    /// quorum.
     AnyMember,
 }
 
@@ -69,7 +76,8 @@ pub enum Needed {
 ///
 /// # Errors
 ///
-/// If the file exists or cannot be written, too few members answer, or they disagree. No file is then created.
+/// If the file exists or cannot be written, if too few members answer, or if the members disagree.
+/// No file is created in those cases.
 pub fn export(
     operator: &mut Operator<'_>,
     path: &Path,
@@ -130,8 +138,9 @@ pub(crate) fn write(path: &Path, entries: &BTreeMap<Bytes, Stored>) -> Result<()
 ///
 /// # Errors
 ///
-/// If the file is damaged, or the cluster has another value for one of its keys: nothing is then written. If a
-/// write fails, the import can be run again, and writes the rest.
+/// If the file is damaged, or the cluster has another value for one of its keys. Nothing is written
+/// in those cases. If a write fails, the import can be run again, and then writes the remaining
+/// keys.
 pub fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, OperatorError> {
     let text = fs::read_to_string(path).map_err(|error| error.to_string());
     let mut entries = (text.and_then(|text| parse(&text)))
@@ -178,7 +187,8 @@ pub(crate) fn count(entries: &BTreeMap<Bytes, Stored>) -> String {
     format!("{} keys and {ids} request ids", entries.len() - ids)
 }
 
-/// The entries for the request ids that a quorum had in the states that `sources` listed.
+/// Fetches the remembered request ids from `sources`, and returns the export entries for the ids
+/// that a quorum holds.
 fn requests(
     operator: &mut Operator<'_>,
     sources: &Group,
@@ -232,7 +242,8 @@ fn parse(text: &str) -> Result<BTreeMap<Bytes, Stored>, String> {
     content.lines().skip(1).map(entry).collect()
 }
 
-/// The key in a command. The database would take the end of `key@ONE` for a consistency level.
+/// Returns the key as it must be written in a command. The database would take the end of a key
+/// such as `key@ONE` for a consistency level, so an explicit level is appended.
 fn escaped(operator: &Operator<'_>, key: &[u8]) -> Bytes {
     let is_database = operator.cluster.protocol == Protocol::Database;
     Bytes::from(&[key, if is_database { b"@QUORUM" } else { b"" }].concat())
@@ -277,7 +288,7 @@ fn read(
     Ok((std::mem::take(&mut locked(&values)), sources))
 }
 
-/// Reads a key and its deadline at one moment.
+/// Reads a key's value and its deadline atomically, in one transaction.
 fn with_deadline(operator: &mut Operator<'_>, key: &[u8]) -> Result<Value, OperatorError> {
     operator.at_any(&[b"EXISTS".as_slice(), key])?;
     let node = operator.preferred;
@@ -292,7 +303,8 @@ fn with_deadline(operator: &mut Operator<'_>, key: &[u8]) -> Result<Value, Opera
     Ok(stored(&both).map_or(Value::Nil, |_| both))
 }
 
-/// The content of a reply that is a value, or a value and its deadline.
+/// Extracts the value and the deadline from a reply, which is either a value or a pair of both.
+/// Returns `None` for any other reply.
 fn stored(reply: &Value) -> Option<Stored> {
     if let Value::Array(both) = reply
         && let [value, Value::Number(deadline)] = &both[..]
@@ -302,7 +314,7 @@ fn stored(reply: &Value) -> Option<Stored> {
     Some((reply.bytes()?, None))
 }
 
-/// The reply that all of `nodes` give to a command.
+/// Sends a command to all of `nodes`, and returns their common reply. Fails if the replies differ.
 fn agreed(
     operator: &mut Operator<'_>,
     nodes: &Group,
@@ -324,7 +336,8 @@ fn agreed(
     })
 }
 
-/// The keys of all members that answer, and those members, if they are enough.
+/// Returns the keys of all members that answer, and the set of those members. Fails if too few
+/// members answer for what is `needed`.
 fn list_all(
     operator: &mut Operator<'_>,
     needed: Needed,
@@ -371,7 +384,7 @@ fn list_all(
         .ok_or_else(|| Unavailable(reasons.join("; ")))
 }
 
-/// The entries of one member at one moment.
+/// Lists the entries of one member page by page, as of one moment.
 fn list(
     operator: &mut Operator<'_>,
     node: NodeId,
@@ -393,7 +406,8 @@ fn list(
     }
 }
 
-/// Runs `work` for each item, on several connections. Each stops at its first error.
+/// Runs `work` for each item, on several threads with their own connections. Each thread stops at
+/// its first error.
 fn in_parallel<T: Sync>(
     operator: &Operator<'_>,
     items: &[T],

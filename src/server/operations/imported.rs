@@ -1,30 +1,36 @@
-//! Request ids of an earlier cluster.
+//! Request ids that were imported from an earlier cluster, so that a command that is retried after
+//! a migration does not take effect twice.
 //!
-//! An export holds each remembered reply under a key of its own, so any store can import and replicate it. A
-//! token is `SESSION[-CLIENT-SERIAL[-KEY]].ORIGIN`, all in hexadecimal. If it is of another origin, the command
-//! with its request id is never executed: it gets the imported reply, or else counts as forgotten.
+//! An export holds each remembered reply under a key of its own, so any store can import and
+//! replicate the replies. A session token has the form `SESSION[-CLIENT-SERIAL[-KEY]].ORIGIN`, all
+//! in hexadecimal. If the token's origin is another cluster, the command with its request id is
+//! never executed. The command gets the imported reply if there is one, and otherwise its request
+//! id counts as forgotten.
 
 use quorate_protocols::storage::gossip::VALUE_BYTES_MAX;
 use quorate_protocols::values::kv::{Digest, Record, Reply};
 
 use crate::served::{Answer, Command, request_ids};
 
-/// The beginning of the keys that hold replies.
+/// The prefix of the keys that hold imported replies.
 pub(crate) const PREFIX: &str = "quorate:request:";
 
-/// The key and value for a client's last command; none if some store could not hold the reply.
+/// Returns the key and value that record a client's last command in an export. Returns `None` if
+/// the value would be too long for the gossip store, because every store must be able to import it.
 pub(crate) fn entry(client: u64, last: &Record) -> Option<(String, String)> {
     let key = format!("{PREFIX}{client:x}-{:x}", last.serial);
     let value = serde_json::to_string(&(last.digest, &last.reply)).ok()?;
     (value.len() <= VALUE_BYTES_MAX).then_some((key, value))
 }
 
-/// The assigned request id in a token of another cluster.
+/// A request id that another cluster assigned, as found in a session token.
 pub(crate) struct ForeignRequest {
     pub(crate) token: String,
-    /// The key of its reply, until that is given. Later commands may have been executed in the old cluster, too.
+    /// The key under which the imported reply is stored. It is `None` once that reply has been
+    /// given: the client's later commands may have been executed in the old cluster too.
     pub(crate) entry: Option<String>,
-    /// The only key that it is for, in hexadecimal.
+    /// The key for which the request id is valid, in hexadecimal, or `None` if the id is valid for
+    /// every key.
     key: Option<String>,
 }
 
@@ -47,7 +53,8 @@ impl ForeignRequest {
     }
 }
 
-/// The answer to a retry, by the value of its entry.
+/// Returns the answer to a retried command, given the value of its imported entry. The answer is a
+/// conflict if the entry records a different command.
 pub(crate) fn answer(command: Command, entry: &[u8]) -> Answer {
     match (
         request_ids::operation_or_batch(command),

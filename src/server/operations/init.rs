@@ -1,5 +1,5 @@
-//! Creates a new cluster: `quorate init` writes each member's settings and key, and a systemd unit for any of
-//! them. `quorate extend` and `quorate rekey` change those files later.
+//! Creates a new cluster: `quorate init` writes each member's settings and key, and a systemd unit
+//! for any of them. `quorate extend` and `quorate rekey` change those files later.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -14,7 +14,8 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-/// The ports for members and clients; on one host, the first of consecutive ports.
+/// The default ports for members and for clients. Several members on one host get consecutive
+/// ports, starting at these.
 const PORT: u16 = 7000;
 const CLIENTS_PORT: u16 = 6379;
 
@@ -30,17 +31,18 @@ const OPERATORS_PASSWORD: &str = "operators.password";
 pub struct Plan {
     /// The protocol.
     pub protocol: Protocol,
-    /// The number of members on this machine. The default is three, or the protocol's minimum if that is
-    /// more.
+    /// The number of members on this machine. The default is three, or the protocol's minimum if
+    /// that is more.
     pub members: Option<usize>,
-    /// The host names or IP addresses of the members, one each, instead of this machine.
+    /// The host names or IP addresses of the members, one for each member. If the list is empty,
+    /// all members run on this machine.
     pub hosts: Vec<String>,
 }
 
 /// The reason why the cluster was not created. Files written before the error remain.
 #[derive(Debug)]
 pub enum InitError {
-    /// The directory cannot be created, mostly because it exists.
+    /// The directory cannot be created, usually because it exists already.
     Directory(PathBuf, io::Error),
     /// A file cannot be written.
     File(PathBuf, io::Error),
@@ -92,7 +94,8 @@ impl Plan {
             return self.hosts.iter().enumerate().map(on_host).collect();
         }
         let count = self.members.unwrap_or(self.protocol.usual_size());
-        // One too many is enough to be refused.
+        // The count is capped at one above the limit. Validation still refuses such a list, and a
+        // huge count does not allocate a huge one.
         (0..=MEMBERS_MAX)
             .take(count)
             .map(|id| member(id, None))
@@ -119,7 +122,8 @@ fn check_hosts(settings: &Settings) -> Result<(), InitError> {
     }
 }
 
-/// A member on a host of its own, or with ports of its own on this machine.
+/// Returns a member with the default ports on `host`. Without a host, the member is on this
+/// machine, and its ports are offset by its id.
 fn member(id: u64, host: Option<&str>) -> Member {
     match host {
         Some(host) => member_at(id, host, 0),
@@ -127,7 +131,8 @@ fn member(id: u64, host: Option<&str>) -> Member {
     }
 }
 
-/// A member whose ports follow those of `neighbours` other members on its host.
+/// Returns a member on `host` whose ports come after those of the `neighbours` members that are
+/// already there.
 fn member_at(id: u64, host: &str, neighbours: u64) -> Member {
     let at = |port: u16| {
         let port = u64::from(port) + neighbours;
@@ -144,7 +149,8 @@ fn member_at(id: u64, host: &str, neighbours: u64) -> Member {
     }
 }
 
-/// Creates the directory with each member's settings and key, and returns the paths of the settings.
+/// Creates the directory with each member's settings and key, and returns the paths of the
+/// settings.
 ///
 /// # Errors
 ///
@@ -152,7 +158,7 @@ fn member_at(id: u64, host: &str, neighbours: u64) -> Member {
 pub fn init(directory: &Path, plan: &Plan) -> Result<Vec<PathBuf>, InitError> {
     let failed = |error| InitError::Key(KeyError::Random(error));
     let settings = Settings {
-        // TOML integers are signed.
+        // The cluster id drops one bit, because TOML integers are signed.
         cluster: Some(random().map_err(failed)? >> 1),
         protocol: Some(plan.protocol.name().into()),
         members: Some(plan.members()),
@@ -163,12 +169,14 @@ pub fn init(directory: &Path, plan: &Plan) -> Result<Vec<PathBuf>, InitError> {
     write(directory, settings)
 }
 
-/// Does the same for a cluster with these settings, which must not contain settings of a single member.
-/// Creates the operators' password, and the clients' if the settings name a file for it.
+/// Creates the directory with each member's settings and key, for a cluster with these `settings`,
+/// and returns the paths of the settings files. `settings` must not contain settings of a single
+/// member. Also creates the operators' password, and the clients' password if the settings name a
+/// file for it.
 ///
 /// # Errors
 ///
-/// As [`init`].
+/// The same as for [`init`].
 pub fn write(directory: &Path, mut settings: Settings) -> Result<Vec<PathBuf>, InitError> {
     // Validate before anything is written.
     let cluster = settings.cluster().map_err(InitError::Configuration)?;
@@ -227,7 +235,9 @@ fn write_settings(path: &Path, settings: &Settings) -> Result<(), InitError> {
     written.map_err(|error| InitError::File(path.into(), error))
 }
 
-/// The settings files in a directory of [`init`]: at least one. They are about to get a member on `host`.
+/// Reads all settings files in a directory that [`init`] created. There must be at least one.
+/// `host` is the host that the caller is about to put a member on: if other machines can reach it,
+/// the settings must have a password for clients.
 fn read_all(directory: &Path, host: Option<&str>) -> Result<Vec<(PathBuf, Settings)>, InitError> {
     let path = |id| directory.join(format!("n{id}.toml"));
     let mut paths: Vec<PathBuf> = (0..MEMBERS_MAX)
@@ -251,12 +261,14 @@ fn read_all(directory: &Path, host: Option<&str>) -> Result<Vec<(PathBuf, Settin
     all.map_err(InitError::Configuration)
 }
 
-/// Lists one more member of Raft in all settings of a directory of [`init`], and writes its own settings and
-/// key. Without a `host` it is on this machine. Comments in the files are lost. Returns the next steps.
+/// Adds a Raft member to all settings files in a directory that [`init`] created, and writes the
+/// new member's own settings and key. Without a `host`, the member is on this machine. Comments in
+/// the files are lost. Returns instructions for the operator's next steps.
 ///
 /// # Errors
 ///
-/// If the new settings would not be valid, in which case nothing is written, or if a file cannot be written.
+/// If the new settings would not be valid, in which case nothing is written, or if a file cannot be
+/// written.
 pub fn extend(directory: &Path, host: Option<&str>) -> Result<String, InitError> {
     let mut all = read_all(directory, host)?;
     let cluster = all[0].1.cluster().map_err(InitError::Configuration)?;
@@ -285,12 +297,13 @@ pub fn extend(directory: &Path, host: Option<&str>) -> Result<String, InitError>
     ))
 }
 
-/// Gives a member a new key in all settings of a directory of [`init`], and moves it to `host` if there is
-/// one. The file of the old key stays. Comments in the files are lost. Returns the next steps.
+/// Gives a member a new key in all settings files in a directory that [`init`] created, and moves
+/// the member to `host` if one is given. The file of the old key is kept. Comments in the settings
+/// files are lost. Returns instructions for the operator's next steps.
 ///
 /// # Errors
 ///
-/// As [`extend`].
+/// The same as for [`extend`]. The keys of a `pbft` cluster cannot be changed.
 pub fn rekey(directory: &Path, id: u64, host: Option<&str>) -> Result<String, InitError> {
     let mut all = read_all(directory, host)?;
     let secret = SecretKey::generate().map_err(InitError::Key)?;
@@ -314,7 +327,8 @@ pub fn rekey(directory: &Path, id: u64, host: Option<&str>) -> Result<String, In
         if settings.id == Some(id) {
             settings.key = Some(file.as_str().into());
         }
-        // Its journals hold statements that were signed with the old keys.
+        // PBFT cannot change keys, because its journals hold statements that were signed with the
+        // old keys.
         if settings
             .cluster()
             .map_err(InitError::Configuration)?

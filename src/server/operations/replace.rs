@@ -1,8 +1,10 @@
-//! `quorate replace`: takes back a member that lost its disk.
+//! `quorate replace`: readmits a member that lost its disk.
 //!
-//! For the stores it writes a new journal, by the steps of [`quorate_protocols::storage::replace`]. The others
-//! admit only the number drawn for that journal, and it gets that number last. So an interrupted attempt
-//! leaves nothing that counts, and the lost disk stays out if it is found again.
+//! For the protocols that can rebuild a disk, the command builds a new journal from the other
+//! members' disks, by the steps of [`quorate_protocols::storage::replace`]. It draws a journal
+//! number and *fences* the member: the others then admit only the journal with that number. The new
+//! journal receives the number as the last step. So an interrupted attempt leaves no journal that
+//! the others would admit, and the lost disk is rejected if it turns up again.
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::replace::{Mark, Refusal};
@@ -17,12 +19,14 @@ use crate::served::{Served, ServedVisitor, functions};
 use quorate_runtime::journal::{Journal, JournalError};
 use quorate_runtime::net::Roster;
 
-/// Replaces `node`, and returns a summary. For a store, `settings` are its own, and it does not run. The
-/// nodes that are `gone` are outside the ring, will never run again, and are not asked.
+/// Replaces `node`, and returns a summary. If the protocol rebuilds disks, `settings` must be the
+/// settings of `node`, which must not be running. The nodes in `gone` are not contacted: they must
+/// be outside the hash ring, and must never run again.
 ///
 /// # Errors
 ///
-/// If its data has no other copy, another node does not answer, or the journal cannot be written.
+/// If no other member has a copy of the node's data, if another node does not answer, or if the
+/// journal cannot be written.
 pub fn replace(
     operator: &mut Operator<'_>,
     node: NodeId,
@@ -61,7 +65,8 @@ fn run<M: Served>(
     let others = &cluster
         .group()
         .without(&gone.iter().chain([node]).collect());
-    // A fence bars the old disk for good, so everything that can be refused before it is.
+    // A fence excludes the old disk permanently. So every check that can refuse the replacement
+    // runs before the fence.
     let machine = M::machine(cluster, node);
     match await_others(operator, others)? {
         Some(ring) if ring.is_disjoint(gone) => {}
@@ -127,8 +132,9 @@ fn directory(
     Ok(data)
 }
 
-/// Waits until `others` vouch for each other's disks, and know the same settled ring. Returns its members, if
-/// there is a ring and it ever changed.
+/// Waits until `others` reach and admit each other, and know the same hash ring with no change in
+/// progress. Returns the members of that ring, or `None` if the protocol has no ring or the ring
+/// has never changed.
 fn await_others(
     operator: &mut Operator<'_>,
     others: &Group,
@@ -155,7 +161,8 @@ fn await_others(
     })
 }
 
-/// The encoded marks and disks of `others`, after all have fenced `node`.
+/// Makes all of `others` fence `node`, so that they admit only the journal with this `number`. Then
+/// fetches the journal mark and the durable state of each of them, still encoded.
 fn fence_and_copy(
     operator: &mut Operator<'_>,
     node: NodeId,

@@ -17,7 +17,8 @@ use crate::redis::resp::Value;
 use crate::requests::Reply;
 use crate::served::{Answer, Command};
 
-/// The stack of the member's thread: that of a main thread on Linux, where `quorate serve` runs.
+/// The stack size of the member's thread, in bytes. It equals that of a main thread on Linux,
+/// because `quorate serve` runs its member on the main thread.
 const STACK_BYTES: usize = 8 << 20;
 
 /// Starts a member on a new thread, and returns once it has recovered its journal and serves its
@@ -55,7 +56,7 @@ const STACK_BYTES: usize = 8 << 20;
 ///
 /// # Errors
 ///
-/// If the member cannot start. Its ports and its journal are then free.
+/// If the member cannot start. Its ports and its journal are then released.
 pub fn start(settings: Settings, options: ServeOptions) -> Result<RunningMember, ServeError> {
     let settings = Arc::new(Mutex::new(settings));
     let current = Arc::clone(&settings);
@@ -107,20 +108,20 @@ impl RunningMember {
         Client::new(&self.clients)
     }
 
-    /// As [`Client::call`], in one session that all callers of this handle share.
+    /// Like [`Client::call`], in one session that all callers of this handle share.
     ///
     /// # Errors
     ///
-    /// If the member has stopped or takes no part.
+    /// If the member has stopped, or is excluded from the cluster.
     pub fn call(&self, command: Command) -> Result<Answer, CallError> {
         self.client.call(command)
     }
 
-    /// As [`Client::call_async`], in the session of [`RunningMember::call`].
+    /// Like [`Client::call_async`], in the session of [`RunningMember::call`].
     ///
     /// # Errors
     ///
-    /// If the member has stopped or takes no part.
+    /// If the member has stopped, or is excluded from the cluster.
     pub async fn call_async(&self, command: Command) -> Result<Answer, CallError> {
         self.client.call_async(command).await
     }
@@ -134,11 +135,12 @@ impl RunningMember {
     }
 
     /// Stops the member once its pending writes are durable. Blocks until its ports and its journal
-    /// are free and its threads have ended, which includes a name lookup that is under way.
+    /// are released and its threads have ended. That includes waiting for any DNS lookup in
+    /// progress.
     ///
     /// # Errors
     ///
-    /// The reason why the member had to stop, now or earlier.
+    /// If the member had to stop because of an error, now or earlier.
     pub fn shutdown(mut self) -> Result<(), ServeError> {
         self.join().unwrap_or_else(|panic| resume_unwind(panic))
     }
@@ -182,7 +184,8 @@ pub struct Client {
 impl Client {
     fn new(clients: &LocalClients) -> Self {
         let (calls, received) = mpsc::channel(1);
-        // A channel that closes during a send may keep the message, so look again afterwards.
+        // A channel that closes during a send may keep the message without delivering it, so the
+        // channel is checked again after the send.
         if clients.send(received).is_err() || clients.is_closed() {
             // Without a receiver, each call reports that the member has stopped.
             let (calls, _) = mpsc::channel(1);
@@ -196,11 +199,11 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If the member has stopped or takes no part.
+    /// If the member has stopped, or is excluded from the cluster.
     ///
     /// # Panics
     ///
-    /// In a task of a tokio runtime: use [`Client::call_async`] there.
+    /// If called in a task of a tokio runtime. Use [`Client::call_async`] there.
     pub fn call(&self, command: Command) -> Result<Answer, CallError> {
         let (reply_to, reply) = oneshot::channel();
         let sent = self.calls.blocking_send(LocalCall { command, reply_to });
@@ -208,11 +211,12 @@ impl Client {
         answer(reply.blocking_recv().ok())
     }
 
-    /// As [`Client::call`], on any executor. Dropping the future does not withdraw the command.
+    /// Like [`Client::call`], but for any async executor. Dropping the future does not withdraw the
+    /// command.
     ///
     /// # Errors
     ///
-    /// If the member has stopped or takes no part.
+    /// If the member has stopped, or is excluded from the cluster.
     pub async fn call_async(&self, command: Command) -> Result<Answer, CallError> {
         let (reply_to, reply) = oneshot::channel();
         let sent = self.calls.send(LocalCall { command, reply_to }).await;

@@ -1,4 +1,4 @@
-//! The members' UDP socket, for which a task can wait.
+//! The UDP socket between members, in a form that a tokio task can wait for.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
@@ -10,8 +10,9 @@ use tokio::io::Interest;
 /// A UDP socket that is registered with the current tokio runtime.
 ///
 /// Reads and writes go straight to the kernel, because tokio skips them until its driver has seen
-/// the socket ready. That would lose the first datagrams that a member sends, and after a pause it
-/// would let an election timer fire while heartbeats wait unread.
+/// the socket become ready. Going through tokio would lose the first datagrams that a member sends.
+/// After a pause of the process, it would also let an election timer fire while heartbeats wait
+/// unread.
 pub(super) struct MemberSocket {
     socket: SystemSocket,
     /// A second descriptor of `socket`, used only to wait.

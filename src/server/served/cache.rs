@@ -1,9 +1,15 @@
-//! Clients' access to the cache protocol: the first member stores, the others cache.
+//! Clients' access to the cache protocol. The first member is the store, and the other members are
+//! caches in front of it.
 //!
-//! The end of a key selects how old its value may be. `colour@CURRENT` asks the store. `colour@CACHED`, or
-//! just `colour`, accepts a value that is cached and within its lifetime. `colour@STALE` asks the store, and
-//! accepts any value that is still kept if the store does not answer. With such a suffix the answer includes
-//! the value's maximum age in milliseconds. `CONSISTENCY CURRENT` changes the default of a connection.
+//! A suffix on the key selects how old the value may be:
+//!
+//! - `colour@CURRENT` asks the store.
+//! - `colour@CACHED`, or just `colour`, accepts a value that is cached and within its lifetime.
+//! - `colour@STALE` asks the store. If the store does not answer, it accepts any value that the
+//!   cache still keeps.
+//!
+//! With a suffix, the answer includes the value's maximum age in milliseconds. A command such as
+//! `CONSISTENCY CURRENT` changes the default of a connection.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +24,7 @@ use quorate_protocols::timeouts::Timeout;
 const KEY_BYTES_MAX: usize = 128;
 const VALUE_BYTES_MAX: usize = 768;
 
-/// The values that a read accepts.
+/// The freshness that a read requires. The module documentation describes the three levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Freshness {
     Current,
@@ -47,7 +53,8 @@ impl Freshness {
     }
 }
 
-/// A client: the values that it accepts by default, and whether its pending read asks for the value's age.
+/// The session of a client: its default freshness, and whether its pending read asks for the
+/// value's age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
     default_need: Freshness,
@@ -83,8 +90,9 @@ fn too_long() -> Answer {
 impl Served for Cache {
     const NAME: &'static str = "cache";
     const VERSION: &'static str = "cache/1";
-    /// Members, the default tick length, lifetime and retention. The configured tick may differ
-    /// between members, because each cache counts and reports ages by its own.
+    /// The members, the default tick length in milliseconds, and the lifetime and retention of
+    /// cached values in ticks. The configured tick length may differ between members, because each
+    /// cache counts and reports ages in its own ticks.
     type ClusterParameters = (NodeSet, u32, u32, u32);
     type Session = Client;
 
@@ -173,7 +181,7 @@ impl Served for Cache {
             | Command::Call(_)
             | Command::Batch(_) => return Err(unsupported::<Self>(&command, "use raft")),
         };
-        // Only caches call the store.
+        // Only caches accept clients' commands, so the store redirects the client to a cache.
         if self.me == self.store {
             return Err(Answer::NotLeader(self.caches.iter().next()));
         }

@@ -9,15 +9,16 @@ use super::{Answer, Command, Operated, Served};
 use crate::configuration::{Cluster, ConfigurationError, LocalMember};
 use quorate_runtime::Identity;
 
-/// The reason that a client is given for [`protocol::Node::refuse`].
+/// The reason that a client is given when the protocol calls [`protocol::Node::refuse`].
 pub const ELSEWHERE: &str = "by this member, without effect: try again, or at another";
 
-/// Reads a call: JSON as serde has it, or the name of a variant and its fields, such as `Get`, `Put a`, `Move a b 5`
-/// or `Move {"from":"a","to":"b","amount":5}`.
+/// Parses a call. The text is either the call's JSON encoding as serde defines it, or the name of a
+/// variant followed by its fields, such as `Get`, `Put a`, `Move a b 5` or
+/// `Move {"from":"a","to":"b","amount":5}`.
 ///
 /// # Errors
 ///
-/// If the text is no call: what was expected.
+/// If the text is not a valid call. The message says what was expected.
 pub fn parse<C: DeserializeOwned>(text: &str) -> Result<C, String> {
     if let Ok(call) = serde_json::from_str(text) {
         return Ok(call);
@@ -38,7 +39,8 @@ pub fn parse<C: DeserializeOwned>(text: &str) -> Result<C, String> {
                 .collect()
         }
     };
-    // From text, where a list may stand for named fields.
+    // Each candidate is parsed from JSON text rather than from a `Value`, because only then does
+    // serde accept a list in place of named fields.
     let mut calls = readings
         .iter()
         .map(|call| serde_json::from_str(&call.to_string()));
@@ -54,13 +56,14 @@ pub fn parse<C: DeserializeOwned>(text: &str) -> Result<C, String> {
         })
 }
 
-/// A reply as clients get it. One that JSON cannot hold, such as a map with compound keys, becomes a string.
+/// Encodes a reply as JSON for a client. A reply that JSON cannot represent, such as a map with
+/// compound keys, becomes a string with its `Debug` output.
 pub fn to_json(reply: &impl quorate_machine::Value) -> String {
     serde_json::to_string(reply).unwrap_or_else(|_| json!(format!("{reply:?}")).to_string())
 }
 
 impl<P: Protocol> Operated for Member<P> {
-    /// Nothing is known of the protocol's quorums, so this asks for a majority.
+    /// The protocol's quorums are unknown, so the member counts as ready if it reaches a majority.
     fn is_ready(&self, _: &State<Self>, reachable: NodeSet) -> bool {
         self.members.majority() <= reachable.len()
     }

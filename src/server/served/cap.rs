@@ -88,7 +88,8 @@ impl Served for Cap {
         let known = state.durable.version(operation.key()).tag.time();
         Ok(match operation {
             Operation::Get { key } => Call::Get { call_id, key },
-            // Commands without an assigned id are not recorded: each recorded id displaces another client's.
+            // Commands without an assigned request id are not recorded, because the records of a
+            // key are limited and each new one displaces another client's.
             Operation::Put { key, value } if !has_id => Call::Put {
                 call_id,
                 key,
@@ -129,7 +130,8 @@ impl Served for Cap {
         };
         match (refusal, effect) {
             (_, Effect::Unknown) => Answer::Unknown,
-            // A contest for the leadership passes, so clients should retry, as they do on `BUSY`.
+            // A contest for the leadership is temporary, so clients should retry, as they do on
+            // `BUSY`.
             (Refusal::Busy | Refusal::Deposed, Effect::None) => Answer::Busy,
             (Refusal::TooLong, Effect::None) => Answer::Refused(std::format!(
                 "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"

@@ -1,5 +1,5 @@
-//! Clients' access to the causal store. `SESSION` prints the token that a client carries from member to
-//! member.
+//! Clients' access to the causal store. The `SESSION` command returns a token with the updates that
+//! the client has seen, which the client carries from member to member.
 //!
 //! The store has no delete: a deleted key has an empty value, and reads as absent.
 

@@ -1,12 +1,14 @@
-//! Clients' access to the database, whose ring can change while it is read and written.
+//! Clients' access to the database, whose hash ring can change while clients read and write.
 //!
-//! A key may end in `@` and a consistency level, such as `colour@ONE`; the default is a quorum. An unknown
-//! level in capitals is an error, and so is any level on a command that a majority must agree on: one that
-//! compares, adds or carries a request id. With `@SERIAL` a majority agrees on a get or a set, too: a key that has
-//! no others is linearizable.
+//! A key may end in `@` and a consistency level, such as `colour@ONE`. The default level is a
+//! quorum. An unknown level in capitals is an error. Some commands need the agreement of a
+//! majority, and so accept no level: those that compare, add or carry a request id. With `@SERIAL`,
+//! a get or a set needs such an agreement too. A key that is accessed only by commands with
+//! agreement is linearizable.
 //!
-//! All members but the spares are in the initial ring; the spares may join it. A majority of the members
-//! chooses the steps of a change. Without spares the ring never changes, and tombstones are collected.
+//! All members except the spares are in the initial ring, and the spares may join it later. A
+//! majority of the members agrees on each step of a change of the ring. Without spares, the ring
+//! never changes, and tombstones are garbage-collected.
 
 use serde::{Deserialize, Serialize};
 
@@ -28,18 +30,18 @@ use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::kv::{self, Operation};
 use quorate_protocols::values::ring::Rack;
 
-/// The end of a key whose get or set a majority agrees on.
+/// The key suffix that makes a get or a set go through the agreement of a majority.
 pub(crate) const SERIAL: &str = "@SERIAL";
-/// The maximum time in milliseconds by which a request id may be ahead of this member's clock: the maximum
-/// difference between clocks.
+/// The maximum time by which a request id may be ahead of this member's clock, in milliseconds.
+/// This is the assumed maximum skew between the members' clocks.
 const LEEWAY_MS: u64 = 10_000;
 
-/// A client: the versions that it has seen, and its request ids.
+/// The session of a client: the versions that it has seen, and its request ids.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
     token: Token,
     keyed: KeyedSession,
-    /// The level of commands that name none.
+    /// The consistency level for commands whose key has no level.
     level: Level,
 }
 
@@ -58,7 +60,8 @@ fn split(key: String) -> Result<(String, Option<Level>), Answer> {
     }
 }
 
-/// The key of a command that a majority must agree on, which has no level.
+/// Returns the key of a command that needs the agreement of a majority, without any `@SERIAL`.
+/// Refuses a key with any other level.
 fn key_of_agreed(key: String) -> Result<String, Answer> {
     if let Some(name) = key.strip_suffix(SERIAL) {
         return Ok(name.into());
@@ -74,7 +77,8 @@ fn key_of_agreed(key: String) -> Result<String, Answer> {
 }
 
 impl Client {
-    /// A command that takes effect once, by agreement of a majority.
+    /// Builds a call that carries a request id, so that it takes effect once, by agreement of a
+    /// majority.
     fn agreed_call(
         &mut self,
         call_id: CallId,
@@ -87,8 +91,8 @@ impl Client {
             Attempt::First
         };
         let request_id = self.keyed.issue(&operation, self.known(state));
-        // The ballot must be later than the request id, and this member's clock may be behind that of the
-        // member that assigned the id.
+        // The ballot must be later than the request id, and this member's clock may be behind that
+        // of the member that assigned the id.
         let (now, named) = (now(), physical(request_id.since));
         let is_early = now <= named && moment(state.durable.database.time) < request_id.since;
         let now = if is_early && named < now.max(state.durable.database.time.physical) + LEEWAY_MS {
@@ -105,8 +109,8 @@ impl Client {
         }
     }
 
-    /// A time that covers everything before this millisecond, and everything that the client and this member
-    /// have seen.
+    /// Returns a timestamp that is no earlier than any time before the current millisecond, and no
+    /// earlier than any time that the client or this member has seen.
     fn known(&self, state: &State<Rebalance>) -> u64 {
         let before = HybridTime {
             physical: now().saturating_sub(1),
@@ -119,7 +123,7 @@ impl Client {
 impl Served for Rebalance {
     const NAME: &'static str = "database";
     const VERSION: &'static str = "database/3";
-    /// Members, spares, and the ring's parameters.
+    /// The members, the spares, the replication factor and the number of virtual nodes per member.
     type ClusterParameters = (NodeSet, NodeSet, u32, u32);
     type Session = Client;
 
@@ -224,7 +228,8 @@ impl Served for Rebalance {
                 let operation = Operation::CompareAndSwap { key, expected, new };
                 client.agreed_call(call_id, state, operation)
             }
-            // Commands without an assigned id are not recorded: each recorded id displaces another client's.
+            // Commands without an assigned request id are not recorded, because the records of a
+            // key are limited and each new one displaces another client's.
             Command::CompareAndSwap { key, expected, new } => database::Call::Transact {
                 call_id,
                 now,
@@ -283,7 +288,8 @@ impl Served for Rebalance {
     fn answer(event: Event, client: &mut Client, _: &State<Self>) -> Answer {
         match event {
             Event::Database(event) => answer(event, client),
-            // The change is announced or aborted. `INFO` shows when an announced one has ended.
+            // The decision only announces or aborts the change. `INFO` shows when an announced
+            // change has finished.
             Event::Decided { is_chosen, .. } => {
                 if is_chosen {
                     Answer::Done
@@ -408,7 +414,7 @@ fn answer(event: database::Event, client: &mut Client) -> Answer {
             Outcome::Unexpected(_) => Answer::Swapped(false),
             Outcome::Found(value) => Answer::Value(value),
         },
-        // This attempt did not take effect: this coordinator knows it.
+        // The coordinator knows that this attempt did not take effect.
         database::Event::Replied {
             reply: kv::Reply::Forgotten,
             ..
@@ -427,7 +433,8 @@ fn answer(event: database::Event, client: &mut Client) -> Answer {
             }
         },
         database::Event::Failed { failure, .. } => match failure {
-            // A read has no effect in any case.
+            // The outcome of a write is unknown. A read gets the same answer, although it has no
+            // effect in any case.
             Failure::TimedOut | Failure::TooOld => Answer::Unknown,
             Failure::NoEffect => Answer::Unanswered,
         },

@@ -1,7 +1,8 @@
 //! Clients' access to the gossip store: each member answers from its own state.
 //!
-//! A write replaces the values that its member knows. Concurrent writes at different members therefore leave
-//! several values, and the next write at a member that knows them all replaces them all.
+//! A write replaces the values that the receiving member knows for the key. Concurrent writes at
+//! different members therefore leave several values (siblings). The next write at a member that
+//! knows all the siblings replaces them all.
 
 use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;

@@ -1,8 +1,8 @@
-//! Clients' access to an append-only log at the first member. The others collect items and send them to it in
-//! batches.
+//! Clients' access to an append-only log, which the first member stores. The other members collect
+//! items and send them to the first member in batches.
 //!
-//! `RPUSH log item`, at any member but the first, appends an item and returns the new length. `LRANGE log 0
-//! 99`, at the first member, returns the first hundred items.
+//! `RPUSH log item`, at any member but the first, appends an item and returns the new length.
+//! `LRANGE log 0 99`, at the first member, returns the first hundred items.
 
 use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;
@@ -12,13 +12,13 @@ use quorate_protocols::clients::batch::{
 };
 use quorate_protocols::timeouts::Timeout;
 
-/// The only log.
+/// The name of the log. There is only one.
 const LOG: &str = "log";
 
 impl Served for Batch {
     const NAME: &'static str = "log";
     const VERSION: &'static str = "log/1";
-    /// Members and the limits of a batch.
+    /// The members, the maximum items and bytes of a batch, and the maximum bytes of an item.
     type ClusterParameters = (NodeSet, u32, u32, u32);
     type Session = ();
 

@@ -1,8 +1,10 @@
-//! Clients' access to the membership protocol: the worker that runs the service accepts writes.
+//! Clients' access to the membership protocol. One worker at a time runs a singleton service, and
+//! only that worker accepts writes.
 //!
-//! The last member is the resource that the service writes to, the last but one is the lease authority, and
-//! the others are workers. Those up to n63 may run the service. A write is one line, `key=value`. The resource keeps the
-//! latest one and shows it in its status.
+//! The last member is the resource that the service writes to, the second to last is the lease
+//! authority, and the other members are workers. Only workers with ids up to 63 may run the
+//! service. A write is one line, `key=value`. The resource keeps the latest write and shows it in
+//! its status.
 
 use super::gossip::Members;
 use super::{Answer, Command, Leadership, Served, Stored, unsupported};
@@ -96,7 +98,8 @@ impl Served for Membership {
             Outcome::NoHolder => {
                 Answer::Refused("this node cannot run the service: use a worker".into())
             }
-            // An earlier transmission may have been accepted.
+            // The outcome is unknown, because the resource may have accepted an earlier
+            // transmission of the write.
             Outcome::Fenced
             | Outcome::Unknown
             | Outcome::Acquired(_)
@@ -105,7 +108,8 @@ impl Served for Membership {
         }
     }
 
-    /// The holder of the lease leads. Only the authority and the holder itself know of it.
+    /// The holder of the lease counts as the leader. Only the authority and the holder itself know
+    /// who that is.
     fn leadership(&self, state: &State<Self>) -> Option<Leadership> {
         let lease = &self.singleton.lease;
         if lease.me == lease.authority {
@@ -212,8 +216,9 @@ impl Served for Membership {
     }
 }
 
-/// The worker that runs the service, as far as this node knows: the lowest live one that is not
-/// passed over. None if this node is to run the service itself.
+/// Returns the worker that runs the service, as far as this node knows: the live worker with the
+/// lowest id that is not passed over. Returns `None` if this node runs the service or is next in
+/// line for it.
 fn runner(state: &State<Membership>) -> Option<NodeId> {
     let view = state.volatile.swim.view.iter();
     let passed_over = state.volatile.singleton.links.passed_over;

@@ -19,25 +19,26 @@ use quorate_protocols::values::kv::{Record, Records};
 use quorate_runtime::net::MEMBERS_MAX;
 use quorate_runtime::net::Membership;
 
-/// The number of keys in a page.
+/// The maximum number of keys in one page of an export.
 const PAGE_KEYS: usize = 48;
 
-/// Keys in order.
+/// One page of keys, in sorted order.
 pub type Entries = Vec<String>;
 
-/// Clients with their last commands, each with the ballot under which a member stores it.
+/// The remembered request ids of a member. Each element has a client id, the record of that
+/// client's last command, and the ballot under which the member stores the record.
 pub type Requests = Vec<(u64, Record, (u64, Option<NodeId>))>;
 
-/// A function that makes a node's disk from those of the others.
+/// A function that rebuilds a node's durable state from copies of the other members' states.
 pub type Rebuilder<M> = fn(&M, &Copies<M>) -> Result<<M as Machine>::Durable, Refusal>;
 
 /// A machine that operators monitor, back up and repair.
 pub trait Operated: Machine {
-    /// The way to rebuild a lost disk, if the protocol has one.
+    /// The function that rebuilds a lost disk, if the protocol has one.
     const REBUILD: Option<Rebuilder<Self>> = None;
 
-    /// True if this member would serve a command, or name the member that does. `reachable` are
-    /// the member itself and those to which its links work in both directions.
+    /// True if this member would serve a command, or redirect it to the member that does.
+    /// `reachable` contains this member and the members to which its links work in both directions.
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool;
 
     /// True if this member would serve a command through others, though it reaches no quorum.
@@ -46,28 +47,31 @@ pub trait Operated: Machine {
         false
     }
 
-    /// True if these members could serve commands without all others, perhaps after an election.
+    /// True if `members` could serve commands without any other member, perhaps after an election.
     fn is_quorum(&self, state: &State<Self>, members: NodeSet) -> bool {
         self.is_ready(state, members)
     }
 
-    /// A page of the stored keys from `start` on, which may include deleted ones. None if the protocol is no
-    /// replicated key-value store.
+    /// Returns one page of the stored keys from `start` on, which may include deleted keys. Returns
+    /// `None` if the protocol is not a replicated key-value store, or has a keyspace instead.
     fn entries(_: &State<Self>, _start: Bound<String>) -> Option<Entries> {
         None
     }
 
-    /// The keyspace, in place of such pages, if the protocol has one.
+    /// Returns the keyspace, if the protocol has one. An export then reads the keyspace instead of
+    /// calling `entries`.
     fn keyspace(_: &State<Self>) -> Option<&Keyspace> {
         None
     }
 
-    /// The remembered request ids. A command was executed if a quorum has it under the same ballot.
+    /// Returns the request ids that this member remembers. A command counts as executed if a quorum
+    /// of members holds its record under the same ballot.
     fn requests(_: &State<Self>) -> Requests {
         Vec::new()
     }
 
-    /// The membership in use, if the protocol does not tell a removed member of its removal.
+    /// Returns the membership in use, for a protocol that does not itself tell a removed member of
+    /// its removal. The runtime then reports the membership to the other nodes.
     fn membership(_: &State<Self>) -> Option<Membership> {
         None
     }
@@ -116,8 +120,10 @@ impl Operated for Server {
         requests(&state.volatile.raft.store.sessions, (0, None))
     }
 
-    /// A leader without a quorum steps down, and its followers then time out. A follower stays one
-    /// for as long as it hears the leader, whether or not its forwarded commands arrive.
+    /// A leader is always ready, because a leader without a quorum steps down, and its followers
+    /// then time out. A follower is ready only if its link to the leader works in both directions:
+    /// it remains a follower for as long as it hears the leader, even if its forwarded commands do
+    /// not arrive.
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
         match state.volatile.raft.role {
             raft::Role::Leader(_) => true,
@@ -154,14 +160,16 @@ impl<K: Keys> Operated for Pbft<K> {
 
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
         let mut replicas = self.sizes.replicas.intersection(reachable);
-        // A replica that waits for another view orders nothing, but still is a proxy for its clients.
+        // A replica that waits for a new view takes no part in ordering, so it does not count
+        // towards the quorum. It still acts as a proxy for its clients.
         if state.durable.status == ViewStatus::Changing {
             replicas.remove(self.me);
         }
         self.sizes.commits <= replicas.len()
     }
 
-    /// A proxy needs f + 1 replies, and backups pass its request on to the primary.
+    /// A replica that only acts as a proxy needs f + 1 replies, and backups pass its request on to
+    /// the primary. So it is ready if it reaches f + 1 replicas that each reach a quorum.
     fn is_ready_through(&self, _: &State<Self>, others: &BTreeMap<NodeId, NodeSet>) -> bool {
         let has_quorum = |reachable: &&NodeSet| {
             self.sizes.commits <= self.sizes.replicas.intersection(**reachable).len()
@@ -177,7 +185,8 @@ impl<K: Keys> Operated for Pbft<K> {
         self.sizes.honest - 1
     }
 
-    /// A replica that forgot its statements is one of the f faulty ones, until checkpoints have passed them.
+    /// A replica that has lost its disk may contradict its earlier statements. It counts as one of
+    /// the f faulty replicas until a checkpoint covers those statements.
     fn tolerates_empty_disk(&self, _: &State<Self>, _: NodeId) -> bool {
         true
     }
@@ -208,7 +217,8 @@ impl Operated for store::server::Server {
         has_majority(self.0.members, reachable) && leader.is_some_and(|it| reachable.contains(it))
     }
 
-    /// A follower forwards its commands, so it needs no link but that to the leader.
+    /// A follower forwards its commands, so it needs only its link to the leader, provided that the
+    /// leader reaches a majority.
     fn is_ready_through(&self, state: &State<Self>, others: &BTreeMap<NodeId, NodeSet>) -> bool {
         let from_leader = store_leader(self, state).and_then(|it| others.get(&it));
         from_leader.is_some_and(|reachable| has_majority(self.0.members, *reachable))
@@ -251,7 +261,8 @@ impl Operated for Rebalance {
         records.flat_map(|it| requests(it, (0, None))).collect()
     }
 
-    /// Any two members share keys, which have at most three replicas: only one may be missing.
+    /// Any two members may be replicas of the same key, and a key has at most three replicas. So
+    /// every key keeps a quorum only if at most one member is unreachable.
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
         let view = state.durable.view.as_ref();
         let members = view.map_or_else(|| self.first.members(), View::members);
@@ -291,7 +302,7 @@ impl Operated for membership::Membership {
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
         let lease = &self.singleton.lease;
         if MEMBERS_MAX <= lease.resource.0 {
-            // A large cluster has no reports of who is reachable, except those of SWIM.
+            // In a large cluster, only SWIM's failure detector knows which members are reachable.
             return !self.is_worker(lease.me)
                 || has_majority(lease.holders, self.seen(&state.volatile.swim));
         }
@@ -300,7 +311,8 @@ impl Operated for membership::Membership {
             && has_majority(lease.holders, reachable)
     }
 
-    /// Workers keep no data, and the resource fences off their writes by the authority's tokens.
+    /// Workers keep no data, and the resource uses the authority's fencing tokens to reject their
+    /// stale writes.
     fn tolerates_empty_disk(&self, _: &State<Self>, node: NodeId) -> bool {
         self.is_worker(node)
     }

@@ -11,7 +11,7 @@ use quorate_protocols::storage::store::{Call, Event, Message, Refusal, Role, Sta
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::kv::Operation;
 
-/// A client, and the kind of its pending command.
+/// The session of a client: its request ids, and the kind of its pending command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
     keyed: KeyedSession,
@@ -31,7 +31,7 @@ fn decided(state: &State<Server>, key: &str) -> u64 {
     let record = state.durable.records.get(key);
     record.map_or(0, |record| match record.status {
         Status::Committed => record.version,
-        // The leader that prepared it knew the previous version.
+        // The leader that prepared this version knew the previous version to be decided.
         Status::Prepared => record.version.saturating_sub(1),
     })
 }
@@ -98,7 +98,8 @@ impl Served for Server {
         let since = decided(state, operation.key());
         Ok(match operation {
             Operation::Get { key } => Call::Get { call_id, key },
-            // Commands without an assigned id are not recorded: each recorded id displaces another client's.
+            // Commands without an assigned request id are not recorded, because the records of a
+            // key are limited and each new one displaces another client's.
             Operation::Put { key, value } if !has_id => Call::Put {
                 call_id,
                 key,
