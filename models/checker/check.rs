@@ -398,10 +398,7 @@ impl Check {
         let is_pinned_search = match self.expected {
             Expected::Holds(Size::Subsumed(_)) => {
                 options.subsumption != Subsumption::Never
-                    && !matches!(
-                        outcome.obstacle,
-                        Some(Obstacle::Exact | Obstacle::Processes)
-                    )
+                    && outcome.obstacle != Some(Obstacle::Exact)
             }
             Expected::Holds(Size::States { .. })
             | Expected::Unpinned

@@ -7,9 +7,9 @@ use std::net::{SocketAddr, TcpListener};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
@@ -19,6 +19,7 @@ use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
 
 use crate::check::{Check, Count, Depth, Engine, Expected, Protocol, Reductions, Report, Settings};
+use crate::engine::network::{Hosts, Network};
 use crate::engine::{Options, Processes, Progress, Subsumption, Workers};
 use crate::error::CheckError;
 use crate::explorer::{Explorer, Violation};
@@ -158,10 +159,10 @@ struct CheckArguments {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
     workers: Option<u16>,
     /// Save the progress in this folder. After Ctrl-C or a crash, the same command resumes from there.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["hosts", "exact"])]
+    #[arg(long, value_name = "DIR", conflicts_with = "exact")]
     checkpoint: Option<PathBuf>,
     /// A file that lists the processes that search together, one host:port a line. Start all with the same arguments but
-    /// --process. Nothing is authenticated: use it on a trusted network.
+    /// --process. Needs the cargo feature `cluster`. Nothing is authenticated: use it on a trusted network.
     #[arg(long, requires_all = ["process", "workers"], conflicts_with = "exact")]
     hosts: Option<PathBuf>,
     /// The place of this process in the list; the first is 0.
@@ -434,16 +435,29 @@ fn list(registry: &[Protocol], protocol: Option<&str>) -> Result<ExitCode, Strin
     Ok(ExitCode::SUCCESS)
 }
 
-/// The processes that search together, if a file lists them.
+static NETWORK: OnceLock<&'static dyn Network> = OnceLock::new();
+
+/// Gives `check --hosts` its network. `quorate_cluster::install` calls this; the first call counts.
+pub fn set_network(network: &'static dyn Network) {
+    NETWORK.get_or_init(|| network);
+}
+
+/// Connects to the processes that search together, if a file lists them.
 fn processes(list: Option<&Path>, process: Option<usize>) -> Result<Option<Processes>, String> {
     let (Some(path), Some(process)) = (list, process) else {
         return Ok(None);
     };
+    let network = NETWORK.get().ok_or(
+        "--hosts needs the cargo feature `cluster`. In quorate's repository, run `cargo build \
+         --bin model --features quorate-models/cluster`. In a package of your own, turn on the \
+         feature `cluster` of quorate, or call `quorate_cluster::install()` first in `main`.",
+    )?;
     let list = std::fs::read_to_string(path)
         .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    Processes::new(&list, process)
-        .map(Some)
-        .map_err(|problem| format!("{}: {problem}", path.display()))
+    let hosts =
+        Hosts::new(&list, process).map_err(|problem| format!("{}: {problem}", path.display()))?;
+    let processes = Processes::connect(hosts, *network).map_err(|error| error.to_string())?;
+    Ok(Some(processes))
 }
 
 /// Totals of the checks that ran.
@@ -669,7 +683,7 @@ fn no_verdict(protocol: &Protocol, check: &Check, error: &CheckError) -> String 
 }
 
 fn settings(arguments: &CheckArguments, pinned_worlds: usize) -> Result<Settings, String> {
-    let settings = Settings {
+    let mut settings = Settings {
         keeps_going: arguments.keep_going,
         options: Options {
             subsumption: if arguments.no_subsumption {
@@ -690,13 +704,13 @@ fn settings(arguments: &CheckArguments, pinned_worlds: usize) -> Result<Settings
                 usize::from,
             ),
             checkpoint: arguments.checkpoint.clone(),
-            processes: processes(arguments.hosts.as_deref(), arguments.process)?,
+            processes: None,
         },
     };
     let options = &settings.options;
     let is_ours_alone = options.exact
         || settings.workers.checkpoint.is_some()
-        || settings.workers.processes.is_some()
+        || arguments.hosts.is_some()
         || options.states_max.is_some()
         || options.memory.is_some();
     if arguments.engine == Engine::Stateright && is_ours_alone {
@@ -705,6 +719,7 @@ fn settings(arguments: &CheckArguments, pinned_worlds: usize) -> Result<Settings
                 .into(),
         );
     }
+    settings.workers.processes = processes(arguments.hosts.as_deref(), arguments.process)?;
     Ok(settings)
 }
 
@@ -717,8 +732,10 @@ fn run_one(
     is_shown: &(dyn Fn() -> bool + Sync),
 ) -> Result<Report, CheckError> {
     let mut display = progress::Display::new(bar, check.name(), check.expected);
+    // The first process shows the progress of all.
+    let is_first = (settings.workers.processes.as_ref()).is_none_or(|it| it.hosts().process() == 0);
     let mut watch = |progress: &Progress| {
-        if is_shown() {
+        if is_first && is_shown() {
             display.update(progress);
         }
         unless(stopped)

@@ -44,11 +44,14 @@ mod interned;
 mod interner;
 pub mod level;
 mod memo;
+mod message;
 mod moves;
+pub mod network;
 mod numbers;
 mod obsolescence;
 mod orbits;
 mod outcome;
+mod partition;
 mod processes;
 mod recovery;
 mod retrace;
@@ -103,15 +106,20 @@ pub fn search(world: &AnyWorld, options: Options, watch: &mut Watch<'_>) -> Outc
 /// # Errors
 ///
 /// If the protocol breaks a [`Rule`](crate::error::Rule), or a property panics; if states on disk cannot be read
-/// back; if a checkpoint cannot be written, is damaged, or is of another search; if other processes cannot be
-/// reached, are lost, or do not check the same world with the same build.
+/// back; if a checkpoint cannot be written, is damaged, or is of another search; if other processes are
+/// lost, or do not check the same world with the same build.
 pub fn search_with(
     world: &AnyWorld,
     options: Options,
     workers: &Workers,
     watch: &mut Watch<'_>,
 ) -> Result<Outcome, CheckError> {
-    guarded(|| stages::run(world, options, workers, watch))?.map_err(CheckError::Search)
+    let outcome = guarded(|| stages::run(world, options, workers, watch))
+        .and_then(|outcome| outcome.map_err(CheckError::Search));
+    if let (Err(error), Some(processes)) = (&outcome, &workers.processes) {
+        processes.link.abort(error.to_string());
+    }
+    outcome
 }
 
 /// A `watch` that never stops the search.

@@ -156,6 +156,7 @@ pub(crate) fn search(
     while !threads.iter().all(JoinHandle::is_finished) {
         std::thread::sleep((started.elapsed() / 20).min(Duration::from_millis(100)));
         let progress = Progress {
+            megabytes_elsewhere: None,
             unique: checker.unique_state_count(),
             resumed: 0,
             depth: checker.max_depth(),

@@ -10,6 +10,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo model");
+    #[cfg(feature = "cluster")]
+    quorate_cluster::install();
     let mut registry = quorate_models::registry();
     registry.push(quorate_models::matrix::protocol());
     let matches = quorate_checker::cli::parser(&registry).get_matches();

@@ -150,6 +150,8 @@ const HIDDEN: &str =
 pub fn main(checks: &[check::Protocol]) -> ExitCode {
     let program = quorate_checker::cli::program();
     runtime::begin(program);
+    #[cfg(feature = "cluster")]
+    quorate_cluster::install();
     let workload = Workload::of(registry::Protocol::default());
     let has_no_calls = workload.is_some_and(|it| it.scripts.is_empty());
     let workload = workload.filter(|_| !has_no_calls);

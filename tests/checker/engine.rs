@@ -1,17 +1,14 @@
-//! The engine against brute force on random worlds, alone and with several workers and processes.
+//! The engine against brute force on random worlds, alone and with several workers.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
-use std::ops::ControlFlow;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
 use proptest::prelude::*;
 use quorate_checker::brute_force::{Counts, count};
 use quorate_checker::check::{Count, Engine, Settings};
+use quorate_checker::engine::network::Hosts;
 use quorate_checker::engine::{
-    Options, Outcome, Processes, Progress, Stop, Verdict, Workers, example, ignore_progress,
-    search, search_with,
+    Options, Outcome, Stop, Verdict, Workers, example, ignore_progress, search, search_with,
 };
 use quorate_checker::error::CheckError;
 use quorate_checker::property::Kind;
@@ -25,7 +22,7 @@ use stateright::{Checker, Model as _};
 use crate::random_worlds::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, plan};
 
 /// The counts of brute force, unless the world has too many states for it.
-fn counts(plan: &Plan) -> Option<Counts> {
+pub(crate) fn counts(plan: &Plan) -> Option<Counts> {
     let few = Options {
         states_max: Some(4_000),
         ..Options::default()
@@ -109,7 +106,7 @@ proptest! {
 }
 
 /// Everything in an outcome that does not depend on the number of workers.
-fn facts(outcome: &Outcome) -> String {
+pub(crate) fn facts(outcome: &Outcome) -> String {
     let Outcome {
         subsumed: _,
         obstacle: _,
@@ -138,109 +135,9 @@ fn facts(outcome: &Outcome) -> String {
     )
 }
 
-fn free_address() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("a bound port has an address")
-}
-
-/// Runs one test of this file in a process of its own, which finds `value` in the variable `name`.
-fn run_again(test: &str, name: &str, value: &str) -> Child {
-    let this = std::env::current_exe().expect("a test is a file");
-    Command::new(this)
-        .args(["--exact", &format!("engine::{test}"), "--nocapture"])
-        .env(name, value)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("a test can run again")
-}
-
 fn violated_world() -> AnyWorld {
     let world = two_phase(6).always("few messages", |state| state.messages().count() < 9);
     world.into()
-}
-
-fn search_as(process: usize, list: &str) -> String {
-    let workers = Workers {
-        threads: 2,
-        processes: Some(Processes::new(list, process).expect("a list of hosts")),
-        checkpoint: None,
-    };
-    let outcome = search_with(
-        &violated_world(),
-        Options::default(),
-        &workers,
-        &mut ignore_progress,
-    );
-    facts(&outcome.expect("the other process connects"))
-}
-
-/// Set in the second process of the next test: the list of hosts.
-const SECOND: &str = "QUORATE_TEST_SECOND_PROCESS";
-
-#[test]
-fn two_processes_find_what_one_finds() {
-    if let Ok(list) = std::env::var(SECOND) {
-        println!("found: {}", search_as(1, &list));
-        return;
-    }
-    let (one, other) = (free_address(), free_address());
-    let list = format!("{one} # this process\n\n{other}\n");
-    let second = run_again("two_processes_find_what_one_finds", SECOND, &list);
-    let first = search_as(0, &list);
-    let second = second.wait_with_output().expect("the second process ends");
-    let printed = String::from_utf8_lossy(&second.stdout);
-    assert!(printed.contains(&format!("found: {first}")), "{printed}");
-    let alone = search(&violated_world(), Options::default(), &mut ignore_progress);
-    assert_eq!(first, facts(&alone));
-    assert_eq!(alone.unique, 50_816);
-    assert!(alone.trace.is_some());
-}
-
-/// Set in both processes of the next test: the number of the process, and the list of hosts.
-const LOST: &str = "QUORATE_TEST_LOST_PROCESS";
-
-fn search_until_lost(given: &str) {
-    let (process, list) = given.split_once(' ').expect("a number and a list");
-    let process: usize = process.parse().expect("a number");
-    let workers = Workers {
-        threads: 1,
-        processes: Some(Processes::new(list, process).expect("a list of hosts")),
-        checkpoint: None,
-    };
-    // Process 1 ends in the middle of the search, as by SIGKILL.
-    let mut watch = |progress: &Progress| {
-        if process == 1 && progress.depth > 8 {
-            std::process::abort();
-        }
-        ControlFlow::Continue(())
-    };
-    let world = AnyWorld::from(two_phase(9));
-    let outcome = search_with(&world, Options::default(), &workers, &mut watch);
-    println!("verdict: {:?}", outcome.map(|outcome| outcome.verdict));
-}
-
-#[test]
-fn if_a_process_is_lost_the_other_ends_without_a_verdict() {
-    if let Ok(given) = std::env::var(LOST) {
-        search_until_lost(&given);
-        return;
-    }
-    let (one, other) = (free_address(), free_address());
-    let start = |process: usize| {
-        let test = "if_a_process_is_lost_the_other_ends_without_a_verdict";
-        run_again(test, LOST, &format!("{process} {one}\n{other}\n"))
-    };
-    let (first, second) = (start(0), start(1));
-    let lost = second.wait_with_output().expect("the second process ends");
-    assert!(!lost.status.success(), "it aborts");
-    let left = first.wait_with_output().expect("the first process ends");
-    let printed = String::from_utf8_lossy(&left.stdout);
-    let error = String::from_utf8_lossy(&left.stderr);
-    assert!(
-        printed.contains("verdict: Err(Search(\"another process is lost"),
-        "{printed}{error}"
-    );
 }
 
 #[test]
@@ -281,9 +178,10 @@ fn the_gain_of_reductions_is_counted_up_to_a_budget() {
 
 #[test]
 fn a_malformed_list_of_hosts_is_refused_with_a_reason() {
-    let refusal = |list, process| Processes::new(list, process).expect_err("a malformed list");
+    let refusal = |list, process| Hosts::new(list, process).unwrap_err().to_string();
     assert!(refusal("127.0.0.1:1", 0).contains("at least two"));
     assert!(refusal("127.0.0.1:1\nhere\n", 0).contains("\"here\" is no host:port"));
+    assert!(refusal("a:1 # here\n\na:1", 0).contains("listed twice"));
     assert!(refusal("a:1\nb:2", 2).contains("there is no process 2"));
 }
 

@@ -9,6 +9,7 @@ mod lasting_cuts;
 mod liveness;
 mod mistakes;
 mod own_protocol;
+mod processes;
 mod random_walk;
 mod random_worlds;
 mod reductions;

@@ -79,10 +79,11 @@ impl<'a> Display<'a> {
         // Without its reductions a world has more states than are pinned.
         let total = self.total.filter(|total| progress.unique <= *total);
         let (states, depth) = (thousands(progress.unique), progress.depth);
-        let figures = format!(
-            "{states} states, depth {depth}, {} MB",
-            resident_megabytes()
-        );
+        let memory = match progress.megabytes_elsewhere {
+            Some(elsewhere) => format!("{} MB in all processes", resident_megabytes() + elsewhere),
+            None => format!("{} MB", resident_megabytes()),
+        };
+        let figures = format!("{states} states, depth {depth}, {memory}");
         if self.bar.is_hidden() {
             self.due = now + now.min(PAUSE_MAX);
             let share = total.map(|total| format!(", {}%", progress.unique * 100 / total.max(1)));

@@ -6,6 +6,10 @@
 //!
 //! A search by subsumption removes states from its antichains, so it cannot append to what it wrote before. It writes
 //! all waiting states, and the first worker writes all antichains instead of keys. Only the last such level is kept.
+//!
+//! Of several processes each has a folder of its own, with the keys that it owns and the states that wait there. They
+//! commit a level in two phases: each writes `manifest.new`, and none renames it before all have written theirs. So
+//! after a crash, the last level that any process has committed is committed or prepared at every other.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
@@ -19,72 +23,154 @@ use super::exchange::{Decoder, Encoder, Parcel};
 use super::frame;
 use super::interner::Interner;
 use super::level::{Chunk, Level};
-use super::numbers::Fingerprint;
+use super::network::Hosts;
 use super::outcome::Tally;
 use super::search::Search;
 use super::space::Space;
 use super::state_vectors::StateVectors;
 use super::subsumer::Subsumer;
 use super::symmetry::Symmetry;
-use super::table::BITS;
+use super::table::{Key, fingerprints_of, key_of};
 use crate::value::fingerprint;
 use crate::world::AnyWorld;
 
-type Key = [u8; BITS as usize / 8];
+const COMMITTED: &str = "manifest";
+const PREPARED: &str = "manifest.new";
 
 #[derive(Serialize, Deserialize)]
 struct Manifest {
     identity: u64,
+    /// The addresses of the processes; none for a single process.
+    hosts: Vec<String>,
+    stamp: Stamp,
     /// The number of workers of each level; zero for a level that is not kept.
     workers: Vec<usize>,
+    /// The counts of all processes.
     tally: Tally,
+    share: Share,
+}
+
+/// A saved level, and the run that saved it: each run divides the waiting states differently.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Stamp {
+    depth: usize,
+    run: u64,
+}
+
+/// The levels from which one process could resume.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Kept {
+    committed: Option<Stamp>,
+    prepared: Option<Stamp>,
+}
+
+/// The counts of the files of one process.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Share {
+    /// The keys, or with subsumption the maximal states.
+    visited: usize,
+    cores: usize,
+    waiting: usize,
 }
 
 pub(super) struct Checkpoint {
     folder: PathBuf,
     /// A hash of the program and the world: properties are code, and may have changed in another build.
     identity: u64,
+    hosts: Option<Hosts>,
     subsumes: bool,
     _lock: File,
 }
 
+/// A hash of the running program.
+pub(super) fn build() -> Result<u64, String> {
+    // Read once: the file may be built again during a long run.
+    static PROGRAM: LazyLock<io::Result<u64>> =
+        LazyLock::new(|| Ok(fingerprint(&fs::read(std::env::current_exe()?)?)));
+    let program = PROGRAM.as_ref().copied();
+    program.map_err(|error| format!("cannot read this program's own file: {error}"))
+}
+
+/// A hash of all that can be seen of a world.
+pub(super) fn hash_of(world: &AnyWorld) -> u64 {
+    let rules = format!("{:?}", (Interner::new(world).rules(), &world.symmetric));
+    fingerprint(&(world.name(), world.initial(), &world.scripts, rules))
+}
+
+/// The level from which all processes resume, given what each has kept.
+pub(super) fn last_level(all: &[Kept]) -> Option<Stamp> {
+    let committed = all.iter().filter_map(|kept| kept.committed);
+    // The initial state is written again, so a kill may have damaged its files.
+    (committed.filter(|stamp| stamp.depth > 0)).max_by_key(|stamp| stamp.depth)
+}
+
+fn read_manifest(path: &Path) -> io::Result<Option<Manifest>> {
+    match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        file => frame::read(&mut file?).map(Some),
+    }
+}
+
+/// Refuses a folder in which other processes than these have kept a search.
+fn require_same_hosts(folder: &Path, hosts: &[String]) -> Result<(), String> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let parts = entries.filter(|it| it.file_name().to_string_lossy().starts_with("process-"));
+    for part in parts.map(|it| it.path()).chain([folder.to_owned()]) {
+        // A damaged manifest is reported by the process that needs it.
+        if let Ok(Some(manifest)) = read_manifest(&part.join(COMMITTED))
+            && manifest.hosts != hosts
+        {
+            let writers = if manifest.hosts.is_empty() {
+                "a single process, without a list of hosts".to_owned()
+            } else {
+                format!("another list of hosts ({})", manifest.hosts.join(", "))
+            };
+            return Err(format!(
+                "cannot resume from {}: it is of {writers}; run the command as before, or remove \
+                 that folder to start again",
+                folder.display()
+            ));
+        }
+    }
+    Ok(())
+}
+
 impl Checkpoint {
-    pub(super) fn open(folder: &Path, world: &AnyWorld, subsumes: bool) -> Result<Self, String> {
+    pub(super) fn open(
+        folder: &Path,
+        world: &AnyWorld,
+        subsumes: bool,
+        hosts: Option<&Hosts>,
+    ) -> Result<Self, String> {
+        let mut folder = folder.to_owned();
         // A world may be searched in both ways, one after the other.
-        let folder = &if subsumes {
-            folder.join("subsumption")
-        } else {
-            folder.to_owned()
-        };
-        let open = || -> io::Result<Self> {
-            fs::create_dir_all(folder)?;
+        if subsumes {
+            folder.push("subsumption");
+        }
+        require_same_hosts(&folder, hosts.map_or(&[], Hosts::addresses))?;
+        // Processes may share a file system.
+        if let Some(hosts) = hosts {
+            folder.push(format!("process-{}", hosts.process()));
+        }
+        let lock = || -> io::Result<File> {
+            fs::create_dir_all(&folder)?;
             let lock = File::create(folder.join("lock"))?;
             lock.try_lock()
                 .map_err(|_| io::Error::other("another search uses it"))?;
-            // Read once: the file may be built again during a long run.
-            static PROGRAM: LazyLock<io::Result<u64>> =
-                LazyLock::new(|| Ok(fingerprint(&fs::read(std::env::current_exe()?)?)));
-            let program = PROGRAM.as_ref().map_err(io::Error::other)?;
-            let rules = format!("{:?}", (Interner::new(world).rules(), &world.symmetric));
-            let identity = fingerprint(&(
-                program,
-                world.name(),
-                world.initial(),
-                &world.scripts,
-                rules,
-            ));
-            Ok(Self {
-                folder: folder.into(),
-                identity,
-                subsumes,
-                _lock: lock,
-            })
+            Ok(lock)
         };
-        open().map_err(|error| {
+        let lock = lock().map_err(|error| {
             format!(
                 "cannot keep checkpoints in {}: {error}; choose another folder",
                 folder.display()
             )
+        })?;
+        Ok(Self {
+            folder,
+            identity: fingerprint(&(build()?, hash_of(world))),
+            hosts: hosts.cloned(),
+            subsumes,
+            _lock: lock,
         })
     }
 
@@ -92,43 +178,60 @@ impl Checkpoint {
         self.folder.join(format!("{level}-{worker}.{kind}"))
     }
 
-    fn manifest(&self) -> io::Result<Option<Manifest>> {
-        match File::open(self.folder.join("manifest")) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            file => frame::read(&mut file?).map(Some),
-        }
+    fn manifest(&self, name: &str) -> io::Result<Option<Manifest>> {
+        read_manifest(&self.folder.join(name))
     }
 
-    /// Makes the last complete level the next one of a new search. False if there is none.
-    pub(super) fn resume(&self, search: &mut Search<'_>) -> Result<bool, String> {
-        let resumed = self.manifest().and_then(|manifest| {
-            // The initial state is written again, so a kill may have damaged its files.
-            manifest
-                .filter(|manifest| manifest.tally.depth > 0)
-                .map_or(Ok(false), |manifest| {
-                    self.load(manifest, search).map(|()| true)
-                })
-        });
-        resumed.map_err(|error| {
-            format!(
-                "cannot resume from {}: {error}; remove that folder to start again",
-                self.folder.display()
-            )
+    /// The levels in the folder.
+    pub(super) fn kept(&self) -> Result<Kept, String> {
+        self.reading(|| {
+            let committed = self.manifest(COMMITTED)?;
+            if (committed.as_ref()).is_some_and(|it| it.identity != self.identity) {
+                return Err(io::Error::other("it is of another world or another build"));
+            }
+            // A kill may have torn this file. No process has committed its level then.
+            let prepared = self.manifest(PREPARED).unwrap_or_default();
+            Ok(Kept {
+                committed: committed.map(|it| it.stamp),
+                prepared: prepared.map(|it| it.stamp),
+            })
+        })
+    }
+
+    /// Makes a saved level the next one of a new search, and changes no file. Returns true if the
+    /// level is only prepared here, and so is still to be [committed](Self::commit).
+    pub(super) fn resume(&self, stamp: Stamp, search: &mut Search<'_>) -> Result<bool, String> {
+        let kept = self.kept()?;
+        self.reading(|| {
+            let is_prepared = kept.committed != Some(stamp) && kept.prepared == Some(stamp);
+            let manifest = self.manifest(if is_prepared { PREPARED } else { COMMITTED })?;
+            let manifest = manifest.filter(|it| it.stamp == stamp).ok_or_else(|| {
+                io::Error::other(format!(
+                    "it lacks its part of level {}, which another process has kept",
+                    stamp.depth
+                ))
+            })?;
+            self.load(manifest, search).map(|()| is_prepared)
         })
     }
 
     fn load(&self, manifest: Manifest, search: &mut Search<'_>) -> io::Result<()> {
-        if manifest.identity != self.identity {
-            return Err(io::Error::other("it is of another world or another build"));
+        let Manifest { tally, share, .. } = manifest;
+        let is_finished = tally.waiting == 0;
+        search.tally.depth = tally.depth;
+        // Tallies are added up, so only one process may bring in the counts of all.
+        if self.hosts.as_ref().is_none_or(|it| it.process() == 0) {
+            search.tally = tally;
+            search.tally.is_halted = false;
         }
-        search.tally = manifest.tally;
-        search.tally.is_halted = false;
-        if search.tally.waiting == 0 {
+        if is_finished {
             return Ok(());
         }
+        // The antichains are counted anew.
+        search.tally.subsumed = None;
         let mut visited = 0;
         for (level, worker) in files(&manifest.workers) {
-            visited += load_visited(&self.path(level, worker, "keys"), search)?;
+            visited += load_visited(&self.path(level, worker, "keys"), search, share.cores)?;
             if level == search.tally.depth {
                 let mut decoder = Decoder::default();
                 read_all(&self.path(level, worker, "states"), |parcel: Parcel| {
@@ -136,11 +239,20 @@ impl Checkpoint {
                 })?;
             }
         }
-        let expected = (search.tally.subsumed).map_or(search.tally.unique, |it| it.maximal);
-        if (visited, search.next.states()) != (expected, search.tally.waiting) {
+        if visited != share.visited || search.next.states() != share.waiting {
             return Err(io::Error::other("states are missing"));
         }
         Ok(())
+    }
+
+    fn reading<T>(&self, read: impl FnOnce() -> io::Result<T>) -> Result<T, String> {
+        let others = (self.hosts.as_ref()).map_or("", |_| ", and those of the other processes,");
+        read().map_err(|error| {
+            format!(
+                "cannot resume from {}: {error}; remove that folder{others} to start again",
+                self.folder.display()
+            )
+        })
     }
 
     /// Writes the level that a worker is about to expand.
@@ -156,13 +268,19 @@ impl Checkpoint {
             let backlog = search.backlog.levels().flat_map(Level::chunks);
             for chunk in level.chunks().chain(backlog) {
                 let chunk = chunk.map_err(io::Error::other)?;
-                if !self.subsumes {
+                if !self.subsumes && search.partition.is_none() {
                     frame::write(
                         &mut keys,
                         &keys_of(&chunk, &search.space, &mut search.symmetry),
                     )?;
                 }
                 frame::write(&mut states, &encoder.pack(&search.space, chunk))?;
+            }
+            // A process owns other keys than those of the states that it has found.
+            if let Some(added) = search.partition.as_mut().and_then(|it| it.added.as_mut()) {
+                for piece in std::mem::take(added).chunks(1 << 12) {
+                    frame::write(&mut keys, &piece)?;
+                }
             }
             if let Some(subsumer) = &search.subsumer
                 && worker == 0
@@ -177,35 +295,53 @@ impl Checkpoint {
         Ok(())
     }
 
-    /// Declares the level complete that so many workers have saved. Of a finished search only the result stays.
-    pub(super) fn commit(&self, count: usize, tally: &Tally) -> Result<(), String> {
+    /// Writes the manifest of the level that `count` workers have saved, with `waiting` states.
+    pub(super) fn prepare(
+        &self,
+        run: u64,
+        count: usize,
+        waiting: usize,
+        tally: &Tally,
+        search: &Search<'_>,
+    ) -> Result<(), String> {
         self.writing(|| {
-            let mut workers = self
-                .manifest()?
-                .map(|last| last.workers)
-                .unwrap_or_default();
-            if self.subsumes {
-                workers.clear();
-            }
-            workers.resize(tally.depth, 0);
+            let last = self.manifest(COMMITTED)?.filter(|_| !self.subsumes);
+            let mut workers = last.map(|last| last.workers).unwrap_or_default();
+            let depth = tally.depth;
+            workers.resize(depth, 0);
             workers.push(count);
+            let antichains = search.subsumer.as_ref().map(|it| &it.antichains);
+            let hosts = self.hosts.as_ref().map(|it| it.addresses().to_vec());
             let manifest = Manifest {
                 identity: self.identity,
+                hosts: hosts.unwrap_or_default(),
+                stamp: Stamp { depth, run },
                 workers,
                 tally: tally.clone(),
+                share: Share {
+                    visited: antichains.map_or(search.table.count(), |it| it.maximal()),
+                    cores: antichains.map_or(0, |it| it.cores()),
+                    waiting,
+                },
             };
-            // Not every system can flush a folder.
-            let flush_folder =
-                || drop(File::open(&self.folder).and_then(|folder| folder.sync_all()));
-            let mut file = File::create(self.folder.join("manifest.new"))?;
+            let mut file = File::create(self.folder.join(PREPARED))?;
             frame::write(&mut file, &manifest)?;
             file.sync_all()?;
-            flush_folder();
-            fs::rename(
-                self.folder.join("manifest.new"),
-                self.folder.join("manifest"),
-            )?;
-            flush_folder();
+            self.flush_folder();
+            Ok(())
+        })
+    }
+
+    /// Not every system can flush a folder, so a failure is ignored.
+    fn flush_folder(&self) {
+        drop(File::open(&self.folder).and_then(|folder| folder.sync_all()));
+    }
+
+    /// Declares the prepared level complete. Of a finished search only the result stays.
+    pub(super) fn commit(&self, tally: &Tally) -> Result<(), String> {
+        self.writing(|| {
+            fs::rename(self.folder.join(PREPARED), self.folder.join(COMMITTED))?;
+            self.flush_folder();
             // An interrupted run may have left more files than the manifest knows.
             for file in fs::read_dir(&self.folder)? {
                 let path = file?.path();
@@ -237,31 +373,22 @@ fn keys_of(chunk: &Chunk, space: &Space<'_>, symmetry: &mut Symmetry) -> Vec<Key
     }
     symmetry.identify(space, &mut vectors);
     let keys = vectors.fingerprints.iter();
-    keys.filter_map(|key| key.to_le_bytes().first_chunk().copied())
-        .collect()
+    keys.copied().map(key_of).collect()
 }
 
 /// Reads a file of keys or of antichains into a search. Returns the number of states that it adds.
-fn load_visited(path: &Path, search: &Search<'_>) -> io::Result<usize> {
+fn load_visited(path: &Path, search: &Search<'_>, cores: usize) -> io::Result<usize> {
     if let Some(Subsumer { antichains, .. }) = &search.subsumer {
         let before = antichains.maximal();
-        let cores = search.tally.subsumed.unwrap_or_default().cores;
         read_all(path, |record| {
             antichains.load(record, cores);
             Ok(())
         })?;
         return Ok(antichains.maximal() - before);
     }
-    let number = |key: &Key| {
-        key.iter()
-            .rfold(0, |upper, byte| upper << 8 | Fingerprint::from(*byte))
-    };
     let mut visited = 0;
     read_all(path, |keys: Vec<Key>| {
-        visited += (search
-            .table
-            .insert(&keys.iter().map(number).collect::<Vec<_>>()))
-        .len();
+        visited += search.table.insert(&fingerprints_of(&keys)).len();
         Ok(())
     })?;
     Ok(visited)

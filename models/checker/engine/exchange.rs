@@ -3,19 +3,31 @@
 //! Each engine numbers nodes, messages and environments on its own. A state is sent as a vector of the
 //! sender's numbers. Before the first use of a number, the sender defines it by its origin: the step, the
 //! node and the input. The receiver computes the same step. Steps are pure functions, so both get the same
-//! content, and machines and ghosts need no encoding. The sum of the fingerprints is sent along and must
-//! agree, which detects different builds.
+//! content, and machines and ghosts need no encoding. The content hash of each part is sent along once and must
+//! agree, which detects a step that is not deterministic.
 
 use serde::{Deserialize, Serialize};
 
 use super::level::{Chunk, Level};
-use super::numbers::{ENVELOPE, ENVIRONMENT, Fingerprint, Input, KINDS, NODE, NONE, short};
+use super::numbers::{ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, short};
 use super::space::{Origin, Space, each_part};
 use crate::error::Rule;
 
-/// States, the definitions of the numbers that are new to the receiver, and the sum of their fingerprints.
+/// States, with the definitions and the hashes of the parts that are new to the receiver.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Parcel(Vec<Definition>, Chunk, Fingerprint);
+pub(super) struct Parcel {
+    definitions: Vec<Definition>,
+    hashes: Vec<PartHash>,
+    pub(super) states: Chunk,
+}
+
+/// The content hash of a part, by the sender's number.
+#[derive(Clone, Serialize, Deserialize)]
+struct PartHash {
+    kind: usize,
+    part: u32,
+    hash: u64,
+}
 
 /// The origin of parts, in the sender's numbers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -57,6 +69,8 @@ enum Definition {
 pub(super) struct Encoder {
     parts: [NumberSet; KINDS],
     observations: NumberSet,
+    /// The parts whose hashes were sent. They are among `parts`.
+    hashed: [NumberSet; KINDS],
     /// Definitions that were not sent yet.
     definitions: Vec<Definition>,
 }
@@ -92,16 +106,22 @@ impl Encoder {
 
     /// Packs states for the other engine, which must unpack all parcels in order.
     pub(super) fn pack(&mut self, space: &Space<'_>, chunk: Chunk) -> Parcel {
-        let mut sum: Fingerprint = 0;
+        let mut hashes = Vec::new();
         for vector in chunk.vectors() {
             for (kind, part) in each_part(space.node_count, vector) {
-                if !self.parts[kind].contains(part) {
+                if !self.hashed[kind].contains(part) {
+                    self.hashed[kind].insert(part);
                     self.part(space, kind, part);
+                    let hash = space.interner.fingerprint(kind, part);
+                    hashes.push(PartHash { kind, part, hash });
                 }
             }
-            sum = sum.wrapping_add(space.fingerprint(vector));
         }
-        Parcel(std::mem::take(&mut self.definitions), chunk, sum)
+        Parcel {
+            definitions: std::mem::take(&mut self.definitions),
+            hashes,
+            states: chunk,
+        }
     }
 
     fn part(&mut self, space: &Space<'_>, kind: usize, part: u32) {
@@ -195,7 +215,17 @@ pub(super) struct Decoder {
 
 /// Two engines disagree on the behaviour of the world.
 #[derive(Debug)]
-struct Mismatch;
+pub(super) struct Mismatch;
+
+impl From<Mismatch> for String {
+    fn from(Mismatch: Mismatch) -> Self {
+        let advice = Rule::Deterministic.advice();
+        format!(
+            "a step had different results at two workers: it is not deterministic, or the \
+             processes are not of one build.\n{advice}"
+        )
+    }
+}
 
 impl Decoder {
     /// Computes the parts of a definition and maps their numbers.
@@ -288,6 +318,32 @@ impl Decoder {
         known.filter(|ours| *ours != NONE).ok_or(Mismatch)
     }
 
+    /// Computes the parts that a parcel defines, so that its states can be translated.
+    pub(super) fn learn(&mut self, space: &mut Space<'_>, parcel: &Parcel) -> Result<(), Mismatch> {
+        for definition in &parcel.definitions {
+            self.define(space, definition)?;
+        }
+        for &PartHash { kind, part, hash } in &parcel.hashes {
+            if KINDS <= kind || space.interner.fingerprint(kind, self.ours(kind, part)?) != hash {
+                return Err(Mismatch);
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends a state of the other engine to `ours`, in our numbers.
+    pub(super) fn translate(
+        &self,
+        node_count: usize,
+        theirs: &StateVector,
+        ours: &mut Vec<u32>,
+    ) -> Result<(), Mismatch> {
+        for (kind, part) in each_part(node_count, theirs) {
+            ours.push(self.ours(kind, part)?);
+        }
+        (node_count < theirs.len()).then_some(()).ok_or(Mismatch)
+    }
+
     /// Appends the states of a parcel to a level, in our numbers.
     pub(super) fn unpack(
         &mut self,
@@ -295,32 +351,14 @@ impl Decoder {
         parcel: &Parcel,
         into: &mut Level,
     ) -> Result<(), String> {
-        let Parcel(definitions, chunk, sum) = parcel;
-        let mut unpack = || {
-            definitions
-                .iter()
-                .try_for_each(|definition| self.define(space, definition))?;
-            let (mut rest, mut ours) = (*sum, Vec::new());
-            for theirs in chunk
-                .vectors()
-                .filter(|theirs| space.node_count < theirs.len())
-            {
-                ours.clear();
-                for (kind, part) in each_part(space.node_count, theirs) {
-                    ours.push(self.ours(kind, part)?);
-                }
-                rest = rest.wrapping_sub(space.fingerprint(&ours));
-                into.push(&ours);
-            }
-            (rest == 0).then_some(()).ok_or(Mismatch)
-        };
-        unpack().map_err(|Mismatch| {
-            let advice = Rule::Deterministic.advice();
-            format!(
-                "a step had different results at two workers: it is not deterministic, or the \
-                 processes are not of one build.\n{advice}"
-            )
-        })
+        self.learn(space, parcel)?;
+        let mut ours = Vec::new();
+        for theirs in parcel.states.vectors() {
+            ours.clear();
+            self.translate(space.node_count, theirs, &mut ours)?;
+            into.push(&ours);
+        }
+        Ok(())
     }
 }
 

@@ -24,6 +24,11 @@ impl Chunk {
         })
     }
 
+    pub(super) fn push(&mut self, vector: &StateVector) {
+        self.0.push(short(vector.len()));
+        self.0.extend_from_slice(vector);
+    }
+
     /// Writes the lowest byte of all numbers, then the next, as long as any number has more.
     fn pack(&self) -> Vec<u8> {
         let width = self.0.iter().fold(1, |bits, number| bits | number).ilog2() as usize / 8 + 1;

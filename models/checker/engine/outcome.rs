@@ -65,8 +65,6 @@ pub enum SubsumptionBug {
 pub enum Obstacle {
     /// The search is [exact](Options::exact).
     Exact,
-    /// Several processes search together.
-    Processes,
     /// The world has fused steps.
     Fused,
     /// The world has more than 720 permutations of its symmetric nodes.
@@ -83,7 +81,6 @@ impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Exact => f.write_str("an exact search keeps every state"),
-            Self::Processes => f.write_str("several processes share no sets of messages"),
             Self::Fused => f.write_str("more messages may mean fewer fused steps"),
             Self::Permutations => write!(
                 f,
@@ -139,7 +136,8 @@ pub struct Progress {
     pub resumed: usize,
     /// The level that is being expanded. The initial state is level 1.
     pub depth: usize,
-
+    /// The resident memory of the other processes together, in megabytes, if there are any.
+    pub megabytes_elsewhere: Option<u64>,
     /// Time since the start.
     pub elapsed: Duration,
 }
@@ -305,6 +303,20 @@ impl Tally {
             *one = [*one, other].into_iter().flatten().min();
         }
         self
+    }
+
+    /// Joins the tallies of two processes. Unlike workers, processes have antichains of their own.
+    pub(super) fn join_process(self, other: Self) -> Self {
+        let message_sets = self.sizes.message_sets + other.sizes.message_sets;
+        let subsumed = self.subsumed.into_iter().chain(other.subsumed);
+        let subsumed = subsumed.reduce(|one, other| Subsumed {
+            cores: one.cores + other.cores,
+            maximal: one.maximal + other.maximal,
+        });
+        let mut joined = self.join(other);
+        joined.sizes.message_sets = message_sets;
+        joined.subsumed = subsumed;
+        joined
     }
 
     /// The level of the first violation, and the index of its property.

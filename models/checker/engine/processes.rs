@@ -1,177 +1,160 @@
-//! Several processes, on one machine or on many, that search one world together.
+//! Several processes, on one machine or on many, that search together.
+//!
+//! They connect once, and then make the same searches in the same order. Each search begins with a
+//! [`Greeting`] from every process, so a process that is out of step is noticed before any state
+//! is exchanged.
 
-use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::fmt;
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use serde::{Deserialize, Serialize};
 
-use crate::value::fingerprint;
+use super::checkpoint::Kept;
+use super::message::{Message, Packet, Status};
+use super::network::{Event, Hosts, Link, Network, NetworkError};
 
-/// The addresses of the processes, and the index of this one. Connections are not authenticated: use a
-/// trusted network.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The connections to the other processes, for one search at a time. They end when the last clone
+/// is dropped. They are not authenticated: use a trusted network.
+#[derive(Clone)]
 pub struct Processes {
-    addresses: Vec<String>,
-    process: usize,
+    pub(super) hosts: Hosts,
+    pub(super) link: Arc<dyn Link>,
+    router: Arc<Mutex<Router>>,
 }
 
-/// Time for all processes to connect.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Time for a connected process to identify itself.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Version of the protocol between processes.
-const FORMAT: u64 = 3;
+/// Hands the events of the link to the workers of the current search.
+#[derive(Default)]
+struct Router {
+    inboxes: Vec<Sender<(usize, Message)>>,
+    /// The last status of each other process.
+    statuses: Vec<Status>,
+    failure: Option<String>,
+}
+
+/// Everything that the processes of a search must agree on, and what each could resume from.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Greeting {
+    /// A hash of the program: properties and machines are code.
+    pub(super) build: u64,
+    pub(super) hosts: Vec<String>,
+    pub(super) threads: usize,
+    /// The name of the world, and a hash of the world.
+    pub(super) world: (String, u64),
+    /// The options that decide what is searched, and whether there is a checkpoint.
+    pub(super) options: String,
+    pub(super) kept: Kept,
+    /// A random number. That of the first process tells this run from others in checkpoints.
+    pub(super) run: u64,
+}
+
+impl fmt::Debug for Processes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.hosts.fmt(f)
+    }
+}
+
+fn lock(router: &Mutex<Router>) -> MutexGuard<'_, Router> {
+    router.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 impl Processes {
-    /// Process number `process` of those that listen at the addresses in `list`: one `host:port` a line.
-    /// Empty lines and comments after `#` are skipped.
+    /// Connects to the other processes.
     ///
     /// # Errors
     ///
-    /// If there are fewer than two addresses, if one has no port, or if there is no such process.
-    pub fn new(list: &str, process: usize) -> Result<Self, String> {
-        let lines = list
-            .lines()
-            .map(|line| line.split('#').next().unwrap_or_default());
-        let addresses: Vec<String> = lines
-            .map(|line| line.trim().to_owned())
-            .filter(|line| !line.is_empty())
-            .collect();
-        for address in &addresses {
-            let port = address
-                .rsplit_once(':')
-                .map(|(_, port)| port.parse::<u16>());
-            if !matches!(port, Some(Ok(_))) {
-                return Err(format!("{address:?} is no host:port"));
-            }
-        }
-        if addresses.len() < 2 {
-            return Err("name at least two processes, one host:port a line".to_owned());
-        }
-        if addresses.len() <= process {
-            return Err(format!(
-                "there is no process {process}: {} are listed, and the first is 0",
-                addresses.len()
-            ));
-        }
-        Ok(Self { addresses, process })
+    /// As [`Network::connect`].
+    pub fn connect(hosts: Hosts, network: &dyn Network) -> Result<Self, NetworkError> {
+        let router = Arc::new(Mutex::default());
+        let shared = Arc::clone(&router);
+        let link = network.connect(&hosts, Box::new(move |event| lock(&shared).route(event)))?;
+        Ok(Self {
+            hosts,
+            link: link.into(),
+            router,
+        })
     }
 
-    /// Connects to the others, which must start the same search with the same number of workers.
-    pub(super) fn connect(
-        &self,
-        world: &str,
-        workers: usize,
-    ) -> Result<Vec<Option<TcpStream>>, String> {
-        let expected = self.agreement(world, workers);
-        let deadline = Instant::now() + CONNECT_TIMEOUT;
-        let mine = &self.addresses[self.process];
-        let listener = TcpListener::bind(mine).map_err(|error| {
-            format!("cannot listen at {mine}, which the list says is here: {error}")
-        })?;
-        let mut sockets = Vec::new();
-        for (process, address) in self.addresses.iter().enumerate().take(self.process) {
-            sockets.push(Some(self.dial(process, address, expected, deadline)?));
-        }
-        sockets.push(None);
-        let mut accepted: Vec<Option<TcpStream>> = Vec::new();
-        accepted.resize_with(self.addresses.len() - self.process - 1, || None);
-        while accepted.iter().any(Option::is_none) {
-            let (caller, socket) = self.accept(&listener, expected, deadline)?;
-            accepted[caller - self.process - 1] = Some(socket);
-        }
-        sockets.extend(accepted);
-        Ok(sockets)
+    /// The list of the processes.
+    pub fn hosts(&self) -> &Hosts {
+        &self.hosts
     }
 
-    /// A fingerprint of everything that all processes must agree on.
-    fn agreement(&self, world: &str, workers: usize) -> u64 {
-        let version = env!("CARGO_PKG_VERSION");
-        fingerprint(&(FORMAT, version, world, workers as u64, &self.addresses))
+    /// Directs all further events to the workers of a new search.
+    pub(super) fn attach(&self, inboxes: &[Sender<(usize, Message)>]) -> Result<(), String> {
+        let mut router = lock(&self.router);
+        router.inboxes = inboxes.to_vec();
+        router.statuses = vec![Status::default(); self.hosts.addresses().len()];
+        router.failure.clone().map_or(Ok(()), Err)
     }
 
-    fn dial(
-        &self,
-        process: usize,
-        address: &str,
-        expected: u64,
-        deadline: Instant,
-    ) -> Result<TcpStream, String> {
-        loop {
-            let error = match TcpStream::connect(address) {
-                Ok(socket) => match handshake(&socket, expected, self.process) {
-                    Ok((theirs, id)) if theirs == expected && id == process => return Ok(socket),
-                    Ok(_) => return Err(disagree(address)),
-                    Err(error) => error,
-                },
-                Err(error) => error,
-            };
-            if deadline < Instant::now() {
-                return Err(format!(
-                    "process {process} at {address} does not answer: {error}"
-                ));
-            }
-            sleep(RETRY_INTERVAL);
+    /// The sums over the other processes, as of their last messages.
+    pub(super) fn status_of_others(&self) -> Status {
+        let mut sum = Status::default();
+        for status in &lock(&self.router).statuses {
+            sum.found += status.found;
+            sum.megabytes += status.megabytes;
         }
+        sum
     }
 
-    fn accept(
-        &self,
-        listener: &TcpListener,
-        expected: u64,
-        deadline: Instant,
-    ) -> Result<(usize, TcpStream), String> {
-        let failed = |error: std::io::Error| format!("cannot listen for the others: {error}");
-        listener.set_nonblocking(true).map_err(failed)?;
-        loop {
-            match listener.accept() {
-                Ok((socket, from)) => {
-                    socket.set_nonblocking(false).map_err(failed)?;
-                    let later = self.process + 1..self.addresses.len();
-                    match handshake(&socket, expected, self.process) {
-                        Ok((theirs, id)) if theirs == expected && later.contains(&id) => {
-                            return Ok((id, socket));
-                        }
-                        Ok(_) => return Err(disagree(&from.to_string())),
-                        // Some other client, which disconnected.
-                        Err(_) => {}
-                    }
-                }
-                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
-                    sleep(RETRY_INTERVAL);
-                }
-                Err(error) => return Err(failed(error)),
-            }
-            if deadline < Instant::now() {
-                return Err(format!(
-                    "not all of the {} processes came within {} s",
-                    self.addresses.len(),
-                    CONNECT_TIMEOUT.as_secs()
-                ));
+    /// Decodes the greetings of all processes, and makes sure that they agree.
+    pub(super) fn agree(&self, shares: &[Vec<u8>]) -> Result<Vec<Greeting>, String> {
+        let differs = |process: usize, what: &str| {
+            format!(
+                "{} has another {what} than {}: start one program everywhere, with the same \
+                 arguments except --process",
+                self.hosts.name(process),
+                self.hosts.name(self.hosts.process()),
+            )
+        };
+        let decode = |(process, share): (usize, &Vec<u8>)| {
+            postcard::from_bytes(share).map_err(|_| differs(process, "build"))
+        };
+        let all = shares.iter().enumerate().map(decode);
+        let all: Vec<Greeting> = all.collect::<Result<_, _>>()?;
+        let ours = &all[self.hosts.process()];
+        for (process, theirs) in all.iter().enumerate() {
+            let comparisons = [
+                (theirs.build == ours.build, "build"),
+                (theirs.hosts == ours.hosts, "list of hosts"),
+                (theirs.threads == ours.threads, "number of workers"),
+                (theirs.world == ours.world, "world"),
+                (theirs.options == ours.options, "set of options"),
+            ];
+            if let Some((_, what)) = comparisons.iter().find(|(is_same, _)| !is_same) {
+                return Err(differs(process, what));
             }
         }
+        Ok(all)
     }
 }
 
-fn disagree(address: &str) -> String {
-    format!(
-        "{address} does not check the same world with the same build, list of hosts and number of workers"
-    )
-}
+impl Router {
+    fn route(&mut self, event: Event) {
+        match event {
+            Event::Message(bytes) => match postcard::from_bytes::<Packet>(&bytes) {
+                Ok(packet) if packet.from < self.inboxes.len() * self.statuses.len() => {
+                    let threads = self.inboxes.len();
+                    self.statuses[packet.from / threads] = packet.status;
+                    drop(self.inboxes[packet.to % threads].send((packet.from, packet.message)));
+                }
+                Ok(_) | Err(_) => self.fail("another process has sent a damaged message".into()),
+            },
+            Event::Gathered(shares) => self.broadcast(&Message::Gathered(shares)),
+            Event::Lost(error) => self.fail(error.to_string()),
+        }
+    }
 
-/// Exchanges fingerprints and indices with another process.
-fn handshake(mut socket: &TcpStream, ours: u64, process: usize) -> std::io::Result<(u64, usize)> {
-    socket.set_nodelay(true)?;
-    socket.set_read_timeout(Some(HANDSHAKE_TIMEOUT))?;
-    socket.write_all(&ours.to_be_bytes())?;
-    socket.write_all(&(process as u64).to_be_bytes())?;
-    let mut word = [0; 8];
-    socket.read_exact(&mut word)?;
-    let theirs = u64::from_be_bytes(word);
-    socket.read_exact(&mut word)?;
-    socket.set_read_timeout(None)?;
-    let id = usize::try_from(u64::from_be_bytes(word)).unwrap_or(usize::MAX);
-    Ok((theirs, id))
+    fn fail(&mut self, reason: String) {
+        self.broadcast(&Message::Failed(reason.clone()));
+        self.failure = Some(reason);
+    }
+
+    /// Tells all workers. They may have finished their search already.
+    fn broadcast(&self, message: &Message) {
+        for inbox in &self.inboxes {
+            drop(inbox.send((0, message.clone())));
+        }
+    }
 }

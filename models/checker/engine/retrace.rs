@@ -85,6 +85,7 @@ impl Search<'_> {
         self.end_level_alone()?;
         while self.tally.decided[property].is_none() {
             let progress = Progress {
+                megabytes_elsewhere: None,
                 unique: self.tally.unique,
                 resumed: 0,
                 depth: self.tally.depth + 1,

@@ -9,8 +9,9 @@ use super::backlog::Backlog;
 use super::evaluator::Evaluator;
 use super::level::{Chunk, Level};
 use super::memo::Cache;
-use super::numbers::{StateVector, bits, low, short};
+use super::numbers::{Fingerprint, StateVector, bits, low, short};
 use super::outcome::{Options, Subsumption, SubsumptionBug, Tally};
+use super::partition::Partition;
 use super::space::Space;
 use super::state_vectors::StateVectors;
 use super::subsumer::Subsumer;
@@ -47,6 +48,8 @@ pub(super) struct Search<'w> {
     pub(super) backlog: Backlog,
     /// The rank of the states of this round.
     rank: u32,
+    /// The division of the states among processes, while several search together.
+    pub(super) partition: Option<Partition>,
 }
 
 /// No successors yet. States that are cut off are counted each time.
@@ -82,6 +85,7 @@ impl<'w> Search<'w> {
             subsumer,
             backlog: Backlog::new(room),
             rank: 0,
+            partition: None,
             symmetry,
             evaluator: Evaluator::new(world, options.exact),
             table: Arc::default(),
@@ -107,9 +111,9 @@ impl<'w> Search<'w> {
         self.cut_off();
     }
 
-    /// Makes the successors of these states the batch. If this search `owns` all keys, and can tell them without
-    /// building the states, it builds only the new ones and keeps them at once, so the batch stays empty.
-    pub(super) fn expand(&mut self, chunk: &Chunk, owns: bool) {
+    /// Makes the successors of these states the batch. If this search can tell their keys without
+    /// building the states, it looks the keys up at once, so the batch stays empty.
+    pub(super) fn expand(&mut self, chunk: &Chunk) {
         let sources: Vec<_> = chunk.vectors().collect();
         if self.subsumer.is_some() {
             return self.expand_maximal(sources);
@@ -117,8 +121,13 @@ impl<'w> Search<'w> {
         self.tally.generated += self.space.expand(&sources, &mut self.successors);
         self.record(&sources);
         let has_keys = self.space.orbits.is_some() || self.symmetry.is_trivial();
-        let keeps = owns && has_keys && self.exact.is_none() && !self.space.rules.has_boundary;
+        let keeps = has_keys && self.exact.is_none() && !self.space.rules.has_boundary;
         let (successors, batch) = (&self.successors, &mut self.batch);
+        if keeps && let Some(partition) = &mut self.partition {
+            return partition.propose(&self.table, &successors.keys, |at, numbers| {
+                successors.build(at, self.space.node_count, &sources, numbers);
+            });
+        }
         let wanted = if keeps {
             self.table.insert(&successors.keys)
         } else {
@@ -168,14 +177,50 @@ impl<'w> Search<'w> {
             .zip(sources)
             .filter(|(at, _)| grew.binary_search(at).is_err());
         self.evaluate(&saturated.map(|(_, vector)| *vector).collect::<Vec<_>>());
-        let (successors, batch) = (&self.successors, &mut self.batch);
-        for at in self.table.insert(&successors.keys) {
-            batch.push(&[], successors.keys[at]);
-            successors.build(at, self.space.node_count, sources, &mut batch.numbers);
+        if self.partition.is_some() {
+            let mut all = StateVectors::default();
+            for (at, key) in self.successors.keys.iter().enumerate() {
+                all.push(&[], *key);
+                (self.successors).build(at, self.space.node_count, sources, &mut all.numbers);
+            }
+            self.distribute(&all);
+        } else {
+            let (successors, batch) = (&self.successors, &mut self.batch);
+            for at in self.table.insert(&successors.keys) {
+                batch.push(&[], successors.keys[at]);
+                successors.build(at, self.space.node_count, sources, &mut batch.numbers);
+            }
+            self.keep_within_boundary();
         }
+        std::mem::take(&mut self.successors.grown)
+    }
+
+    /// Keeps the new states whose cores this process owns, and sets the others aside for their
+    /// owners. The messages to Byzantine nodes play no part here, which only makes classes larger.
+    fn distribute(&mut self, vectors: &StateVectors) {
+        let Some(partition) = &mut self.partition else {
+            return;
+        };
+        let mut own = Vec::new();
+        for (vector, key) in (0..vectors.len()).map(|at| vectors.get(at)) {
+            let owner = partition.owner_of_core(self.symmetry.class_of_core(&self.space, vector));
+            if owner == partition.process {
+                own.push((vector, key));
+            } else {
+                partition.offer(owner, key, vector);
+            }
+        }
+        let keys: Vec<Fingerprint> = own.iter().map(|(_, key)| *key).collect();
+        for at in self.table.insert(&keys) {
+            self.batch.push(own[at].0, keys[at]);
+        }
+        self.keep_within_boundary();
+    }
+
+    /// Keeps the states of the batch, which are all new, unless they are outside the boundary.
+    pub(super) fn keep_within_boundary(&mut self) {
         self.cut_off();
         self.keep_batch(&(0..self.batch.len()).collect::<Vec<_>>());
-        std::mem::take(&mut self.successors.grown)
     }
 
     /// Adds to the antichains the states that no known one subsumes, and returns those.
@@ -207,6 +252,15 @@ impl<'w> Search<'w> {
 
     /// Looks the batch up, keeps its new states, and empties it.
     pub(super) fn visit(&mut self) {
+        if let Some(partition) = &mut self.partition {
+            let vectors = std::mem::take(&mut self.batch);
+            if self.subsumer.is_some() {
+                return self.distribute(&vectors);
+            }
+            return partition.propose(&self.table, &vectors.fingerprints, |at, numbers| {
+                numbers.extend_from_slice(vectors.get(at).0);
+            });
+        }
         let vectors = &self.batch;
         let new = match &mut self.exact {
             None => self.table.insert(&vectors.fingerprints),
@@ -300,7 +354,7 @@ impl<'w> Search<'w> {
     pub(super) fn advance(&mut self) -> Result<(), String> {
         self.tally.depth += 1;
         while let Some(chunk) = self.level.take(0)? {
-            self.expand(&chunk, true);
+            self.expand(&chunk);
             self.visit();
         }
         self.end_level_alone()

@@ -100,7 +100,6 @@ impl Stages<'_, '_> {
                 Obstacle::Permutations,
             ),
             (self.options.exact, Obstacle::Exact),
-            (self.workers.processes.is_some(), Obstacle::Processes),
         ];
         (obstacles.into_iter()).find_map(|(applies, obstacle)| applies.then_some(obstacle))
     }

@@ -18,6 +18,24 @@ const BLOCK: usize = 4095;
 /// Lookups whose cache misses overlap.
 const AHEAD: usize = 12;
 
+/// The bits of a fingerprint that the table keeps, in files and messages.
+pub(super) type Key = [u8; BITS as usize / 8];
+
+pub(super) fn key_of(fingerprint: Fingerprint) -> Key {
+    let bytes = fingerprint.to_le_bytes();
+    std::array::from_fn(|at| bytes[at])
+}
+
+/// Fingerprints that the table takes for those from which these keys came.
+pub(super) fn fingerprints_of(keys: &[Key]) -> Vec<Fingerprint> {
+    let widen = |key: &Key| {
+        let mut bytes = [0; 16];
+        bytes[..key.len()].copy_from_slice(key);
+        Fingerprint::from_le_bytes(bytes)
+    };
+    keys.iter().map(widen).collect()
+}
+
 /// A set of fingerprints that threads share: open addressing over cache lines, insertion by compare-and-swap
 /// (Laarman, van de Pol and Weber, "Boosting multi-core reachability performance with shared hash tables", FMCAD 2010).
 ///
@@ -61,6 +79,11 @@ impl Table {
     /// Bytes of all slots.
     pub fn bytes(&self) -> usize {
         self.lines().bytes()
+    }
+
+    /// The number of fingerprints.
+    pub(super) fn count(&self) -> usize {
+        self.len.load(Relaxed)
     }
 
     /// Adds fingerprints, and returns the indices of those that were not there.

@@ -2,7 +2,7 @@
 //!
 //! Each worker is an engine of its own, and the workers of a process share the set of visited keys. The worker that
 //! finds a state expands it, so that it stays near its siblings. One that runs out of states asks the others for
-//! some of theirs (see `exchange.rs`). Each key is owned by one process; the others ask it whether a state is new.
+//! some of theirs (see `exchange.rs`). `partition.rs` divides the states among processes.
 //!
 //! After each level the workers exchange their tallies, and all decide alike whether there is a next one. So counts,
 //! verdict and trace are the same for any number of them.
@@ -11,41 +11,50 @@
 //! and the workers share the antichains as well.
 
 use std::collections::VecDeque;
-use std::io::BufReader;
-use std::net::{Shutdown, TcpStream};
-use std::ops::ControlFlow;
+use std::hash::{BuildHasher as _, RandomState};
+use std::ops::{ControlFlow, Range};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::antichains::Antichains;
-use super::checkpoint::Checkpoint;
+use super::checkpoint::{self, Checkpoint, Kept};
+use super::coverage;
 use super::exchange::{Decoder, Encoder, Parcel};
-use super::memo::scale;
-use super::numbers::{Fingerprint, low};
+use super::message::{Message, Packet, Status};
 use super::outcome::{Options, Progress, Stop, Subsumed, Tally, Watch};
-use super::processes::Processes;
+use super::partition::Partition;
+use super::processes::{Greeting, Processes};
 use super::search::Search;
-use super::state_vectors::StateVectors;
-use super::table::Table;
-use super::{coverage, frame};
+use super::table::{Key, Table, fingerprints_of};
 use crate::error::CheckError;
 use crate::guard::{guarded, raise};
+use crate::watchdog::resident_megabytes;
 use crate::world::AnyWorld;
 
-/// Chunks that change hands at a time, and queries to one process that are open, at most.
+/// Chunks that change hands at a time, at most.
 const CHUNKS_MAX: usize = 128;
+
+/// The queries or offers to one worker that may be unanswered. This bounds the memory of both ends.
+const OPEN_MAX: usize = 8;
+
+/// The new states that are evaluated together: few enough for their prefetches to stay in cache.
+const EVALUATED_TOGETHER: usize = 256;
+
+/// The time between two readings of the memory of this process, which other processes are told.
+const MEMORY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The least time between two checkpoints of a search by subsumption.
 const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
 
-const STOPPED: &str = "another process has stopped with an error: see its message";
+const STOPPED: &str = "another worker has stopped with an error";
+const UNASKED: &str = "another process answers what was not asked";
 
 /// The workers of a search.
 #[derive(Clone, Debug, Default)]
@@ -64,13 +73,8 @@ pub struct Workers {
 impl Workers {
     /// The number of threads, if the options go together.
     pub(super) fn threads_for(&self, options: Options) -> Result<usize, String> {
-        let special = [
-            options.exact,
-            self.processes.is_some(),
-            self.checkpoint.is_some(),
-        ];
-        if special.into_iter().filter(|is_set| *is_set).count() > 1 {
-            return Err("choose one of an exact search, several processes and checkpoints".into());
+        if options.exact && (self.processes.is_some() || self.checkpoint.is_some()) {
+            return Err("an exact search has neither several processes nor checkpoints".into());
         }
         Ok(if options.exact {
             1
@@ -80,31 +84,12 @@ impl Workers {
     }
 }
 
-#[derive(Clone, Serialize, Deserialize)]
-enum Message {
-    /// Asks which keys are new.
-    Query(Vec<Fingerprint>),
-    /// Answers the oldest open query, with indices.
-    New(Vec<usize>),
-    /// Asks for states to expand.
-    Idle,
-    /// Answers that.
-    States(Vec<Parcel>),
-    /// The end of a level, or of the search.
-    Tally(Tally),
-    /// The search cannot go on.
-    Failed(String),
-    /// The connection to the sender's process has ended.
-    Closed,
-}
-
 /// The workers of this process, which are numbered from `first`, and the ways to all workers.
 struct Team {
     options: Options,
     first: usize,
     inboxes: Vec<Sender<(usize, Message)>>,
-    /// The connection to each process but this one.
-    sockets: Vec<Option<Mutex<TcpStream>>>,
+    processes: Option<Processes>,
     checkpoint: Option<Checkpoint>,
     /// The fingerprints of the states that any worker of this process has visited.
     table: Arc<Table>,
@@ -112,40 +97,61 @@ struct Team {
     antichains: Option<Arc<Antichains>>,
     /// States that this process has found.
     found: AtomicUsize,
+    /// The resident memory of this process, as it was read last.
+    megabytes: AtomicU64,
     halts: AtomicBool,
     /// The error that another worker than the first has raised.
     raised: OnceLock<CheckError>,
 }
 
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(value).expect("numbers and strings can be encoded")
+}
+
 impl Team {
     fn len(&self) -> usize {
-        self.inboxes.len() * self.sockets.len()
+        let hosts = self.processes.as_ref().map(|it| it.hosts.addresses().len());
+        self.inboxes.len() * hosts.unwrap_or(1)
     }
 
-    /// Sends a message. A receiver that is gone is noticed by [`Message::Failed`] or [`Message::Closed`].
+    /// The numbers of the workers of this process.
+    fn here(&self) -> Range<usize> {
+        self.first..self.first + self.inboxes.len()
+    }
+
+    /// Sends a message. A receiver that is gone is noticed by [`Message::Failed`].
     fn send(&self, from: usize, to: usize, message: Message) {
-        match &self.sockets[to / self.inboxes.len()] {
-            None => drop(self.inboxes[to - self.first].send((from, message))),
-            Some(socket) => drop(frame::write(
-                &mut *socket.lock().unwrap_or_else(PoisonError::into_inner),
-                &(from, to, message),
-            )),
+        if self.here().contains(&to) {
+            drop(self.inboxes[to - self.first].send((from, message)));
+        } else if let Some(processes) = &self.processes {
+            let status = Status {
+                found: self.found.load(Relaxed),
+                megabytes: self.megabytes.load(Relaxed),
+            };
+            let packet = Packet {
+                from,
+                to,
+                status,
+                message,
+            };
+            processes
+                .link
+                .send(to / self.inboxes.len(), encode(&packet));
         }
     }
 
+    /// Sends a message to all workers of this process.
     fn broadcast(&self, from: usize, message: &Message) {
-        (0..self.len()).for_each(|to| self.send(from, to, message.clone()));
+        self.here()
+            .for_each(|to| self.send(from, to, message.clone()));
     }
 
-    /// Hands the messages of another process to their receivers.
-    fn listen(&self, process: usize, socket: &TcpStream) {
-        let (mut socket, threads) = (BufReader::new(socket), self.inboxes.len());
-        while let Ok((from, to, message)) = frame::read::<(usize, usize, Message)>(&mut socket) {
-            self.send(from % self.len(), self.first + to % threads, message);
-        }
-        for from in process * threads..(process + 1) * threads {
-            (0..threads).for_each(|to| self.send(from, self.first + to, Message::Closed));
-        }
+    /// The states that all processes have found in this run, and the memory of the other processes.
+    fn status(&self) -> Status {
+        let others = self.processes.as_ref().map(Processes::status_of_others);
+        let mut status = others.unwrap_or_default();
+        status.found += self.found.load(Relaxed);
+        status
     }
 
     /// Runs a worker. If it fails or panics, the others do not wait for it.
@@ -157,6 +163,10 @@ impl Team {
         watch: &mut Watch<'_>,
     ) -> Result<Tally, String> {
         let peers = (0..self.len()).map(|_| Peer::default()).collect();
+        search.partition = self.processes.as_ref().map(|all| {
+            let logs_keys = self.checkpoint.is_some() && self.antichains.is_none();
+            Partition::new(all.hosts.process(), all.hosts.addresses().len(), logs_keys)
+        });
         let mut worker = Worker {
             team: self,
             me,
@@ -164,13 +174,18 @@ impl Team {
             inbox,
             peers,
             is_asking: false,
+            gathered: VecDeque::new(),
+            run: 0,
+            counted: 0,
+            memory_due: Instant::now(),
             checkpoint_due: Instant::now() + CHECKPOINT_PAUSE,
         };
         let result = catch_unwind(AssertUnwindSafe(|| worker.run(watch))).unwrap_or_else(|panic| {
             self.broadcast(me, &Message::Failed(STOPPED.into()));
-            self.close();
             resume_unwind(panic)
         });
+        // A search for a trace may follow, which this worker makes alone.
+        search.partition = None;
         result.inspect_err(|reason| self.broadcast(me, &Message::Failed(reason.clone())))
     }
 
@@ -190,12 +205,6 @@ impl Team {
             self.broadcast(me, &Message::Failed(STOPPED.into()));
         }
     }
-
-    fn close(&self) {
-        for socket in self.sockets.iter().flatten() {
-            let _ = socket.lock().map(|socket| socket.shutdown(Shutdown::Write));
-        }
-    }
 }
 
 /// Searches a world. Returns the tally of all workers, and the search of the first one here.
@@ -208,35 +217,27 @@ pub(super) fn run<'w>(
     watch: &mut Watch<'_>,
 ) -> Result<(Tally, Search<'w>), String> {
     let threads = workers.threads_for(options)?;
-    let sockets = workers
-        .processes
-        .as_ref()
-        .map_or(Ok(vec![None]), |all| all.connect(world.name(), threads))?;
-    let writer = |socket: &TcpStream| {
-        socket
-            .try_clone()
-            .map(Mutex::new)
-            .map_err(|error| format!("cannot talk to the others: {error}"))
-    };
+    let hosts = workers.processes.as_ref().map(Processes::hosts);
     let (inboxes, mut receivers): (Vec<_>, Vec<_>) = (0..threads).map(|_| channel()).unzip();
+    if let Some(processes) = &workers.processes {
+        processes.attach(&inboxes)?;
+    }
     let mut search = Search::new(world, options, threads);
     let subsumer = search.subsumer.as_ref();
     let team = &Team {
         options,
-        first: threads * sockets.iter().take_while(|socket| socket.is_some()).count(),
+        first: hosts.map_or(0, |hosts| hosts.process() * threads),
         inboxes,
-        sockets: sockets
-            .iter()
-            .map(|socket| socket.as_ref().map(writer).transpose())
-            .collect::<Result<_, _>>()?,
+        processes: workers.processes.clone(),
         checkpoint: workers
             .checkpoint
             .as_ref()
-            .map(|folder| Checkpoint::open(folder, world, subsumer.is_some()))
+            .map(|folder| Checkpoint::open(folder, world, subsumer.is_some(), hosts))
             .transpose()?,
         table: Arc::clone(&search.table),
         antichains: subsumer.map(|subsumer| Arc::clone(&subsumer.antichains)),
         found: AtomicUsize::new(0),
+        megabytes: AtomicU64::new(0),
         halts: AtomicBool::new(false),
         raised: OnceLock::new(),
     };
@@ -250,11 +251,6 @@ pub(super) fn run<'w>(
         search.expanded = Some(Vec::new());
     }
     let tally = std::thread::scope(|scope| {
-        for (process, socket) in sockets.iter().enumerate() {
-            if let Some(socket) = socket {
-                scope.spawn(move || team.listen(process, socket));
-            }
-        }
         let inbox = receivers.remove(0);
         for (me, inbox) in (team.first + 1..).zip(receivers) {
             let help = move || team.help(me, world, inbox);
@@ -266,9 +262,7 @@ pub(super) fn run<'w>(
                 );
             }
         }
-        let tally = team.work(team.first, &mut search, inbox, watch);
-        team.close();
-        tally
+        team.work(team.first, &mut search, inbox, watch)
     });
     if let Some(error) = team.raised.get() {
         raise(error.clone());
@@ -279,13 +273,12 @@ pub(super) fn run<'w>(
 /// The dealings with one other worker.
 #[derive(Default)]
 struct Peer {
-    /// The states of open queries, oldest first.
-    queried: VecDeque<StateVectors>,
+    /// The number of queries or offers that it has not answered.
+    open: usize,
     encoder: Option<Encoder>,
     decoder: Decoder,
     /// Its tallies, oldest first: it may be a level ahead.
     tallies: VecDeque<Tally>,
-    is_gone: bool,
 }
 
 struct Worker<'a, 'w> {
@@ -295,26 +288,23 @@ struct Worker<'a, 'w> {
     inbox: Receiver<(usize, Message)>,
     peers: Vec<Peer>,
     is_asking: bool,
+    /// The shares of all processes at the barriers that this worker has not passed.
+    gathered: VecDeque<Vec<Vec<u8>>>,
+    /// The number that tells this run from others in checkpoints.
+    run: u64,
+    /// The states of this worker's tally that [`Team::found`] includes, or that were resumed.
+    counted: usize,
+    memory_due: Instant,
     /// The time of the next checkpoint of a search by subsumption.
     checkpoint_due: Instant,
 }
 
 impl Worker<'_, '_> {
     fn run(&mut self, watch: &mut Watch<'_>) -> Result<Tally, String> {
-        let Team {
-            options,
-            checkpoint,
-            ..
-        } = self.team;
-        if self.me == 0
-            && !checkpoint
-                .as_ref()
-                .map_or(Ok(false), |it| it.resume(self.search))?
-        {
-            self.search.begin();
-            self.visit()?;
-        }
-        let mut all = self.end_level()?;
+        let team = self.team;
+        let options = &team.options;
+        let mut all = self.begin()?;
+        let before = all.unique;
         let (started, resumed) = (Instant::now(), all.unique.saturating_sub(1));
         self.search.tally.depth = all.depth;
         let subsumes = self.team.antichains.is_some();
@@ -328,13 +318,14 @@ impl Worker<'_, '_> {
             && !(subsumes && all.obstacle(properties).is_some())
         {
             self.search.tally.depth += 1;
-            let (team, before) = (self.team, self.team.found.load(Relaxed));
             self.expand(&mut || {
-                let unique = all.unique + (team.found.load(Relaxed) - before) * team.sockets.len();
+                let status = team.status();
+                let unique = all.unique.max(before + status.found);
                 let progress = Progress {
                     unique,
                     resumed,
                     depth: all.depth + 1,
+                    megabytes_elsewhere: team.processes.as_ref().map(|_| status.megabytes),
                     elapsed: started.elapsed(),
                 };
                 watch(&progress).is_break() || options.states_max.is_some_and(|most| most <= unique)
@@ -355,15 +346,73 @@ impl Worker<'_, '_> {
         self.gather(true)
     }
 
+    /// Makes the initial state the first level, or else the last level of the checkpoint.
+    fn begin(&mut self) -> Result<Tally, String> {
+        let team = self.team;
+        let checkpoint = (team.checkpoint.as_ref()).filter(|_| self.me == team.first);
+        let kept = checkpoint.map(Checkpoint::kept).transpose()?;
+        let last = checkpoint::last_level(&self.greet(kept.unwrap_or_default())?);
+        let mut is_uncommitted = false;
+        if let Some((checkpoint, stamp)) = checkpoint.zip(last) {
+            is_uncommitted = checkpoint.resume(stamp, self.search)?;
+        } else if self.me == 0 {
+            self.search.begin();
+            self.search.visit();
+        }
+        let all = self.end_level()?;
+        self.counted = self.search.tally.unique;
+        // Only now is it known that every process can resume, so only now may files change.
+        if let Some(checkpoint) = checkpoint.filter(|_| is_uncommitted) {
+            checkpoint.commit(&all)?;
+        }
+        Ok(all)
+    }
+
+    /// Makes sure that all processes begin the same search, and returns what each has kept.
+    fn greet(&mut self, kept: Kept) -> Result<Vec<Kept>, String> {
+        let team = self.team;
+        let Some(processes) = &team.processes else {
+            return Ok(vec![kept]);
+        };
+        if self.me == team.first {
+            let world = self.search.space.interner.world;
+            let options = Options {
+                memory: None,
+                ..team.options
+            };
+            processes.link.gather(encode(&Greeting {
+                build: checkpoint::build()?,
+                hosts: processes.hosts.addresses().to_vec(),
+                threads: team.inboxes.len(),
+                world: (world.name().to_owned(), checkpoint::hash_of(world)),
+                options: format!("{options:?} {}", team.checkpoint.is_some()),
+                kept,
+                run: RandomState::new().hash_one(0),
+            }));
+        }
+        let greetings = processes.agree(&self.shares()?)?;
+        self.run = greetings[0].run;
+        Ok(greetings.iter().map(|greeting| greeting.kept).collect())
+    }
+
     fn save(&mut self) -> Result<(), String> {
-        let Some(checkpoint) = &self.team.checkpoint else {
+        let team = self.team;
+        let Some(checkpoint) = &team.checkpoint else {
             return Ok(());
         };
         let started = Instant::now();
-        checkpoint.save(self.me, self.search)?;
-        let saved = self.gather(true)?;
-        if self.me == 0 {
-            checkpoint.commit(self.peers.len(), &saved)?;
+        checkpoint.save(self.me - team.first, self.search)?;
+        let here = self.gather_here(true)?;
+        let waiting = here.waiting;
+        let saved = self.gather_processes(here)?;
+        if self.me == team.first {
+            checkpoint.prepare(self.run, team.inboxes.len(), waiting, &saved, self.search)?;
+        }
+        // No process may commit before all have prepared, and no worker may add a state while the
+        // first one counts them for the manifest.
+        self.gather(false)?;
+        if self.me == team.first {
+            checkpoint.commit(&saved)?;
         }
         self.checkpoint_due = Instant::now() + CHECKPOINT_PAUSE.max(started.elapsed() * 9);
         Ok(())
@@ -372,7 +421,12 @@ impl Worker<'_, '_> {
     /// Expands the states of this level, and then those that the others can spare.
     fn expand(&mut self, halts: &mut dyn FnMut() -> bool) -> Result<(), String> {
         let (me, count) = (self.me, self.peers.len());
-        let mut others = (1..count).map(|after| (me + after) % count).peekable();
+        let team = self.team;
+        let others = (1..count).map(|after| (me + after) % count);
+        // With subsumption a state must stay in the process that has the antichain of its core.
+        let mut others = others
+            .filter(|other| team.antichains.is_none() || team.here().contains(other))
+            .peekable();
         loop {
             if self.search.level.states() == 0 {
                 let Some(&other) = others.peek() else {
@@ -380,46 +434,73 @@ impl Worker<'_, '_> {
                 };
                 self.is_asking = true;
                 self.team.send(me, other, Message::Idle);
-                self.wait_for(other, |this| !this.is_asking)?;
+                self.wait_for(|this| !this.is_asking)?;
                 others.next_if(|_| self.search.level.states() == 0);
             } else if self.team.halts.load(Relaxed) || halts() {
                 self.team.halts.store(true, Relaxed);
                 self.search.tally.is_halted = true;
                 return Ok(());
             } else if let Some(chunk) = self.search.level.take(0)? {
-                let before = self.search.tally.unique;
-                self.search.expand(&chunk, self.team.sockets.len() == 1);
-                self.visit()?;
+                self.search.expand(&chunk);
+                self.search.visit();
+                self.send_batches(false)?;
                 while let Ok((from, message)) = self.inbox.try_recv() {
                     self.receive(from, message)?;
                 }
-                self.team
-                    .found
-                    .fetch_add(self.search.tally.unique - before, Relaxed);
+                let found = self.search.tally.unique - self.counted;
+                self.counted += found;
+                team.found.fetch_add(found, Relaxed);
             }
         }
     }
 
-    /// Visits the states of the batch that this process owns, and asks for the others.
-    fn visit(&mut self) -> Result<(), String> {
-        let (threads, processes) = (self.team.inboxes.len(), self.team.sockets.len());
-        for owner in (0..processes).filter(|owner| *owner != self.team.first / threads) {
-            let to = owner * threads + self.me % threads;
-            let is_theirs = |_: &_, key: Fingerprint| scale(low(key >> 64), processes) == owner;
-            let theirs = self.search.batch.extract(is_theirs);
-            self.team
-                .send(self.me, to, Message::Query(theirs.fingerprints.clone()));
-            self.peers[to].queried.push_back(theirs);
-            self.wait_for(to, |this| this.peers[to].queried.len() < CHUNKS_MAX)?;
+    /// Sends the full batches to other processes; if the level `ends`, all batches.
+    fn send_batches(&mut self, ends: bool) -> Result<(), String> {
+        let Some(partition) = &mut self.search.partition else {
+            return Ok(());
+        };
+        if self.memory_due <= Instant::now() {
+            self.memory_due = Instant::now() + MEMORY_PAUSE;
+            self.team.megabytes.store(resident_megabytes(), Relaxed);
         }
-        self.search.visit();
-        Ok(())
+        let threads = self.team.inboxes.len();
+        let mut queries = partition.take_queries(ends).into_iter();
+        // Each worker deals with one worker of each process, which keeps batches large.
+        for to in (self.me % threads..self.peers.len()).step_by(threads) {
+            let peer = &mut self.peers[to];
+            let message = if let Some(keys) = queries.next().filter(|keys| !keys.is_empty()) {
+                Message::Query(keys)
+            } else if let Some(offer) = partition.take_offer(to / threads, ends) {
+                let space = &mut self.search.space;
+                let encoder = peer.encoder.get_or_insert_with(|| Encoder::new(space));
+                Message::Offer(offer.keys, encoder.pack(space, offer.states))
+            } else {
+                continue;
+            };
+            peer.open += 1;
+            self.team.send(self.me, to, message);
+        }
+        self.keep_answered();
+        let most = if ends { 0 } else { OPEN_MAX };
+        self.wait_for(|this| this.peers.iter().all(|peer| peer.open <= most))
+    }
+
+    /// Keeps the new states of the batches whose queries are all answered.
+    fn keep_answered(&mut self) {
+        let search = &mut *self.search;
+        while let Some(batch) = search.partition.as_mut().and_then(Partition::take_answered) {
+            for new in batch.new_states().chunks(EVALUATED_TOGETHER) {
+                search.keep(&batch.vectors, new);
+            }
+        }
     }
 
     /// Waits until all workers have ended the level, and returns their joint tally.
     fn end_level(&mut self) -> Result<Tally, String> {
-        for other in 0..self.peers.len() {
-            self.wait_for(other, |this| this.peers[other].queried.is_empty())?;
+        self.send_batches(true)?;
+        if self.team.processes.is_some() && self.team.antichains.is_some() {
+            // Other processes may still offer states, which must be counted as waiting.
+            self.gather(false)?;
         }
         // The next level must not be given to a worker that is still in this one.
         self.search.count_waiting()?;
@@ -431,6 +512,12 @@ impl Worker<'_, '_> {
 
     /// Joins the tallies of all workers. A full tally has the coverage and the counts of the antichains.
     fn gather(&mut self, is_full: bool) -> Result<Tally, String> {
+        let here = self.gather_here(is_full)?;
+        self.gather_processes(here)
+    }
+
+    /// Joins the tallies of the workers of this process.
+    fn gather_here(&mut self, is_full: bool) -> Result<Tally, String> {
         let mut own = self.search.tally.clone();
         own.sizes = own.sizes.max(self.search.space.sizes());
         if is_full {
@@ -445,34 +532,59 @@ impl Worker<'_, '_> {
             }
         }
         let mut all = Tally::new(own.decided.len());
-        // To the other processes first: this one closes its connections when it has the last tallies.
-        let (count, end) = (self.peers.len(), self.team.first + self.team.inboxes.len());
-        (end..end + count).for_each(|to| {
-            self.team
-                .send(self.me, to % count, Message::Tally(own.clone()));
-        });
-        for other in 0..count {
-            self.wait_for(other, |this| !this.peers[other].tallies.is_empty())?;
-            all = self.peers[other]
-                .tallies
-                .pop_front()
-                .into_iter()
-                .fold(all, Tally::join);
+        self.team.broadcast(self.me, &Message::Tally(own));
+        for other in self.team.here() {
+            self.wait_for(|this| !this.peers[other].tallies.is_empty())?;
+            let tally = self.peers[other].tallies.pop_front();
+            all = tally.into_iter().fold(all, Tally::join);
         }
         Ok(all)
     }
 
-    /// Serves all workers until one has done its part.
-    fn wait_for(&mut self, other: usize, is_done: impl Fn(&Self) -> bool) -> Result<(), String> {
+    /// Joins the tally of this process with those of the others.
+    fn gather_processes(&mut self, here: Tally) -> Result<Tally, String> {
+        let Some(processes) = &self.team.processes else {
+            return Ok(here);
+        };
+        if self.me == self.team.first {
+            processes.link.gather(encode(&here));
+        }
+        let mut all = Tally::new(here.decided.len());
+        for share in self.shares()? {
+            all = all.join_process(postcard::from_bytes(&share).map_err(|_| UNASKED)?);
+        }
+        Ok(all)
+    }
+
+    /// Waits for the shares of all processes.
+    fn shares(&mut self) -> Result<Vec<Vec<u8>>, String> {
+        self.wait_for(|this| !this.gathered.is_empty())?;
+        Ok(self.gathered.pop_front().unwrap_or_default())
+    }
+
+    /// Serves the other workers until a condition holds. The thread sleeps between messages.
+    fn wait_for(&mut self, is_done: impl Fn(&Self) -> bool) -> Result<(), String> {
         while !is_done(self) {
-            if self.peers[other].is_gone {
-                return Err(
-                    "another process is lost, and its states with it: start all of them again"
-                        .into(),
-                );
-            }
             let (from, message) = self.inbox.recv().expect("the team has a sender");
             self.receive(from, message)?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the new states among those that another process offers. Only those are translated.
+    fn take_offer(&mut self, from: usize, keys: &[Key], parcel: &Parcel) -> Result<(), String> {
+        let search = &mut *self.search;
+        let decoder = &mut self.peers[from].decoder;
+        decoder.learn(&mut search.space, parcel)?;
+        let keys = fingerprints_of(keys);
+        let vectors: Vec<_> = parcel.states.vectors().collect();
+        for new in search.table.insert(&keys).chunks(EVALUATED_TOGETHER) {
+            for at in new {
+                let theirs = vectors.get(*at).ok_or(UNASKED)?;
+                search.batch.push(&[], keys[*at]);
+                decoder.translate(search.space.node_count, theirs, &mut search.batch.numbers)?;
+            }
+            search.keep_within_boundary();
         }
         Ok(())
     }
@@ -481,19 +593,22 @@ impl Worker<'_, '_> {
         let (search, peer) = (&mut *self.search, &mut self.peers[from]);
         match message {
             Message::Query(keys) => {
-                self.team
-                    .send(self.me, from, Message::New(search.table.insert(&keys)));
+                let partition = search.partition.as_mut().ok_or(UNASKED)?;
+                let new = partition.insert(&search.table, &fingerprints_of(&keys));
+                self.team.send(self.me, from, Message::New(new));
             }
             Message::New(new) => {
-                let queried = peer
-                    .queried
-                    .pop_front()
-                    .filter(|queried| new.iter().all(|at| *at < queried.len()));
-                search.keep(
-                    &queried.ok_or("another process answers what was not asked")?,
-                    &new,
-                );
+                let partition = search.partition.as_mut().ok_or(UNASKED)?;
+                let process = from / self.team.inboxes.len();
+                partition.note_answer(process, &new).ok_or(UNASKED)?;
+                peer.open = peer.open.checked_sub(1).ok_or(UNASKED)?;
+                self.keep_answered();
             }
+            Message::Offer(keys, parcel) => {
+                self.take_offer(from, &keys, &parcel)?;
+                self.team.send(self.me, from, Message::Taken);
+            }
+            Message::Taken => peer.open = peer.open.checked_sub(1).ok_or(UNASKED)?,
             Message::Idle => {
                 let chunks = search.level.chunks().len();
                 let spare = if search.tally.is_halted {
@@ -520,7 +635,7 @@ impl Worker<'_, '_> {
             }
             Message::Tally(tally) => peer.tallies.push_back(tally),
             Message::Failed(reason) => return Err(reason),
-            Message::Closed => peer.is_gone = true,
+            Message::Gathered(shares) => self.gathered.push_back(shares),
         }
         Ok(())
     }

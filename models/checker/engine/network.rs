@@ -1,0 +1,146 @@
+//! The narrow interface between a search and the connections of its processes.
+//!
+//! The crate `quorate-cluster` implements it on timely dataflow. That is a crate of its own, so
+//! that turning it on does not compile the checker again.
+
+use std::time::Duration;
+
+use thiserror::Error;
+
+/// The addresses of the processes that search together, and the index of this one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hosts {
+    addresses: Vec<String>,
+    process: usize,
+}
+
+/// A mistake in a list of hosts.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum HostsError {
+    /// This line has no port.
+    #[error("{0:?} is no host:port")]
+    Malformed(String),
+    /// This address is in the list twice.
+    #[error("{0} is listed twice: give each process a port of its own")]
+    Repeated(String),
+    /// The list has fewer than two addresses.
+    #[error("name at least two processes, one host:port a line")]
+    TooFew,
+    /// The list is too short for the index of this process.
+    #[error("there is no process {process}: {listed} are listed, and the first is 0")]
+    NoSuchProcess {
+        /// The index that was asked for.
+        process: usize,
+        /// The number of addresses.
+        listed: usize,
+    },
+}
+
+impl Hosts {
+    /// Process number `process` of those that listen at the addresses in `list`: one `host:port` a
+    /// line. Empty lines and comments after `#` are skipped.
+    ///
+    /// # Errors
+    ///
+    /// If the list is malformed, or has no such process.
+    pub fn new(list: &str, process: usize) -> Result<Self, HostsError> {
+        let mut addresses: Vec<String> = Vec::new();
+        for line in list.lines() {
+            let address = line.split('#').next().unwrap_or_default().trim().to_owned();
+            if address.is_empty() {
+                continue;
+            }
+            let port = address.rsplit_once(':').map(|(_, it)| it.parse::<u16>());
+            if !matches!(port, Some(Ok(_))) {
+                return Err(HostsError::Malformed(address));
+            }
+            if addresses.contains(&address) {
+                return Err(HostsError::Repeated(address));
+            }
+            addresses.push(address);
+        }
+        let listed = addresses.len();
+        if listed < 2 {
+            return Err(HostsError::TooFew);
+        }
+        if listed <= process {
+            return Err(HostsError::NoSuchProcess { process, listed });
+        }
+        Ok(Self { addresses, process })
+    }
+
+    /// The address of each process.
+    pub fn addresses(&self) -> &[String] {
+        &self.addresses
+    }
+
+    /// The index of this process.
+    pub fn process(&self) -> usize {
+        self.process
+    }
+
+    /// The name of a process in messages: its index and its address.
+    pub fn name(&self, process: usize) -> String {
+        format!("process {process} at {}", self.addresses[process])
+    }
+}
+
+/// A way to connect processes.
+pub trait Network: Sync {
+    /// Connects to all other processes. From then on, `deliver` is called with each event in order.
+    ///
+    /// # Errors
+    ///
+    /// If this process cannot listen, or the others do not come.
+    fn connect(&self, hosts: &Hosts, deliver: Deliver) -> Result<Box<dyn Link>, NetworkError>;
+}
+
+/// The receiver of the events of a [`Link`]. It does not block.
+pub type Deliver = Box<dyn FnMut(Event) + Send>;
+
+/// The connections of one process. No method blocks. Dropping the link ends the connections.
+pub trait Link: Send + Sync {
+    /// Sends bytes to another process. They arrive in the order of sending.
+    fn send(&self, process: usize, bytes: Vec<u8>);
+
+    /// Contributes to the next [`Event::Gathered`] of all processes.
+    fn gather(&self, share: Vec<u8>);
+
+    /// Tells the other processes why this one cannot go on.
+    fn abort(&self, reason: String);
+}
+
+/// Something that a [`Link`] reports.
+#[derive(Debug)]
+pub enum Event {
+    /// Another process has sent these bytes.
+    Message(Vec<u8>),
+    /// Every process has called [`Link::gather`], and all that it sent before has been delivered.
+    /// These are the shares, by process.
+    Gathered(Vec<Vec<u8>>),
+    /// The processes cannot go on together. This is the last event.
+    Lost(NetworkError),
+}
+
+const AGAIN: &str = "Start all processes again: with --checkpoint DIR, the same commands resume.";
+
+/// The reason why processes cannot search together. Each `process` is a [name](Hosts::name).
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum NetworkError {
+    #[error("{process} cannot connect: {reason}. Check the list of hosts and --process.")]
+    Setup { process: String, reason: String },
+    #[error(
+        "after {} s there is still no connection to {missing}. Start every process of the list.",
+        .waited.as_secs()
+    )]
+    Absent { missing: String, waited: Duration },
+    #[error("{process} has been silent for {} s. {AGAIN}", .waited.as_secs())]
+    Silent { process: String, waited: Duration },
+    #[error("{process} is lost: {reason}. {AGAIN}")]
+    Closed { process: String, reason: String },
+    #[error("{process} has ended: it was interrupted, or was given other checks. {AGAIN}")]
+    Ended { process: String },
+    #[error("{process} reports: {reason}")]
+    Reported { process: String, reason: String },
+}

@@ -1,0 +1,176 @@
+//! The division of the states among processes, and the batches that cross between them.
+//!
+//! In a breadth-first search each *key* has an owner. The worker that finds a state keeps it, and
+//! asks the owner whether the key is new. So only nine bytes cross the network, and the state
+//! stays beside its siblings, on which the caches of the expansion depend.
+//!
+//! In a search by subsumption each *core* has an owner, since all states with one core must be
+//! compared. A state is sent to that owner, which compares it, evaluates it and expands it.
+
+use std::collections::VecDeque;
+
+use super::level::Chunk;
+use super::memo::scale;
+use super::numbers::{Fingerprint, StateVector, low, mix};
+use super::state_vectors::StateVectors;
+use super::table::{Key, Table, key_of};
+
+/// The states in a batch for one other process, if there are few processes. A message costs
+/// several system calls and switches of threads, which a batch must outweigh.
+const BATCH_MAX: usize = 4096;
+/// The same if there are many processes, where batches would otherwise take too much memory.
+const BATCH_MIN: usize = 256;
+
+/// One worker's view of the division.
+pub(super) struct Partition {
+    /// The index of this process, and the number of all.
+    pub(super) process: usize,
+    count: usize,
+    batch_len: usize,
+    /// The candidates since the last queries were sent.
+    filling: Candidates,
+    /// The keys to ask each process about.
+    keys: Vec<Vec<Key>>,
+    /// The candidates whose queries are not all answered, oldest first.
+    asked: VecDeque<Candidates>,
+    /// The states for each process, in a search by subsumption.
+    offers: Vec<Offer>,
+    /// The keys that this worker has added to the table since the last checkpoint, if any is kept.
+    pub(super) added: Option<Vec<Key>>,
+}
+
+/// States in the order in which they were found. Those known to be new wait here with the others:
+/// to keep them earlier would part siblings.
+#[derive(Default)]
+pub(super) struct Candidates {
+    pub(super) vectors: StateVectors,
+    is_new: Vec<bool>,
+    /// For each process the indices of the states that it was asked about, until it answers.
+    open: Vec<Option<Vec<usize>>>,
+}
+
+#[derive(Default)]
+pub(super) struct Offer {
+    pub(super) keys: Vec<Key>,
+    pub(super) states: Chunk,
+}
+
+impl Candidates {
+    fn new(processes: usize) -> Self {
+        Self {
+            open: vec![None; processes],
+            ..Self::default()
+        }
+    }
+
+    /// The indices of the new states.
+    pub(super) fn new_states(&self) -> Vec<usize> {
+        let all = 0..self.is_new.len();
+        all.filter(|at| self.is_new[*at]).collect()
+    }
+}
+
+impl Partition {
+    pub(super) fn new(process: usize, count: usize, logs_keys: bool) -> Self {
+        Self {
+            process,
+            count,
+            batch_len: (BATCH_MAX / (count - 1)).max(BATCH_MIN),
+            filling: Candidates::new(count),
+            keys: vec![Vec::new(); count],
+            asked: VecDeque::new(),
+            offers: (0..count).map(|_| Offer::default()).collect(),
+            added: logs_keys.then(Vec::new),
+        }
+    }
+
+    /// The owner of a key, by bits that the table does not use.
+    fn owner_of_key(&self, key: Fingerprint) -> usize {
+        scale(low(key >> 64), self.count)
+    }
+
+    /// The owner of the cores with a hash. It is mixed again, since a filter uses the same hash.
+    pub(super) fn owner_of_core(&self, class: u64) -> usize {
+        scale(mix(1, class), self.count)
+    }
+
+    /// Adds keys of this process to the table, and returns the indices of the new ones.
+    pub(super) fn insert(&mut self, table: &Table, keys: &[Fingerprint]) -> Vec<usize> {
+        let new = table.insert(keys);
+        if let Some(added) = &mut self.added {
+            added.extend(new.iter().map(|at| key_of(keys[*at])));
+        }
+        new
+    }
+
+    /// Makes candidates of the states with these keys, except those that this process owns and
+    /// has visited. `build` appends the state at an index.
+    pub(super) fn propose(
+        &mut self,
+        table: &Table,
+        keys: &[Fingerprint],
+        mut build: impl FnMut(usize, &mut Vec<u32>),
+    ) {
+        let mut own = keys.to_vec();
+        own.retain(|key| self.owner_of_key(*key) == self.process);
+        let mut new = self.insert(table, &own).into_iter().peekable();
+        let mut own_before = 0;
+        for (at, key) in keys.iter().enumerate() {
+            let owner = self.owner_of_key(*key);
+            let candidates = &mut self.filling;
+            if owner == self.process {
+                own_before += 1;
+                if new.next_if_eq(&(own_before - 1)).is_none() {
+                    continue;
+                }
+            } else {
+                self.keys[owner].push(key_of(*key));
+                let open = candidates.open[owner].get_or_insert_default();
+                open.push(candidates.is_new.len());
+            }
+            candidates.is_new.push(owner == self.process);
+            candidates.vectors.push(&[], *key);
+            build(at, &mut candidates.vectors.numbers);
+        }
+    }
+
+    /// The keys to ask each process about, if there are enough of them or the level `ends`.
+    pub(super) fn take_queries(&mut self, ends: bool) -> Vec<Vec<Key>> {
+        let len = self.filling.is_new.len();
+        if len == 0 || !ends && len < self.batch_len * self.count {
+            return Vec::new();
+        }
+        let candidates = std::mem::replace(&mut self.filling, Candidates::new(self.count));
+        self.asked.push_back(candidates);
+        self.keys.iter_mut().map(std::mem::take).collect()
+    }
+
+    /// Notes the answer to the oldest open query to a process. Nothing if it fits no query.
+    pub(super) fn note_answer(&mut self, process: usize, new: &[usize]) -> Option<()> {
+        let candidates = (self.asked.iter_mut()).find(|it| it.open[process].is_some())?;
+        let indices = candidates.open[process].take()?;
+        for at in new {
+            candidates.is_new[*indices.get(*at)?] = true;
+        }
+        Some(())
+    }
+
+    /// Takes the oldest candidates, if all their queries are answered.
+    pub(super) fn take_answered(&mut self) -> Option<Candidates> {
+        let is_answered = self.asked.front()?.open.iter().all(Option::is_none);
+        is_answered.then(|| self.asked.pop_front())?
+    }
+
+    /// Sets a state aside for the owner of its core.
+    pub(super) fn offer(&mut self, owner: usize, key: Fingerprint, vector: &StateVector) {
+        self.offers[owner].keys.push(key_of(key));
+        self.offers[owner].states.push(vector);
+    }
+
+    /// The states for a process, if there are enough of them or the round `ends`.
+    pub(super) fn take_offer(&mut self, process: usize, ends: bool) -> Option<Offer> {
+        let least = if ends { 1 } else { self.batch_len };
+        let offer = &mut self.offers[process];
+        (least <= offer.keys.len()).then(|| std::mem::take(offer))
+    }
+}

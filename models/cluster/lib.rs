@@ -1,0 +1,84 @@
+//! Connects the processes of a search through [timely dataflow](timely).
+//!
+//! Each process runs one timely worker, on a thread of its own. timely opens the connections,
+//! routes the batches, and by tracking progress provides the barrier: an epoch ends when every
+//! process has contributed to it and every earlier batch has arrived. timely has no keepalive, and
+//! panics when a connection ends; `connection.rs` and the heartbeats of `courier.rs` turn both into
+//! errors that name the process. The README of this crate says how to run a search.
+
+mod connection;
+mod courier;
+
+use std::sync::mpsc::{Sender, channel};
+use std::thread::{self, JoinHandle};
+
+use quorate_checker::engine::network::{Deliver, Hosts, Link, Network, NetworkError};
+
+use courier::Command;
+
+/// Makes `check --hosts` available. Call this before the command line runs. The feature `cluster`
+/// of the crate `quorate` does so.
+pub fn install() {
+    quorate_checker::cli::set_network(&Timely);
+}
+
+/// The network of timely dataflow, for
+/// [`Processes::connect`](quorate_checker::engine::Processes::connect).
+///
+/// While it connects, the standard output of the whole process goes to standard error on Unix,
+/// because timely prints its attempts.
+#[derive(Clone, Copy, Debug)]
+pub struct Timely;
+
+impl Network for Timely {
+    fn connect(&self, hosts: &Hosts, deliver: Deliver) -> Result<Box<dyn Link>, NetworkError> {
+        let sockets = connection::open(hosts)?;
+        let (commands, inbox) = channel();
+        let own = hosts.clone();
+        let thread = thread::Builder::new()
+            .name("courier".into())
+            .spawn(move || courier::run(&own, sockets, &inbox, deliver))
+            .map_err(|error| connection::setup_failed(hosts, &error))?;
+        Ok(Box::new(Handle {
+            commands,
+            thread: Some(thread),
+        }))
+    }
+}
+
+/// The way to the thread of the timely worker.
+struct Handle {
+    commands: Sender<Command>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Handle {
+    fn tell(&self, command: Command) {
+        // A thread that has ended has delivered the reason already.
+        drop(self.commands.send(command));
+        if let Some(thread) = &self.thread {
+            thread.thread().unpark();
+        }
+    }
+}
+
+impl Link for Handle {
+    fn send(&self, process: usize, bytes: Vec<u8>) {
+        self.tell(Command::Send(process, bytes));
+    }
+
+    fn gather(&self, share: Vec<u8>) {
+        self.tell(Command::Gather(share));
+    }
+
+    fn abort(&self, reason: String) {
+        self.tell(Command::Leave(Some(reason)));
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        self.tell(Command::Leave(None));
+        drop(self.thread.take().map(JoinHandle::join));
+    }
+}

@@ -1,0 +1,43 @@
+//! The commands of `cargo model` with `--hosts`, and the worlds of these tests. The feature
+//! `cluster` of the models gives the same commands, but would compile the models a second time.
+
+use std::process::ExitCode;
+
+use quorate_checker::check::{Check, Protocol};
+use quorate_models::reference_models::two_phase;
+use quorate_models::register;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// One check for each way in which states are found and told apart, and some seeded bugs.
+fn small() -> Protocol {
+    let mut protocol = register::protocol();
+    protocol.name = "small";
+    protocol.worlds.retain(|check| {
+        ["clients-apart", "two-replicas", "five", "read-one"].contains(&check.name().as_str())
+    });
+    protocol.mutants.retain(|check| {
+        ["no-retries", "no-write-back", "disjoint-quorums"].contains(&check.name().as_str())
+    });
+    protocol
+}
+
+/// A world whose memory is nearly all visited states. It has 6^9 + 4^9 + 2^9 of them.
+fn large() -> Protocol {
+    Protocol {
+        name: "large",
+        summary: "two-phase commit with nine resource managers",
+        worlds: vec![Check::holds(10_340_352, 77_616_642, || two_phase(9))],
+        mutants: Vec::new(),
+        obligations: Vec::new(),
+    }
+}
+
+fn main() -> ExitCode {
+    quorate_checker::trace::set_program("cargo model");
+    quorate_cluster::install();
+    let mut registry = quorate_models::registry();
+    registry.extend([small(), large()]);
+    quorate_checker::main(&registry)
+}
