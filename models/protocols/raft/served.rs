@@ -165,6 +165,7 @@ impl Scenario {
         let members = NodeSet::first(self.members);
         let Server {
             raft: mut served,
+            kept_bytes_max,
             timeouts,
             ..
         } = Server::new(me, members, 1, self.lease_drift_ms);
@@ -191,6 +192,7 @@ impl Scenario {
                 ..served
             },
             snapshot_bytes: self.snapshot_bytes,
+            kept_bytes_max,
             timeouts,
         }
     }

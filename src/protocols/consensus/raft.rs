@@ -80,7 +80,7 @@
 //!
 //! | item | what frees or bounds it |
 //! |---|---|
-//! | log entries | Each snapshot compacts the log to the `kept` earlier entries of [`Snapshots::Every`], or `kept_max` for a follower that catches up. No member waits for a dead one. |
+//! | log entries | Each snapshot compacts the log to the `kept` earlier entries of [`Snapshots::Every`], or `kept_max` for a follower that catches up. A served member also bounds their size: [`server::Server::kept_bytes_max`], which no world reaches. No member waits for a dead one. |
 //! | the snapshot | The next one replaces it. An idle cluster takes none, so deleted values stay on disk until enough further entries are applied. |
 //! | sessions | At most [`Raft::clients_max`]; the oldest is dropped (*stores match the log*). |
 //! | calls that a member took | The reply, or a timeout of 2.7 seconds: *unanswered calls are freed*, also at a member that is cut off. At most [`Raft::pending_max`]. |

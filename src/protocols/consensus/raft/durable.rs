@@ -61,6 +61,11 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
             && self.log.base().index <= old.position.index
             && self.log.contains(new.position);
         if is_another && !is_taken {
+            if old.position != Position::default() {
+                // Recovery applies each change before it decodes the next. So it frees the old
+                // store here, and never holds both.
+                changes.push(Change::Snapshot(Snapshot::default()));
+            }
             changes.push(Change::Snapshot(new.clone()));
         }
         let mut before = older.log.clone();

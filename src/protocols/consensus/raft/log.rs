@@ -226,6 +226,20 @@ impl<A: Application> Log<A> {
         }
     }
 
+    /// The earliest base with which the entries up to `end` have at most `bytes_max` bytes.
+    pub(super) fn base_within(&self, end: Index, bytes_max: usize) -> Index {
+        let mut base = end;
+        let mut bytes = 0;
+        while let Some(entry) = self.get(base) {
+            bytes += entry.bytes();
+            if bytes_max < bytes {
+                break;
+            }
+            base = Index(base.0 - 1);
+        }
+        base
+    }
+
     /// The last index up to which two logs with the same base are equal.
     pub(super) fn shared_with(&self, other: &Self) -> Index {
         let shared = self.entries.shared_prefix(&other.entries);

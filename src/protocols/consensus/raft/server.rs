@@ -19,7 +19,9 @@ use core::time::Duration;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
-use super::{Command, Index, Log, Reads, Refusal, Reply, Role, Snapshots};
+use super::{
+    Application as _, Chunk, Command, Index, Log, Piece, Reads, Refusal, Reply, Role, Snapshots,
+};
 use crate::timeouts::{spread, timeouts};
 use crate::values::keyspace::Keyspace;
 use crate::values::kv::Seen;
@@ -40,6 +42,10 @@ pub struct Server {
     pub raft: Raft,
     /// The size of applied entries at which a snapshot is taken, however few they are, in bytes.
     pub snapshot_bytes: usize,
+    /// The size of the entries that the log keeps from before its snapshot, at most, in bytes. For a
+    /// follower that catches up, a leader keeps up to half the size of its store if that is more.
+    /// The entries since the previous snapshot always stay.
+    pub kept_bytes_max: usize,
     /// The delays of the timers that a server has besides those of Raft.
     pub timeouts: Timeouts,
 }
@@ -149,11 +155,14 @@ impl Machine for Server {
         &self,
         state: &mut State<Self>,
         from: NodeId,
-        message: Message,
+        mut message: Message,
         out: &mut Outbox<Self>,
     ) {
         if !self.raft.members.union(self.raft.spares).contains(from) {
             return;
+        }
+        if let Message::InstallSnapshot { chunk, .. } = &mut message {
+            share_unchanged_values(chunk, &state.volatile.raft.store);
         }
         if let Message::Forward(call) = message {
             self.execute(state, from, call, out);
@@ -209,6 +218,19 @@ impl Machine for Server {
     }
 }
 
+/// Replaces each value in a chunk by the store's own copy, if that is equal. A follower keeps its
+/// store until the snapshot is complete, and so needs more memory only for the values that differ.
+fn share_unchanged_values(chunk: &mut Chunk<Keyspace>, store: &super::Store<Keyspace>) {
+    let own = Keyspace::split(store).values;
+    for piece in &mut chunk.pieces {
+        if let Piece::Value(key, value) = piece
+            && let Some(equal) = own.get(key).filter(|own| *own == value)
+        {
+            *value = equal.clone();
+        }
+    }
+}
+
 impl Server {
     /// A member as `quorate serve` runs it, which takes a snapshot after so many entries. With
     /// `lease_drift_ms`, leaders read by a [lease](Reads::Lease).
@@ -228,6 +250,7 @@ impl Server {
                 ..Raft::new(me, members, snapshot_entries).for_slow_links()
             },
             snapshot_bytes: 16 << 20,
+            kept_bytes_max: 64 << 20,
             timeouts: Timeouts::DEFAULT,
         }
     }
@@ -374,6 +397,7 @@ impl Server {
         }
         (state.durable, state.volatile.raft) = (raft.durable, raft.volatile);
         if snapshot != state.durable.snapshot.position {
+            self.bound_log(state, snapshot.index);
             state.volatile.applied_bytes = 0;
         }
         if leader != self.leader(state) {
@@ -399,6 +423,25 @@ impl Server {
             (*kept, *kept_max) = (entries.saturating_mul(2), entries.saturating_mul(32));
         }
         raft.compact(state);
+    }
+
+    /// Compacts the log to [`Server::kept_bytes_max`] after a snapshot, but not past the `previous`
+    /// snapshot: the journal would then have to store the whole new one.
+    fn bound_log(&self, state: &mut State<Self>, previous: Index) {
+        let (snapshot, log) = (&state.durable.snapshot, &mut state.durable.log);
+        let mut base = log.base_within(snapshot.position.index, self.kept_bytes_max);
+        // A follower that finds the entries after its snapshot gone needs another snapshot. A
+        // larger store takes longer to send, so more entries arrive meanwhile.
+        if log.base().index < base
+            && let Role::Leader(leader) = &state.volatile.raft.role
+            && leader.progress.values().any(|it| it.is_catching_up)
+        {
+            let half = Keyspace::split(&snapshot.store).piece_bytes() / 2;
+            base = base.min(log.base_within(snapshot.position.index, half));
+        }
+        if let Some(base) = log.position(base.min(previous)) {
+            log.compact(base);
+        }
     }
 
     /// Passes on the outputs of Raft. A call that it refuses or abandons stays pending at its origin.

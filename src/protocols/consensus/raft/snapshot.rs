@@ -140,6 +140,12 @@ impl<A: Application, V: Value> Snapshot<A, V> {
 }
 
 impl<A: Application> Store<A, Parts<A>> {
+    /// An upper bound of the encoded size of all pieces, in bytes. It takes linear time.
+    pub(super) fn piece_bytes(&self) -> usize {
+        let pieces = self.pieces(&Cursor::Start);
+        pieces.map(|piece| A::piece_bytes(&piece)).sum()
+    }
+
     /// The pieces from `cursor` on.
     fn pieces(&self, cursor: &Cursor<A>) -> impl Iterator<Item = Piece<A>> {
         let values = match cursor {
