@@ -321,6 +321,23 @@ fn set<K: Element + Ord, V: Element>(map: &mut Map<K, V>, key: K, value: Option<
     };
 }
 
+impl Service {
+    /// Adds the changes that lead to this state from `old`, an earlier one.
+    fn add_changes_since(&self, old: &Self, changes: &mut Vec<Change>) {
+        if self.executed != old.executed {
+            changes.push(Change::Executed(self.executed));
+        }
+        let rows = differences(&self.values.rows, &old.values.rows, Change::Value);
+        changes.extend(rows);
+        let sessions = self.sessions.changed_since(&old.sessions);
+        changes.extend(sessions.map(|(client, last)| Change::Session(*client, last.clone())));
+        let forgotten = self.sessions.forgotten();
+        if forgotten != old.sessions.forgotten() {
+            changes.push(Change::Forgotten(forgotten));
+        }
+    }
+}
+
 impl quorate_machine::Durable for Durable {
     type Change = Change;
 
@@ -342,27 +359,21 @@ impl quorate_machine::Durable for Durable {
         if self.stable != older.stable {
             changes.push(Change::Stable(self.stable.clone()));
         }
-        let (new, old) = (&self.service, &older.service);
-        if new.executed != old.executed {
-            changes.push(Change::Executed(new.executed));
+        let dropped = self.snapshots.removed_since(&older.snapshots);
+        changes.extend(dropped.map(|sequence| Change::Snapshot(*sequence, None)));
+        // The changes lead the service through each new snapshot in turn. So the journal has each
+        // value once, and after a recovery the snapshots share their memory as they did before.
+        let mut reached = &older.service;
+        for (sequence, snapshot) in self.snapshots.changed_since(&older.snapshots) {
+            if (reached.executed..=self.service.executed).contains(sequence) {
+                snapshot.service.add_changes_since(reached, &mut changes);
+                changes.push(Change::SnapshotTaken(snapshot.pages.clone()));
+                reached = &snapshot.service;
+            } else {
+                changes.push(Change::Snapshot(*sequence, Some(snapshot.clone())));
+            }
         }
-        changes.extend(differences(
-            &new.values.rows,
-            &old.values.rows,
-            Change::Value,
-        ));
-        let sessions = new.sessions.changed_since(&old.sessions);
-        changes.extend(sessions.map(|(client, last)| Change::Session(*client, last.clone())));
-        let forgotten = new.sessions.forgotten();
-        if forgotten != old.sessions.forgotten() {
-            changes.push(Change::Forgotten(forgotten));
-        }
-        let kept = |sequence, snapshot: Option<Snapshot>| match snapshot {
-            // The snapshot equals the current state.
-            Some(snapshot) if sequence == new.executed => Change::SnapshotTaken(snapshot.pages),
-            Some(_) | None => Change::Snapshot(sequence, snapshot),
-        };
-        changes.extend(differences(&self.snapshots, &older.snapshots, kept));
+        self.service.add_changes_since(reached, &mut changes);
         changes
     }
 
