@@ -54,32 +54,48 @@
 //! A segment loses its zeros once it has a successor, so the loss of that successor is refused likewise.
 //!
 //! Files are written under another name, flushed and renamed, so no snapshot and no header is ever torn.
+//!
+//! # Memory
+//!
+//! Files are read and written in blocks, and each change is applied as soon as it is decoded. Only
+//! a commit of at most [`RECORD_BYTES_MAX`] is encoded in memory. A longer one, such as a snapshot
+//! that the node has received, is written as the first record of a new segment. A record has at
+//! most 4 GiB.
+//!
+//! A type that asks serde for borrowed strings (`deserialize_str`, `deserialize_bytes`) makes
+//! recovery hold the rest of its record in memory. `String` and `deserialize_byte_buf` do not.
 
 use std::fmt;
 
 use crate::Identity;
 use quorate_machine::{Durable, NodeId};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 mod directory;
 mod flush;
 mod format;
 mod storage;
+mod stream;
 
-use directory::make_directory;
 pub use directory::{Directory, ReadLock};
+use directory::{make_directory, write_zeros};
 pub use flush::{
     BATCHES_IN_FLIGHT_MAX, CommitQueue, Flush, Group, JournalStatistics, PendingBatch, Writer,
     write_group,
 };
 use format::{
-    VERSION, WORD_BYTES, check_header, encode_header, encode_record, replay, restore, written,
+    HEADER_BYTES_MAX, VERSION, WORD_BYTES, check_header, encode_header, encode_record, measure,
+    record_bytes, replay, restore, write_record,
 };
 pub use storage::{FileName, Storage};
+use stream::{Window, blocks};
 
 /// A snapshot is due when the segments exceed this plus four times the last snapshot, in bytes.
 pub const GROWTH_BYTES_MIN: u64 = 1 << 20;
+/// The longest record that is encoded in memory and appended to a segment, in bytes. A longer one
+/// begins a new segment, which costs two more flushes but needs neither a buffer nor zeros.
+pub const RECORD_BYTES_MAX: usize = 8 << 20;
 /// Zeros written ahead, at least and at most, in bytes. More would delay a commit.
 const AHEAD_BYTES_MIN: u64 = 1 << 16;
 const AHEAD_BYTES_MAX: u64 = 1 << 22;
@@ -121,6 +137,8 @@ pub struct Journal<S = Directory> {
     commits: u64,
     /// Length of the earlier segments that no snapshot covers.
     earlier_bytes: u64,
+    /// The part of `earlier_bytes` that the snapshot in progress will cover.
+    covered_bytes: u64,
     snapshot_bytes: u64,
     growth_bytes: u64,
     snapshot_running: bool,
@@ -324,8 +342,7 @@ impl Journal {
         Self::create_on(make(directory)?, directory.into(), identity)
     }
 
-    /// Opens the journal of a node that ran before, and recovers its state. Files are read whole, as their
-    /// content has to fit in memory anyway.
+    /// Opens the journal of a node that ran before, and recovers its state.
     ///
     /// # Errors
     ///
@@ -400,37 +417,43 @@ impl<D: Durable> Found<D> {
         name: FileName,
     ) -> Result<(), JournalError> {
         let fails = fails(&place.join(name.to_string()));
-        let bytes = storage.read(name).map_err(|error| {
+        let file = storage.read(name).and_then(Window::new).map_err(|error| {
             fails(if error.kind() == ErrorKind::NotFound {
                 Problem::MissingFile
             } else {
                 Problem::Unusable(error)
             })
         })?;
-        self.take(&bytes, identity, name).map_err(fails)
+        self.take(file, identity, name).map_err(fails)
     }
 
-    fn take(&mut self, bytes: &[u8], identity: &Identity, name: FileName) -> Result<(), Problem> {
-        let (header_bytes, commits) = check_header(bytes, identity)?;
+    fn take(
+        &mut self,
+        mut file: Window<impl Read + Seek>,
+        identity: &Identity,
+        name: FileName,
+    ) -> Result<(), Problem> {
+        let header = file.read(0, HEADER_BYTES_MAX).map_err(Problem::Unusable)?;
+        let (header_bytes, commits) = check_header(header, identity)?;
         if self.torn_bytes > 0 {
             return Err(damaged(0, "the segment before it ends in a torn record"));
         }
         match name {
             FileName::Snapshot(_) => {
-                restore(bytes, header_bytes, &mut self.durable)?;
+                restore(&mut file, header_bytes, &mut self.durable)?;
                 self.commits = commits;
-                self.snapshot_bytes = bytes.len() as u64;
+                self.snapshot_bytes = file.length() as u64;
             }
             FileName::Segment(_) => {
                 if commits != self.commits {
                     return Err(damaged(0, "commits are missing before it"));
                 }
-                let replayed = replay(bytes, header_bytes, commits, &mut self.durable)?;
+                let replayed = replay(&mut file, header_bytes, commits, &mut self.durable)?;
                 self.commits = replayed.commits;
                 self.earlier_bytes += self.end as u64;
                 self.end = replayed.end;
-                self.torn_bytes = written(&bytes[self.end..]);
-                self.length = bytes.len();
+                self.torn_bytes = replayed.torn_bytes;
+                self.length = file.length();
             }
         }
         Ok(())
@@ -462,7 +485,7 @@ impl<S: Storage> Journal<S> {
         if !names.map_err(fails(&place))?.is_empty() {
             return Err(fails(&place)(Problem::Exists));
         }
-        let begun = begin_segment(&mut storage, identity, 1, commits);
+        let begun = begin_segment(&mut storage, identity, 1, commits, no_record);
         let extent = begun.map_err(|error| fails(&place)(Problem::Unwritable(error)))?;
         Ok(Self::at(storage, place, identity, 1, extent, commits))
     }
@@ -485,6 +508,7 @@ impl<S: Storage> Journal<S> {
             length,
             commits,
             earlier_bytes: 0,
+            covered_bytes: 0,
             snapshot_bytes: 0,
             growth_bytes: GROWTH_BYTES_MIN,
             snapshot_running: false,
@@ -529,12 +553,7 @@ impl<S: Storage> Journal<S> {
             )));
         }
         let end = found.end as u64;
-        let torn = std::vec![0; found.torn_bytes];
-        let tidied = if torn.is_empty() {
-            Ok(())
-        } else {
-            (storage.write(name, end, &torn)).and_then(|()| storage.sync(name))
-        };
+        let tidied = erase(&mut storage, name, found.end, found.torn_bytes);
         (tidied.and_then(|()| remove_before(&mut storage, first)))
             .map_err(|error| fails(&place.join(name.to_string()))(Problem::Unwritable(error)))?;
         let extent = (end, found.length as u64);
@@ -594,17 +613,8 @@ impl<S: Storage> Journal<S> {
     /// If the segment cannot be written.
     pub fn begin_snapshot<D>(&mut self, durable: D) -> Result<Snapshot<D, S>, JournalError> {
         self.guarded(|journal| {
-            let number = journal.segment + 1;
-            let begun = begin_segment(
-                &mut journal.storage,
-                &journal.identity,
-                number,
-                journal.commits,
-            )?;
-            (journal.storage).trim(FileName::Segment(journal.segment), journal.end)?;
-            journal.earlier_bytes += journal.end;
-            journal.segment = number;
-            (journal.end, journal.length) = begun;
+            journal.next_segment(no_record)?;
+            journal.covered_bytes = journal.earlier_bytes;
             journal.snapshot_running = true;
             Ok(())
         })?;
@@ -618,11 +628,43 @@ impl<S: Storage> Journal<S> {
         })
     }
 
+    /// Continues in a new segment. `first_record` is as for [`begin_segment`].
+    fn next_segment(
+        &mut self,
+        first_record: impl FnOnce(&mut dyn Write, usize) -> io::Result<usize>,
+    ) -> io::Result<()> {
+        let number = self.segment + 1;
+        let storage = &mut self.storage;
+        let (end, length) =
+            begin_segment(storage, &self.identity, number, self.commits, first_record)?;
+        storage.trim(FileName::Segment(self.segment), self.end)?;
+        self.earlier_bytes += self.end;
+        self.segment = number;
+        self.end = end;
+        self.length = length;
+        Ok(())
+    }
+
+    /// Appends the encoded record to the segment, durably.
+    fn append(&mut self) -> io::Result<()> {
+        let name = FileName::Segment(self.segment);
+        let end = self.end + self.record.len() as u64;
+        if end + WORD_BYTES as u64 > self.length {
+            let length = ahead(end, end);
+            self.storage.grow(name, self.length, length)?;
+            self.length = length;
+        }
+        self.storage.write(name, self.end, &self.record)?;
+        self.storage.sync(name)?;
+        self.end = end;
+        Ok(())
+    }
+
     /// Notes that the latest snapshot is durable.
     pub fn snapshot_written(&mut self, WrittenSnapshot { bytes }: WrittenSnapshot) {
         self.snapshot_running = false;
         self.snapshot_bytes = bytes;
-        self.earlier_bytes = 0;
+        self.earlier_bytes -= std::mem::take(&mut self.covered_bytes);
         self.failed_at_bytes = 0;
     }
 
@@ -683,24 +725,25 @@ impl<D: Durable, S: Storage> Snapshot<D, S> {
         } = self;
         let name = FileName::Snapshot(number);
         let changes = durable.changes_since(&D::default());
+        // The node goes on changing its state. What it replaces meanwhile is freed as soon as
+        // nothing here refers to it, so each change is dropped once it is written.
+        drop(durable);
         // An empty snapshot has a record too, which shows that it is complete.
-        let parts = changes
-            .chunks(CHANGES_MAX)
-            .chain(changes.is_empty().then_some(&[][..]));
-        let mut left = changes.len().div_ceil(CHANGES_MAX).max(1) as u64;
+        let records = changes.len().div_ceil(CHANGES_MAX).max(1) as u64;
+        let mut changes = changes.into_iter();
         let header = encode_header(&identity, commits);
-        let mut offset = header.len();
-        let records = parts.map(|part| {
-            left -= 1;
-            let record = encode_record(left, part, offset, Vec::new())?;
-            offset += record.len();
-            Ok(record)
+        let mut end = header.len();
+        let written = storage.create(name, |file| {
+            file.write_all(&header)?;
+            for left in (0..records).rev() {
+                let part: Vec<_> = changes.by_ref().take(CHANGES_MAX).collect();
+                end = write_record(file, left, &part, end)?;
+            }
+            Ok(())
         });
-        let parts = std::iter::once(Ok(header)).chain(records);
-        let written = storage.create(name, parts, 0);
-        let written = written.and_then(|bytes| {
+        let written = written.and_then(|()| {
             remove_before(&mut storage, number)?;
-            Ok(WrittenSnapshot { bytes })
+            Ok(WrittenSnapshot { bytes: end as u64 })
         });
         written.map_err(|error| JournalError {
             path: place.join(name.to_string()),
@@ -712,20 +755,16 @@ impl<D: Durable, S: Storage> Snapshot<D, S> {
 impl<D: Durable, S: Storage> Disk<D> for Journal<S> {
     fn commit(&mut self, changes: &[D::Change]) -> Result<(), JournalError> {
         self.guarded(|journal| {
-            let name = FileName::Segment(journal.segment);
-            let buffer = std::mem::take(&mut journal.record);
-            let offset = usize::try_from(journal.end).map_err(io::Error::other)?;
-            journal.record = encode_record(journal.commits + 1, changes, offset, buffer)?;
-            let end = journal.end + journal.record.len() as u64;
-            if end + WORD_BYTES as u64 > journal.length {
-                let length = ahead(end, end);
-                journal.storage.grow(name, journal.length, length)?;
-                journal.length = length;
+            let number = journal.commits + 1;
+            let length = measure(changes)?;
+            if record_bytes(length) <= RECORD_BYTES_MAX {
+                let offset = usize::try_from(journal.end).map_err(io::Error::other)?;
+                encode_record(number, changes, length, offset, &mut journal.record)?;
+                journal.append()?;
+            } else {
+                journal.next_segment(|file, offset| write_record(file, number, changes, offset))?;
             }
-            (journal.storage).write(name, journal.end, &journal.record)?;
-            journal.storage.sync(name)?;
-            journal.commits += 1;
-            journal.end = end;
+            journal.commits = number;
             Ok(())
         })
     }
@@ -738,19 +777,49 @@ impl<D: Durable, S: Storage> Disk<D> for Journal<S> {
     }
 }
 
-/// Creates a segment that continues after `commits`. Returns the offset of its first record, and its length.
+/// Creates a segment that continues after `commits`. `first_record` may write a record at the
+/// offset that it is given, and returns the end of what it wrote. Returns the offset of the next
+/// record, and the segment's length.
 fn begin_segment<S: Storage>(
     storage: &mut S,
     identity: &Identity,
     number: u64,
     commits: u64,
+    first_record: impl FnOnce(&mut dyn Write, usize) -> io::Result<usize>,
 ) -> io::Result<(u64, u64)> {
     let header = encode_header(identity, commits);
-    let end = header.len() as u64;
-    let length = ahead(end, 0);
-    let header = std::iter::once(Ok(header));
-    storage.create(FileName::Segment(number), header, length)?;
-    Ok((end, length))
+    let mut end = 0;
+    storage.create(FileName::Segment(number), |file| {
+        file.write_all(&header)?;
+        end = first_record(file, header.len())? as u64;
+        write_zeros(file, AHEAD_BYTES_MIN)
+    })?;
+    Ok((end, end + AHEAD_BYTES_MIN))
+}
+
+/// The `first_record` of a segment that begins empty.
+#[expect(
+    clippy::unnecessary_wraps,
+    reason = "the signature is that of `begin_segment`"
+)]
+fn no_record(_: &mut dyn Write, offset: usize) -> io::Result<usize> {
+    Ok(offset)
+}
+
+/// Overwrites `count` bytes of a torn record with zeros, durably.
+fn erase<S: Storage>(
+    storage: &mut S,
+    name: FileName,
+    offset: usize,
+    count: usize,
+) -> io::Result<()> {
+    if count == 0 {
+        return Ok(());
+    }
+    for block in blocks(offset..offset + count) {
+        storage.write(name, block.start as u64, &vec![0; block.len()])?;
+    }
+    storage.sync(name)
 }
 
 /// Removes the files that the snapshot of this number covers.

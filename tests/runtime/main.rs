@@ -19,6 +19,7 @@ mod limits;
 mod logs;
 mod maelstrom;
 mod members;
+mod memory;
 mod metrics;
 mod nemesis;
 mod node;

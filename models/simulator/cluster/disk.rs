@@ -247,9 +247,9 @@ impl Storage for SimulatedDisk {
         Ok(self.0.borrow().durable.keys().copied().collect())
     }
 
-    fn read(&self, name: FileName) -> io::Result<Vec<u8>> {
+    fn read(&self, name: FileName) -> io::Result<impl io::Read + io::Seek> {
         let content = self.0.borrow();
-        let file = content.durable.get(&name).cloned();
+        let file = content.durable.get(&name).cloned().map(io::Cursor::new);
         file.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
@@ -275,13 +275,10 @@ impl Storage for SimulatedDisk {
     fn create(
         &mut self,
         name: FileName,
-        parts: impl IntoIterator<Item = io::Result<Vec<u8>>>,
-        length: u64,
-    ) -> io::Result<u64> {
-        let parts: io::Result<Vec<Vec<u8>>> = parts.into_iter().collect();
-        let mut content = parts?.concat();
-        let written = content.len();
-        content.resize(position(length)?.max(written), 0);
+        fill: impl FnOnce(&mut dyn io::Write) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut content = Vec::new();
+        fill(&mut content)?;
         if self.is_empty() {
             // The first file of a new node. Nothing depends on it yet, so it needs no crash in its creation.
             self.0.borrow_mut().apply(Change::Create { name, content });
@@ -296,7 +293,7 @@ impl Storage for SimulatedDisk {
         } else {
             self.enqueue_flush(Change::Create { name, content })?;
         }
-        Ok(written as u64)
+        Ok(())
     }
 
     fn remove(&mut self, name: FileName) -> io::Result<()> {

@@ -77,7 +77,8 @@ impl<'de> Deserialize<'de> for Bytes {
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(AnyBytes)
         } else {
-            deserializer.deserialize_bytes(AnyBytes)
+            // Not `deserialize_bytes`, for which a journal would have to keep a whole record.
+            deserializer.deserialize_byte_buf(AnyBytes)
         }
     }
 }

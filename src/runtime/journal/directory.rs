@@ -1,7 +1,7 @@
 //! A journal's storage in a directory of the file system, with its lock.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::{FileName, Problem, Storage};
 use crate::files;
 
 /// Bytes of a long file written between flushes, so that commits need not wait for all of it.
-const UNFLUSHED_BYTES_MAX: u64 = 1 << 22;
+const UNFLUSHED_BYTES_MAX: usize = 1 << 22;
 
 /// The journal's files in a directory; none if the directory does not exist.
 pub(super) fn names(directory: &Path) -> io::Result<Vec<FileName>> {
@@ -69,7 +69,7 @@ impl Directory {
     }
 
     /// Takes the files over from the previous process. If that was killed, its last writes can be read but
-    /// may not be durable, and a snapshot may be unfinished. Others may be able to read copies.
+    /// may not be durable, and a new file may be unfinished. Others may be able to read copies.
     pub(super) fn take_over(&self) -> io::Result<()> {
         for name in self.names()? {
             let file = File::open(self.path(name))?;
@@ -78,7 +78,9 @@ impl Directory {
             let _ = file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o600));
             file.sync_all()?;
         }
-        let _ = fs::remove_file(self.place.root.join("snapshot.new"));
+        for unfinished in ["snapshot.new", "journal.new"] {
+            let _ = fs::remove_file(self.place.root.join(unfinished));
+        }
         File::open(&self.place.root)?.sync_all()
     }
 
@@ -101,8 +103,8 @@ impl Storage for Directory {
         names(&self.place.root)
     }
 
-    fn read(&self, name: FileName) -> io::Result<Vec<u8>> {
-        fs::read(self.path(name))
+    fn read(&self, name: FileName) -> io::Result<impl Read + Seek> {
+        File::open(self.path(name))
     }
 
     fn write(&mut self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -125,23 +127,11 @@ impl Storage for Directory {
     fn create(
         &mut self,
         name: FileName,
-        parts: impl IntoIterator<Item = io::Result<Vec<u8>>>,
-        length: u64,
-    ) -> io::Result<u64> {
+        fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> io::Result<()> {
         let path = self.path(name);
         files::write_atomically(&path, &path.with_extension("new"), |file| {
-            let (mut written, mut synced) = (0, 0);
-            for part in parts {
-                let part = part?;
-                file.write_all(&part)?;
-                written += part.len() as u64;
-                if UNFLUSHED_BYTES_MAX < written - synced {
-                    file.sync_data()?;
-                    synced = written;
-                }
-            }
-            write_zeros(file, length.saturating_sub(written))?;
-            Ok(written)
+            fill(&mut Flushing { file, unflushed: 0 })
         })
     }
 
@@ -156,6 +146,28 @@ impl Storage for Directory {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
+    }
+}
+
+/// A file that is flushed after every [`UNFLUSHED_BYTES_MAX`].
+struct Flushing<'a> {
+    file: &'a mut File,
+    unflushed: usize,
+}
+
+impl Write for Flushing<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if UNFLUSHED_BYTES_MAX < self.unflushed {
+            self.flush()?;
+        }
+        let written = self.file.write(bytes)?;
+        self.unflushed += written;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.unflushed = 0;
+        self.file.sync_data()
     }
 }
 
@@ -183,7 +195,7 @@ impl ReadLock {
     }
 }
 
-fn write_zeros(file: &mut File, mut count: u64) -> io::Result<()> {
+pub(super) fn write_zeros(file: &mut dyn Write, mut count: u64) -> io::Result<()> {
     let zeros = [0; 4096];
     while count > 0 {
         let some = usize::try_from(count).map_or(zeros.len(), |count| count.min(zeros.len()));

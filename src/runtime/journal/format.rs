@@ -1,17 +1,20 @@
 //! Encoding and validation of headers and records.
 
+use std::io::{self, Read, Seek, Write};
 use std::ops::Range;
 
-use std::io;
-
 use postcard::ser_flavors::Size;
+use serde::Serialize;
 
+use super::stream::{self, BLOCK_BYTES, Window, blocks, unencodable};
 use super::{Problem, damaged};
 use crate::Identity;
 use quorate_machine::{Durable, NodeId};
 
 const MAGIC: [u8; 8] = *b"quorate\n";
 pub(super) const VERSION: u32 = 4;
+/// An upper bound of the length of a file's header, in bytes.
+pub(super) const HEADER_BYTES_MAX: usize = 512;
 const RECORD_HEADER_BYTES: usize = 20;
 /// Headers and records are aligned to this.
 pub(super) const WORD_BYTES: usize = 8;
@@ -83,73 +86,127 @@ pub(super) struct Replayed {
     pub(super) commits: u64,
     /// The end of the last valid record.
     pub(super) end: usize,
+    /// The bytes from `end` to the last byte that is not zero.
+    pub(super) torn_bytes: usize,
 }
 
 /// Applies the records of a segment that begins after `commits`.
 pub(super) fn replay<D: Durable>(
-    bytes: &[u8],
+    file: &mut Window<impl Read + Seek>,
     header_bytes: usize,
-    commits: u64,
+    mut commits: u64,
     durable: &mut D,
 ) -> Result<Replayed, Problem> {
-    let mut replayed = Replayed {
-        commits,
-        end: header_bytes,
-    };
-    let end = written(bytes).next_multiple_of(WORD_BYTES).min(bytes.len());
-    while replayed.end < end {
-        let offset = replayed.end;
-        let record = match read_record(bytes, offset) {
+    let written = written(file).map_err(Problem::Unusable)?;
+    let end = written.next_multiple_of(WORD_BYTES).min(file.length());
+    let mut offset = header_bytes;
+    while offset < end {
+        let record = match check_record(file, offset).map_err(Problem::Unusable)? {
             Ok(record) => record,
-            Err(fault) if fault.is_torn(bytes, offset, end) => break,
+            Err(fault)
+                if fault
+                    .is_torn(file, offset, end)
+                    .map_err(Problem::Unusable)? =>
+            {
+                break;
+            }
             Err(Fault { how, .. }) => return Err(damaged(offset, how)),
         };
-        if record.number != replayed.commits.wrapping_add(1) {
+        if record.number != commits.wrapping_add(1) {
             return Err(damaged(offset, "a commit is missing, or there twice"));
         }
-        apply(&record, offset, durable)?;
-        replayed.commits = record.number;
-        replayed.end += record.bytes;
+        record.apply(file, durable)?;
+        commits = record.number;
+        offset = record.end();
     }
-    Ok(replayed)
+    Ok(Replayed {
+        commits,
+        end: offset,
+        torn_bytes: written.saturating_sub(offset),
+    })
 }
 
 /// Applies the records of a snapshot. It was renamed into place when complete, so it is never torn.
 pub(super) fn restore<D: Durable>(
-    bytes: &[u8],
+    file: &mut Window<impl Read + Seek>,
     header_bytes: usize,
     durable: &mut D,
 ) -> Result<(), Problem> {
     let (mut offset, mut left) = (header_bytes, None);
     while left != Some(0) {
-        let record = read_record(bytes, offset).map_err(|fault| damaged(offset, fault.how))?;
+        let checked = check_record(file, offset).map_err(Problem::Unusable)?;
+        let record = checked.map_err(|fault| damaged(offset, fault.how))?;
         if left.is_some_and(|left| record.number != left - 1) {
             return Err(damaged(offset, "a record is missing, or there twice"));
         }
-        apply(&record, offset, durable)?;
+        record.apply(file, durable)?;
         left = Some(record.number);
-        offset += record.bytes;
+        offset = record.end();
     }
-    if offset < bytes.len() {
+    if offset < file.length() {
         return Err(damaged(offset, "there is more than was written"));
     }
     Ok(())
 }
 
-fn apply<D: Durable>(record: &Record, offset: usize, durable: &mut D) -> Result<(), Problem> {
-    let Ok((changes, [])) = postcard::take_from_bytes::<Vec<D::Change>>(&record.changes) else {
-        return Err(damaged(offset, "its checksum is right but not its content"));
-    };
-    for change in changes {
-        durable.apply(change);
-    }
-    Ok(())
+/// The place of a record in its file, and the fields of its header.
+struct Record {
+    offset: usize,
+    /// The length of the changes.
+    length: usize,
+    number: u64,
+    checksum: u32,
 }
 
-struct Record {
-    number: u64,
-    changes: Vec<u8>,
-    bytes: usize,
+impl Record {
+    fn end(&self) -> usize {
+        record_bytes(self.length).saturating_add(self.offset)
+    }
+
+    /// Appends one of the record's blocks to `buffer`, without the record's header and no longer
+    /// whitened. Returns the appended bytes.
+    fn read<'a>(
+        &self,
+        file: &mut Window<impl Read + Seek>,
+        block: Range<usize>,
+        buffer: &'a mut Vec<u8>,
+    ) -> io::Result<&'a [u8]> {
+        let before = buffer.len();
+        buffer.extend_from_slice(file.read(block.start, block.len())?);
+        whiten(&mut buffer[before..], block.start);
+        if block.start == self.offset {
+            buffer.drain(before..before + RECORD_HEADER_BYTES);
+        }
+        Ok(&buffer[before..])
+    }
+
+    /// Applies the changes of a record that [`check_record`] has accepted.
+    fn apply<D: Durable>(
+        &self,
+        file: &mut Window<impl Read + Seek>,
+        durable: &mut D,
+    ) -> Result<(), Problem> {
+        let mut blocks = blocks(self.offset..self.end());
+        // A long record is read a second time here, and a faulty disk may answer differently.
+        let mut checksum = crc32fast::Hasher::new();
+        let mut failure = None;
+        let mut source = |buffer: &mut Vec<u8>| {
+            blocks.next().is_some_and(|block| {
+                let read = self.read(file, block, buffer);
+                failure = read.map(|bytes| checksum.update(bytes)).err();
+                failure.is_none()
+            })
+        };
+        // The padding is shorter than a word, so the last block has a part of the changes.
+        let decoded = stream::decode(&mut source, self.length, |change| durable.apply(change));
+        let how = match (failure, decoded) {
+            (Some(error), _) => return Err(Problem::Unusable(error)),
+            (None, None) => "its checksum is right but not its content",
+            (None, Some(())) if checksum.finalize() == self.checksum => return Ok(()),
+            (None, Some(())) => "two reads of a record differ",
+        };
+        Err(damaged(self.offset, how))
+    }
 }
 
 /// The reason why a record is invalid.
@@ -162,71 +219,98 @@ struct Fault {
 impl Fault {
     /// True if an interrupted write of the record at `offset` explains the fault. The file has only zeros
     /// from `end` on.
-    fn is_torn(&self, bytes: &[u8], offset: usize, end: usize) -> bool {
-        let is_missing = |sector: usize| {
-            let part = offset.max(sector)..(sector + SECTOR_BYTES).min(bytes.len());
-            bytes[part].iter().all(|byte| *byte == 0)
-        };
-        let first = self.wrong.start / SECTOR_BYTES * SECTOR_BYTES;
-        let mut sectors = (first..self.wrong.end.min(bytes.len())).step_by(SECTOR_BYTES);
-        if bytes.len() < self.wrong.end || !sectors.any(is_missing) {
-            return false;
+    fn is_torn(
+        &self,
+        file: &mut Window<impl Read + Seek>,
+        offset: usize,
+        end: usize,
+    ) -> io::Result<bool> {
+        if file.length() < self.wrong.end || !self.lacks_a_sector(file, offset)? {
+            return Ok(false);
         }
-        let mut later = (offset + WORD_BYTES..end).step_by(WORD_BYTES);
-        !later.any(|place| read_record(bytes, place).is_ok())
+        for place in (offset + WORD_BYTES..end).step_by(WORD_BYTES) {
+            if check_record(file, place)?.is_ok() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// True if a sector of the invalid range has only zeros from `offset` on.
+    fn lacks_a_sector(
+        &self,
+        file: &mut Window<impl Read + Seek>,
+        offset: usize,
+    ) -> io::Result<bool> {
+        let first = self.wrong.start / SECTOR_BYTES * SECTOR_BYTES;
+        for sector in (first..self.wrong.end).step_by(SECTOR_BYTES) {
+            let start = offset.max(sector);
+            let part = file.read(start, sector + SECTOR_BYTES - start)?;
+            if part.iter().all(|byte| *byte == 0) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
-/// Reads the record at `offset`.
-fn read_record(bytes: &[u8], offset: usize) -> Result<Record, Fault> {
+/// Verifies both checksums of the record at `offset`. Nothing of a record may be applied before
+/// that, because a torn record must leave no trace.
+fn check_record(
+    file: &mut Window<impl Read + Seek>,
+    offset: usize,
+) -> io::Result<Result<Record, Fault>> {
     let body = offset + RECORD_HEADER_BYTES;
-    let fault = |how, wrong| Err(Fault { how, wrong });
-    let mut header = [0; RECORD_HEADER_BYTES + 4];
-    let Some(raw) = bytes.get(offset..offset + header.len()) else {
-        return fault("it ends in the header of a record", offset..bytes.len() + 1);
+    let fault = |how, wrong| Ok(Err(Fault { how, wrong }));
+    const WORDS_BYTES: usize = RECORD_HEADER_BYTES.next_multiple_of(WORD_BYTES);
+    let Ok(mut header) = <[u8; WORDS_BYTES]>::try_from(file.read(offset, WORDS_BYTES)?) else {
+        let wrong = offset..file.length() + 1;
+        return fault("it ends in the header of a record", wrong);
     };
-    header.copy_from_slice(raw);
     whiten(&mut header, offset);
     let mut fields = header.as_slice();
-    let (length, number) = (u32_of(&mut fields), u64_of(&mut fields));
-    let (checksum, header_checksum) = (u32_of(&mut fields), u32_of(&mut fields));
-    if header_checksum != crc32fast::hash(&header[..RECORD_HEADER_BYTES - 4]) {
+    let record = Record {
+        offset,
+        length: usize::try_from(u32_of(&mut fields)).unwrap_or(usize::MAX),
+        number: u64_of(&mut fields),
+        checksum: u32_of(&mut fields),
+    };
+    if u32_of(&mut fields) != crc32fast::hash(&header[..RECORD_HEADER_BYTES - 4]) {
         return fault("the checksum of a record's header is wrong", offset..body);
     }
-    let length = usize::try_from(length).unwrap_or(usize::MAX);
-    let end = record_bytes(length).saturating_add(offset);
-    let Some(raw) = bytes.get(offset..end) else {
-        return fault("it ends in a record", body..end);
-    };
-    let mut record = raw.to_vec();
-    whiten(&mut record, offset);
-    let mut changes = record.split_off(RECORD_HEADER_BYTES);
-    if checksum != crc32fast::hash(&changes) {
-        return fault("the checksum of a record is wrong", body..end);
+    if file.length() < record.end() {
+        return fault("it ends in a record", body..record.end());
     }
-    changes.truncate(length);
-    Ok(Record {
-        number,
-        changes,
-        bytes: end - offset,
-    })
+    let mut checksum = crc32fast::Hasher::new();
+    let mut buffer = Vec::new();
+    for block in blocks(offset..record.end()) {
+        buffer.clear();
+        checksum.update(record.read(file, block, &mut buffer)?);
+    }
+    if checksum.finalize() != record.checksum {
+        return fault("the checksum of a record is wrong", body..record.end());
+    }
+    Ok(Ok(record))
 }
 
 /// Length of a record with `length` bytes of changes.
-fn record_bytes(length: usize) -> usize {
+pub(super) fn record_bytes(length: usize) -> usize {
     length.saturating_add(RECORD_HEADER_BYTES + WORD_BYTES - 1) / WORD_BYTES * WORD_BYTES
 }
 
-/// Length up to the last byte that is not zero.
-pub(super) fn written(bytes: &[u8]) -> usize {
+/// The length of a file up to its last byte that is not zero.
+fn written(file: &mut Window<impl Read + Seek>) -> io::Result<usize> {
     // Sector by sector, as most of a segment may be zeros.
     let is_written = |sector: &[u8]| sector.iter().fold(0, |any, byte| any | byte) != 0;
-    let Some(number) = bytes.chunks(SECTOR_BYTES).rposition(is_written) else {
-        return 0;
-    };
-    let start = number * SECTOR_BYTES;
-    let last = bytes[start..].iter().rposition(|byte| *byte != 0);
-    start + last.map_or(0, |last| last + 1)
+    for block in blocks(0..file.length()).rev() {
+        let bytes = file.read(block.start, block.len())?;
+        if let Some(number) = bytes.chunks(SECTOR_BYTES).rposition(is_written) {
+            let start = number * SECTOR_BYTES;
+            let last = bytes[start..].iter().rposition(|byte| *byte != 0);
+            return Ok(block.start + start + last.map_or(0, |last| last + 1));
+        }
+    }
+    Ok(0)
 }
 
 /// XORs each word with a number derived from its offset in the file; applied again, it restores the bytes.
@@ -250,29 +334,76 @@ fn whiten(bytes: &mut [u8], offset: usize) {
     }
 }
 
-/// Encodes a record for the position `offset`, reusing the memory of `record`.
-pub(super) fn encode_record<C: serde::Serialize>(
+/// The length of the encoding of `changes`.
+pub(super) fn measure<C: Serialize>(changes: &[C]) -> io::Result<usize> {
+    postcard::serialize_with_flavor(changes, Size::default()).map_err(unencodable)
+}
+
+fn record_header(
+    length: usize,
+    number: u64,
+    checksum: u32,
+) -> io::Result<[u8; RECORD_HEADER_BYTES]> {
+    let length = u32::try_from(length).map_err(|_| unencodable("they exceed 4 GiB"))?;
+    let mut header = [0; RECORD_HEADER_BYTES];
+    header[..4].copy_from_slice(&length.to_le_bytes());
+    header[4..12].copy_from_slice(&number.to_le_bytes());
+    header[12..16].copy_from_slice(&checksum.to_le_bytes());
+    let checksum = crc32fast::hash(&header[..16]);
+    header[16..].copy_from_slice(&checksum.to_le_bytes());
+    Ok(header)
+}
+
+/// Encodes a record for the position `offset` into `record`. `length` is the [`measure`] of the
+/// changes.
+pub(super) fn encode_record<C: Serialize>(
     number: u64,
     changes: &[C],
+    length: usize,
     offset: usize,
-    mut record: Vec<u8>,
-) -> io::Result<Vec<u8>> {
-    let unencodable = |why| io::Error::other(format!("the changes cannot be encoded: {why}"));
-    // Measuring first is cheaper than copying a long record each time that its buffer grows.
-    let length = postcard::serialize_with_flavor(changes, Size::default())
-        .map_err(|error| unencodable(error.to_string()))?;
+    record: &mut Vec<u8>,
+) -> io::Result<()> {
     record.clear();
     record.resize(record_bytes(length), 0);
     let (header, body) = record.split_at_mut(RECORD_HEADER_BYTES);
-    postcard::to_slice(changes, body).map_err(|error| unencodable(error.to_string()))?;
-    let length = u32::try_from(length).map_err(|_| unencodable("too long".into()))?;
-    header[..4].copy_from_slice(&length.to_le_bytes());
-    header[4..12].copy_from_slice(&number.to_le_bytes());
-    header[12..16].copy_from_slice(&crc32fast::hash(body).to_le_bytes());
-    let checksum = crc32fast::hash(&header[..16]);
-    header[16..].copy_from_slice(&checksum.to_le_bytes());
-    whiten(&mut record, offset);
-    Ok(record)
+    postcard::to_slice(changes, body).map_err(unencodable)?;
+    header.copy_from_slice(&record_header(length, number, crc32fast::hash(body))?);
+    whiten(record, offset);
+    Ok(())
+}
+
+/// Writes a record for the position `offset`, block by block. Returns the end of the record.
+pub(super) fn write_record<C: Serialize>(
+    file: &mut dyn Write,
+    number: u64,
+    changes: &[C],
+    mut offset: usize,
+) -> io::Result<usize> {
+    let pad = |rest: &mut Vec<u8>| rest.resize(rest.len().next_multiple_of(WORD_BYTES), 0);
+    // The header comes first and has the checksum of the changes, so they are encoded twice. The
+    // first time, a blank header makes the padding come out the same.
+    let mut checksum = crc32fast::Hasher::new();
+    let mut blank = RECORD_HEADER_BYTES;
+    let mut full_blocks = 0;
+    let mut rest = stream::encode(&[0; RECORD_HEADER_BYTES], changes, &mut |block| {
+        checksum.update(&block[std::mem::take(&mut blank)..]);
+        full_blocks += 1;
+        Ok(())
+    })?;
+    let length = full_blocks * BLOCK_BYTES + rest.len() - RECORD_HEADER_BYTES;
+    pad(&mut rest);
+    checksum.update(&rest[blank..]);
+    let header = record_header(length, number, checksum.finalize())?;
+
+    let mut write = |block: &mut [u8]| {
+        whiten(block, offset);
+        offset += block.len();
+        file.write_all(block)
+    };
+    let mut rest = stream::encode(&header, changes, &mut write)?;
+    pad(&mut rest);
+    write(&mut rest)?;
+    Ok(offset)
 }
 
 fn u32_of(bytes: &mut &[u8]) -> u32 {

@@ -1,8 +1,7 @@
 //! The interface between a journal and its files.
 
 use std::fmt;
-
-use std::io;
+use std::io::{self, Read, Seek, Write};
 
 /// The name of a journal's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,12 +64,12 @@ pub trait Storage: Clone {
     /// If they cannot be listed.
     fn names(&self) -> io::Result<Vec<FileName>>;
 
-    /// The content of a file.
+    /// Opens a file for reading.
     ///
     /// # Errors
     ///
     /// If it cannot be read.
-    fn read(&self, name: FileName) -> io::Result<Vec<u8>>;
+    fn read(&self, name: FileName) -> io::Result<impl Read + Seek>;
 
     /// Writes within a file. The bytes are durable after the next `sync`; before, all, some or none of them
     /// may be.
@@ -94,18 +93,17 @@ pub trait Storage: Clone {
     /// If there is no room, or the zeros may not be durable.
     fn grow(&mut self, name: FileName, from: u64, to: u64) -> io::Result<()>;
 
-    /// Creates a file of these parts, with zeros up to `length`, durably. After a crash the file is complete
-    /// or absent. Returns the length of the parts.
+    /// Creates a file of all that `fill` writes, durably. After a crash the file is complete or
+    /// absent.
     ///
     /// # Errors
     ///
-    /// If a part is an error, or the file may not be durable.
+    /// If `fill` fails, or the file may not be durable.
     fn create(
         &mut self,
         name: FileName,
-        parts: impl IntoIterator<Item = io::Result<Vec<u8>>>,
-        length: u64,
-    ) -> io::Result<u64>;
+        fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> io::Result<()>;
 
     /// Cuts the zeros after `length` off a segment that has a successor, durably. A storage that cannot lose
     /// a single file need not.

@@ -1,7 +1,7 @@
 //! Reads the journal of a member that does not run, without changing its directory.
 
-use std::fs;
-use std::io::{self, ErrorKind};
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::path::Path;
 
 use quorate_machine::Durable;
@@ -35,8 +35,8 @@ impl Storage for Untouched<'_> {
         Ok(self.names.clone())
     }
 
-    fn read(&self, name: FileName) -> io::Result<Vec<u8>> {
-        fs::read(self.directory.join(name.to_string()))
+    fn read(&self, name: FileName) -> io::Result<impl Read + Seek> {
+        File::open(self.directory.join(name.to_string()))
     }
 
     fn write(&mut self, _: FileName, _: u64, _: &[u8]) -> io::Result<()> {
@@ -54,9 +54,8 @@ impl Storage for Untouched<'_> {
     fn create(
         &mut self,
         _: FileName,
-        _: impl IntoIterator<Item = io::Result<Vec<u8>>>,
-        _: u64,
-    ) -> io::Result<u64> {
+        _: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> io::Result<()> {
         Err(ErrorKind::ReadOnlyFilesystem.into())
     }
 

@@ -141,8 +141,8 @@ impl Storage for Files {
     fn names(&self) -> io::Result<Vec<FileName>> {
         Ok(self.0.keys().copied().collect())
     }
-    fn read(&self, name: FileName) -> io::Result<Vec<u8>> {
-        Ok(self.0[&name].clone())
+    fn read(&self, name: FileName) -> io::Result<impl io::Read + io::Seek> {
+        Ok(io::Cursor::new(&self.0[&name]))
     }
     fn write(&mut self, _: FileName, _: u64, _: &[u8]) -> io::Result<()> {
         Ok(())
@@ -156,9 +156,8 @@ impl Storage for Files {
     fn create(
         &mut self,
         _: FileName,
-        _: impl IntoIterator<Item = io::Result<Vec<u8>>>,
-        _: u64,
-    ) -> io::Result<u64> {
+        _: impl FnOnce(&mut dyn io::Write) -> io::Result<()>,
+    ) -> io::Result<()> {
         unreachable!("recovery creates nothing")
     }
     fn remove(&mut self, _: FileName) -> io::Result<()> {
