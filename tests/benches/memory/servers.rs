@@ -128,12 +128,14 @@ impl<'a> Cluster<'a> {
     pub(crate) fn create(program: &'a str, protocol: &str, members: usize) -> Outcome<Self> {
         let directory = TempDir::with_prefix("quorate-memory-")?;
         let cluster = Self { program, directory };
-        // A random loopback address, on which the default ports are free.
-        let (address, _) = free_addresses(1)?[0];
         let mut init = Command::new(program);
         init.args(["init", "--protocol", protocol]);
         init.arg(cluster.path("cluster"));
-        init.args(vec![format!("--host={}", address.ip()); members]);
+        for _ in 0..members {
+            // A random loopback address for each, on which the default ports are free.
+            let (address, _) = free_addresses(1)?[0];
+            init.arg(format!("--host={}", address.ip()));
+        }
         let output = init.output()?;
         if !output.status.success() {
             return Err(String::from_utf8_lossy(&output.stderr).into());
