@@ -82,4 +82,5 @@ pub mod values {
     pub mod operation_id;
     pub mod ring;
     pub mod transaction;
+    pub mod wall_clock;
 }

@@ -120,11 +120,26 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         now: Duration,
         calls: impl IntoIterator<Item = M::Call>,
     ) -> Result<Vec<M::Event>, Stop> {
+        self.run_batch_admitting(now, calls, |_, _, _| true)
+    }
+
+    /// As [`EventLoop::run_batch`], but a message is lost unless `admits` is true of it, given the
+    /// machine and the state before the batch.
+    ///
+    /// # Errors
+    ///
+    /// If the node must stop. Do not call it again.
+    pub fn run_batch_admitting(
+        &mut self,
+        now: Duration,
+        calls: impl IntoIterator<Item = M::Call>,
+        admits: impl Fn(&M, &State<M>, &M::Message) -> bool,
+    ) -> Result<Vec<M::Event>, Stop> {
         let mut events = self.release(now)?;
         self.repeat_heartbeats(now);
         let mut inputs: Vec<Input<M>> = calls.into_iter().map(Input::Call).collect();
         if self.has_room() {
-            self.drain(&mut inputs)?;
+            self.drain(&mut inputs, admits)?;
         } else if inputs.is_empty() {
             self.io.transport.flush();
             return Ok(events);
@@ -211,13 +226,21 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         &mut self.io
     }
 
-    fn drain(&mut self, inputs: &mut Vec<Input<M>>) -> Result<(), Stop> {
+    fn drain(
+        &mut self,
+        inputs: &mut Vec<Input<M>>,
+        admits: impl Fn(&M, &State<M>, &M::Message) -> bool,
+    ) -> Result<(), Stop> {
         for _ in 0..DATAGRAMS_PER_BATCH_MAX {
             match self.io.transport.receive()? {
                 Received::Nothing => break,
                 Received::Dropped | Received::Part => {}
                 Received::Message { from, message } => {
-                    inputs.push(Input::Message { from, message });
+                    if admits(self.machine(), self.state(), &message) {
+                        inputs.push(Input::Message { from, message });
+                    } else {
+                        self.io.transport.counters.messages_cut += 1;
+                    }
                 }
             }
         }

@@ -231,6 +231,10 @@ pub struct ClusterArguments {
     /// `election_ms` [default: contact a majority]
     #[arg(global = true, long, value_name = "MILLISECONDS")]
     lease_drift_ms: Option<u32>,
+    /// Let a member of raft or pbft refuse commands while its clock differs from the clocks of the
+    /// others by more than this [default: 1000]
+    #[arg(global = true, long, value_name = "MILLISECONDS")]
+    clock_tolerance_ms: Option<u32>,
 }
 
 impl ClusterArguments {
@@ -254,6 +258,7 @@ impl ClusterArguments {
             insecure: self.insecure.then_some(true),
             snapshot_entries: self.snapshot_entries,
             lease_drift_ms: self.lease_drift_ms,
+            clock_tolerance_ms: self.clock_tolerance_ms,
             ..Settings::default()
         };
         match self.config {

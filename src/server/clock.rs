@@ -4,8 +4,8 @@
 //! clocks, but until real time has caught up, a write may lose to an earlier one that its
 //! coordinator has not seen. So a member whose clock steps far ahead of its monotonic clock refuses
 //! writes until the step is undone or has lasted. A clock that is wrong from the start is not
-//! noticed. Only `database` uses this guard: `raft` and `pbft` take the clock as it is for the
-//! expiry of keys.
+//! noticed. Only `database` uses this guard. Members of `raft` and `pbft` compare their clocks
+//! instead: see [`quorate_protocols::values::wall_clock`].
 
 use std::cell::Cell;
 use std::sync::LazyLock;
@@ -48,7 +48,7 @@ pub(super) fn now() -> u64 {
     ms.saturating_add_signed(error_ms)
 }
 
-fn millis(time: Duration) -> u64 {
+pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 

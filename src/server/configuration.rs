@@ -22,6 +22,7 @@
 //! # insecure = true          # no keys: anyone who can reach the network can act as any member
 //! snapshot_entries = 10000   # raft: log entries between snapshots
 //! # lease_drift_ms = 30      # raft: lease reads, see [`Settings::lease_drift_ms`]
+//! clock_tolerance_ms = 1000  # raft, pbft: see [`Settings::clock_tolerance_ms`]
 //! spares = []                # raft, database: nodes that can become members later
 //! added = []                 # raft: members that were not listed at the first start
 //! members = [
@@ -70,6 +71,10 @@ pub const UNRESOLVED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIF
 
 /// The default of [`Settings::snapshot_entries`].
 const SNAPSHOT_ENTRIES: u32 = 10_000;
+/// The default of [`Settings::clock_tolerance_ms`].
+const CLOCK_TOLERANCE_MS: u32 = 1_000;
+/// The least [`Settings::clock_tolerance_ms`]. Clocks are compared in whole milliseconds.
+const CLOCK_TOLERANCE_MS_MIN: u32 = 10;
 
 /// The settings in a file or in flags. Each may leave out any of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +121,10 @@ pub struct Settings {
     /// paused past its timers, a read may return an older value. Without it, each read contacts a majority
     /// and does not depend on clocks.
     pub lease_drift_ms: Option<u32>,
+    /// With `raft` and `pbft`, the largest difference between two members' clocks that counts as
+    /// agreement, in milliseconds. A member whose clock differs more refuses commands. A key can
+    /// expire this much too early, while too small a value makes members refuse needlessly.
+    pub clock_tolerance_ms: Option<u32>,
     /// The timeouts that differ from the protocol's defaults, by name, in milliseconds.
     pub timeouts: Option<BTreeMap<String, u32>>,
 }
@@ -172,6 +181,8 @@ pub struct Cluster {
     pub snapshot_entries: u32,
     /// The clock drift that Raft's leases tolerate, if it uses them.
     pub lease_drift_ms: Option<u32>,
+    /// The largest difference between two clocks that agree, in milliseconds.
+    pub clock_tolerance_ms: u32,
     /// The configured timeouts in milliseconds. Their names are checked when a machine is made.
     pub timeouts: BTreeMap<String, u32>,
 }
@@ -346,6 +357,12 @@ pub enum ConfigurationError {
     /// The protocol has no lease reads.
     #[error("{0} has no lease reads: leave out `lease_drift_ms`, which only raft supports")]
     NoLease(&'static str),
+    /// The tolerance for clocks is too small, or the protocol compares no clocks.
+    #[error(
+        "`clock_tolerance_ms` is only for raft and pbft, and at least {CLOCK_TOLERANCE_MS_MIN}: \
+         raise it, or leave it out"
+    )]
+    ClockTolerance,
     /// IPv4 and IPv6 addresses are mixed, which one socket cannot serve.
     #[error("some addresses are IPv4 and some IPv6: use one kind for all")]
     MixedFamilies,
@@ -467,6 +484,7 @@ impl Settings {
             insecure: self.insecure.or(others.insecure),
             snapshot_entries: self.snapshot_entries.or(others.snapshot_entries),
             lease_drift_ms: self.lease_drift_ms.or(others.lease_drift_ms),
+            clock_tolerance_ms: self.clock_tolerance_ms.or(others.clock_tolerance_ms),
             timeouts,
         }
     }
@@ -526,8 +544,17 @@ impl Settings {
             },
             snapshot_entries: self.snapshot_entries.unwrap_or(SNAPSHOT_ENTRIES).max(1),
             lease_drift_ms: self.lease_drift_ms(protocol)?,
+            clock_tolerance_ms: self.clock_tolerance_ms(protocol)?,
             timeouts: self.timeouts.clone().unwrap_or_default(),
         })
+    }
+
+    fn clock_tolerance_ms(&self, protocol: Protocol) -> Result<u32, ConfigurationError> {
+        match self.clock_tolerance_ms {
+            None => Ok(CLOCK_TOLERANCE_MS),
+            Some(ms) if protocol.has_keyspace() && CLOCK_TOLERANCE_MS_MIN <= ms => Ok(ms),
+            Some(_) => Err(ConfigurationError::ClockTolerance),
+        }
     }
 
     fn lease_drift_ms(&self, protocol: Protocol) -> Result<Option<u32>, ConfigurationError> {

@@ -15,6 +15,7 @@ pub mod caller;
 mod changes;
 pub mod cli;
 pub mod clock;
+mod clock_guard;
 pub mod configuration;
 pub mod connections;
 #[cfg(feature = "built-in")]

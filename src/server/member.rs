@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use crate::changes::{ChangeLog, Readiness};
+use crate::clock_guard::ClockGuard;
 use crate::metrics::{self, Scrape};
 use crate::projection;
 use crate::redis::resp::Value;
@@ -13,6 +14,7 @@ use crate::requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use crate::served::{Answer, Command, Served, Stored};
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::MemberChange;
+use quorate_protocols::values::wall_clock::Doubt;
 use quorate_protocols::values::{bytes::Bytes, group::Group, keyspace::Keyspace};
 use quorate_runtime::Histogram;
 use quorate_runtime::journal::Flush;
@@ -23,6 +25,8 @@ use std::sync::mpsc::SyncSender;
 
 /// The bytes of a fetched page. In hexadecimal they fit one reply.
 const PAGE_BYTES: usize = 30_000;
+/// The longest time for which a batch waits for the member's first comparison of clocks.
+const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// A member of a cluster.
 pub struct Member<M: Served, F, S> {
@@ -36,6 +40,16 @@ pub struct Member<M: Served, F, S> {
     fetches: BTreeMap<u64, std::vec::IntoIter<u8>>,
     /// A step of a replacement, or the start of an export. It waits until the disk has everything, and all other input waits for it.
     barrier: Option<Request>,
+    clock_guard: Option<ClockGuard>,
+    held: Vec<Held>,
+}
+
+/// A batch of transactions that waits until the member has compared its clock.
+struct Held {
+    until: Duration,
+    connection: u64,
+    command: Command,
+    reply_to: SyncSender<Reply>,
 }
 
 /// The reason why a member takes no part: it sends no messages, and executes no commands.
@@ -99,7 +113,24 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             exports: BTreeMap::new(),
             fetches: BTreeMap::new(),
             barrier: None,
+            clock_guard: None,
+            held: Vec::new(),
         })
+    }
+
+    /// Makes the member refuse batches while its clock differs from the clocks of the others by
+    /// more than `tolerance_ms`, if the protocol puts times into a log.
+    pub(crate) fn comparing_clocks(mut self, tolerance_ms: u32) -> Self {
+        let node = self.event_loop.node_id();
+        let witnesses = self.event_loop.machine().clock_witnesses(self.state());
+        self.clock_guard = witnesses.map(|it| ClockGuard::new(node, tolerance_ms, it));
+        self
+    }
+
+    /// The time at which the member has something to do without any input, if there is one.
+    pub(crate) fn wakes_at(&self) -> Option<Duration> {
+        let probe = self.clock_guard.as_ref().map(ClockGuard::next_probe);
+        self.event_loop.wakes_at().into_iter().chain(probe).min()
     }
 
     /// Runs one batch without blocking. Takes no requests while too many batches wait for the disk. Returns
@@ -125,6 +156,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             roster.set_membership(membership);
         }
         self.requests.watch_clock(now);
+        self.compare_clocks(&clock);
         if self.barrier.is_some() && !self.drain(&clock)? {
             return Ok(None);
         }
@@ -134,6 +166,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let mut calls = Vec::new();
         let mut chaos = None;
         if self.event_loop.has_room() {
+            for held in std::mem::take(&mut self.held) {
+                calls.extend(self.stamp_and_call(now, held)?);
+            }
             for request in requests.take(REQUESTS_MAX) {
                 if let RequestKind::Chaos(asked) = &request.kind {
                     chaos = Some(*asked);
@@ -148,10 +183,56 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 calls.extend(self.handle(now, request)?);
             }
         }
-        let events = self.event_loop.run_batch(now, calls)?;
+        let guard = self.clock_guard.as_ref();
+        let admits = |machine: &M, state: &State<M>, message: &M::Message| {
+            let proposal = machine.proposal(state, message);
+            guard
+                .zip(proposal)
+                .is_none_or(|(guard, it)| guard.admits(it))
+        };
+        let events = self.event_loop.run_batch_admitting(now, calls, admits)?;
+        // Probes are answered at once, because their round trip adds to the tolerance.
+        if self.event_loop.io().transport.has_notes() && self.compare_clocks(&clock) {
+            self.event_loop.io_mut().transport.flush();
+        }
         self.answer(clock, events)?;
         self.log_changes(now);
         Ok(chaos)
+    }
+
+    /// Exchanges probes with the others, and judges the clock. False if the member has no guard.
+    fn compare_clocks(&mut self, uptime: impl Fn() -> Duration) -> bool {
+        let witnesses = self.event_loop.machine().clock_witnesses(self.state());
+        let (Some(guard), Some(witnesses)) = (&mut self.clock_guard, witnesses) else {
+            return false;
+        };
+        guard.advance(&mut self.event_loop.io_mut().transport, witnesses, uptime);
+        true
+    }
+
+    /// The reason why the member's clock must not enter the log now, if there is one.
+    fn clock_doubt(&self) -> Option<Doubt> {
+        self.clock_guard.as_ref()?.stamp().err()
+    }
+
+    /// Gives a batch the time that the guard has judged, and calls the machine. Other commands
+    /// carry no time.
+    fn stamp_and_call(&mut self, now: Duration, mut held: Held) -> Result<Option<M::Call>, Stop> {
+        if let (Some(guard), Command::Batch(batch)) = (&self.clock_guard, &mut held.command) {
+            match guard.stamp() {
+                Ok(time) => batch.now = time,
+                Err(Doubt::Uncompared) if now < held.until => {
+                    self.held.push(held);
+                    return Ok(None);
+                }
+                Err(doubt) => {
+                    let refusal = format!("BUSY {doubt}; the command was not executed");
+                    let _ = held.reply_to.try_send(Reply::Value(Value::Error(refusal)));
+                    return Ok(None);
+                }
+            }
+        }
+        self.call(now, held.connection, held.command, held.reply_to)
     }
 
     fn log_changes(&mut self, now: Duration) {
@@ -270,7 +351,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             || (self.roster())
                 .is_some_and(|it| machine.is_ready_through(state, &it.reachable_from_others()));
         let excluded = self.exclusion().map(|exclusion| exclusion.to_string());
-        excluded.or_else(|| (!is_ready).then(|| "too few members answer or none leads".into()))
+        excluded
+            .or_else(|| (!is_ready).then(|| "too few members answer or none leads".into()))
+            .or_else(|| self.clock_doubt().map(|doubt| doubt.to_string()))
     }
 
     /// True if the reachable members are a quorum without `absent`. A member of a large cluster
@@ -469,12 +552,22 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             return Ok(None);
         }
         let value = match kind {
-            RequestKind::Command(command) => return self.call(now, connection, command, reply_to),
+            RequestKind::Command(command) => {
+                let held = Held {
+                    until: now + HOLD_MAX,
+                    connection,
+                    command,
+                    reply_to,
+                };
+                return self.stamp_and_call(now, held);
+            }
             RequestKind::GaveUp => {
+                self.held.retain(|held| held.connection != connection);
                 self.requests.give_up(connection);
                 return Ok(None);
             }
             RequestKind::Disconnected => {
+                self.held.retain(|held| held.connection != connection);
                 self.requests.disconnect(connection);
                 self.exports.remove(&connection);
                 self.fetches.remove(&connection);

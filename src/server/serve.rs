@@ -428,6 +428,7 @@ impl Serving<'_> {
             recorder,
         };
         Member::with_machine(machine, node, durable, io, seeds)
+            .map(|member| member.comparing_clocks(cluster.clock_tolerance_ms))
             .map_err(|stop| ServeError::Stopped(node, stop))
     }
 }

@@ -25,6 +25,7 @@ use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::clock::Vector;
 use quorate_protocols::values::keyspace::{Keyspace, WATCHES_MAX};
 use quorate_protocols::values::transaction::{self, Verdict};
+use quorate_protocols::values::wall_clock::{Proposal, Witnesses};
 use quorate_runtime::Identity;
 
 mod cache;
@@ -161,6 +162,16 @@ pub trait Served: Operated {
     const UNIQUE_CALL_IDS: bool = false;
     /// True if writes get their stamps from the clock, so that a step of it matters: see [`crate::clock`].
     const STAMPS_WRITES: bool = false;
+
+    /// The members with which this one compares its clock, if the times of batches enter a log.
+    fn clock_witnesses(&self, _: &State<Self>) -> Option<Witnesses> {
+        None
+    }
+
+    /// The time that a message would put into the log, if its sender may be Byzantine.
+    fn proposal(&self, _: &State<Self>, _: &Self::Message) -> Option<Proposal> {
+        None
+    }
 
     /// The position, in that order, of the value that an event wrote or read; none if there is no value.
     fn version(_: &Self::Event, _key: &str) -> Option<Stamp> {

@@ -8,6 +8,7 @@
 mod blocking;
 mod caller;
 mod causal;
+mod clocks;
 mod commands;
 mod counters;
 mod deadlines;

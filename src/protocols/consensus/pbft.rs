@@ -93,6 +93,7 @@ use serde::{Deserialize, Serialize};
 use crate::timeouts::{spread, timeouts};
 use crate::values::kv::CLIENTS_MAX;
 use crate::values::transaction;
+use crate::values::wall_clock::{Proposal, Witnesses};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 mod checkpoints;
@@ -712,6 +713,41 @@ impl<K: Keys> Pbft<K> {
     /// True if this node is the primary of its view.
     fn is_primary(&self, durable: &Durable) -> bool {
         self.is_replica(self.me) && self.sizes.primary(durable.view) == self.me
+    }
+
+    /// The replicas with which this one [compares its clock](crate::values::wall_clock).
+    pub fn clock_witnesses(&self) -> Witnesses {
+        Witnesses {
+            others: self.sizes.replicas.difference(self.me.into()),
+            needed: self.sizes.honest - 1,
+        }
+    }
+
+    /// The time that a message would put into the log, if any. The machine reads no clock, so its
+    /// host has to drop the messages that [are not admitted].
+    ///
+    /// Only these two kinds of messages carry requests to the log. A new view names batches by
+    /// their digests, and only those that correct replicas have accepted before.
+    ///
+    /// [are not admitted]: crate::values::wall_clock::Comparison::admits
+    pub fn proposal(&self, state: &State<Self>, message: &Message) -> Option<Proposal> {
+        let time = |request: &Signed<Request>| {
+            let Operation::Batch(batch) = &request.value.operation else {
+                return None;
+            };
+            Some(batch.now)
+        };
+        if let Message::PrePrepare { batch, .. } = message {
+            return batch.0.iter().filter_map(time).max().map(Proposal::Ordered);
+        }
+        let Message::Request(request) = message else {
+            return None;
+        };
+        if self.is_primary(&state.durable) {
+            time(request).map(Proposal::ToPrimary)
+        } else {
+            time(request).map(Proposal::ToBackup)
+        }
     }
 
     /// The batch with this digest, if known. The null request always is.

@@ -1,8 +1,8 @@
 //! One QUIC connection with another member, and the order of the messages in it.
 //!
-//! An *item* is a message or a report of the roster: one byte for its kind, then its payload. A
-//! QUIC datagram holds one item. A stream holds a sequence of items, each after its length in four
-//! bytes: one long item, or the short ones that had to queue behind a long one.
+//! An *item* is a message, a note or a report of the roster: one byte for its kind, then its
+//! payload. A QUIC datagram holds one item. A stream holds a sequence of items, each after its
+//! length in four bytes: one long item, or the short ones that had to queue behind a long one.
 
 use std::collections::VecDeque;
 use std::time::Duration;

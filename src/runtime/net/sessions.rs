@@ -48,6 +48,11 @@ const REPORT_SECONDS: u64 = 29;
 const PACKETS_PER_CALL_MAX: usize = 32;
 /// The first byte of a report. The first byte of a message is its [`Form`].
 const REPORT: u8 = 0;
+/// The first byte of a note.
+const NOTE: u8 = 0x10;
+/// The notes that may wait to be taken, and the bytes of each. Further and longer ones are lost.
+const NOTES_MAX: usize = 256;
+const NOTE_BYTES_MAX: usize = 64;
 /// The bit in the first byte that marks the packets of a handshake (RFC 9000, §17.2).
 const LONG_HEADER: u8 = 0x80;
 
@@ -80,6 +85,7 @@ struct Peer {
 pub(super) struct Outputs {
     pub(super) packets: Vec<Packets>,
     pub(super) messages: VecDeque<Arrived>,
+    pub(super) notes: Vec<(NodeId, Vec<u8>)>,
 }
 
 /// Packets for one member, back to back. All but the last have `length` bytes.
@@ -192,6 +198,16 @@ impl Sessions {
         }
         self.dial(to);
         has_room
+    }
+
+    /// Sends a note if there is a session with the member. A note never waits in a queue of ours.
+    pub(super) fn send_note(&mut self, to: NodeId, note: &[u8]) {
+        if let Some(handle) = self.peers.get(&to).and_then(|peer| peer.current)
+            && let Some(session) = self.all.get_mut(&handle)
+        {
+            session.send_datagram(self.now, [&[NOTE], note].concat().into());
+            self.touched.insert(handle);
+        }
     }
 
     /// Takes a packet that came from the address of the member `from`.
@@ -504,7 +520,15 @@ impl Sessions {
             }
             return Ok(());
         }
-        if session.admission.verdict != Some(true) {
+        let is_admitted = session.admission.verdict == Some(true);
+        if kind == NOTE {
+            let notes = &mut self.outputs.notes;
+            if is_admitted && notes.len() < NOTES_MAX && payload.len() <= NOTE_BYTES_MAX {
+                notes.push((from, payload.to_vec()));
+            }
+            return Ok(());
+        }
+        if !is_admitted {
             return Err(Refusal::NotAdmitted);
         }
         peer.used_at = self.now;

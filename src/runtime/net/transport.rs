@@ -398,6 +398,28 @@ impl<S: Socket> Transport<S> {
         self.send_as(to, message, true);
     }
 
+    /// Sends a *note*: a value of at most 64 bytes for the host of the other node, not for its
+    /// machine. A note overtakes queued messages, and is lost if there is no session with the node.
+    pub fn send_note<T: Serialize>(&mut self, to: NodeId, note: &T) {
+        if let Ok(bytes) = postcard::to_stdvec(note) {
+            self.sessions.send_note(to, &bytes);
+        }
+    }
+
+    /// True if [`Transport::take_notes`] has something to return.
+    pub fn has_notes(&self) -> bool {
+        !self.sessions.outputs.notes.is_empty()
+    }
+
+    /// The [notes](Self::send_note) that have arrived, with their senders. Notes of other types
+    /// are dropped.
+    pub fn take_notes<T: Serialize + DeserializeOwned>(&mut self) -> Vec<(NodeId, T)> {
+        let notes = self.sessions.outputs.notes.drain(..);
+        notes
+            .filter_map(|(from, bytes)| Some((from, wire::decode(&bytes).ok()?)))
+            .collect()
+    }
+
     fn send_as<T: Debug + Serialize>(&mut self, to: NodeId, message: &T, is_heartbeat: bool) {
         let is_rejected = self.roster().is_some_and(|roster| roster.rejects(to));
         if is_rejected || self.is_muted || self.faults.drops_to(to) {

@@ -82,7 +82,7 @@ impl<M: Served> Driver<M> {
                 }
             }
             self.maintain_transport();
-            self.wait(self.member.event_loop().wakes_at()).await?;
+            self.wait(self.member.wakes_at()).await?;
         }
         self.settle().await?;
         self.listener.deliver_replies();

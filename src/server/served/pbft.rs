@@ -17,11 +17,12 @@ use crate::configuration::{Cluster, ConfigurationError, LocalMember};
 use crate::keys::{KeyRing, KeyStats, PublicKey};
 use quorate_machine::{CallId, Map, NodeId, State};
 use quorate_protocols::consensus::pbft::{
-    BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, Call, Event, Keys, OPERATION_BYTES_MAX, PAGE_BYTES_MAX,
-    Pbft, Refusal, Sizes, ViewStatus, Watermarks,
+    BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, Call, Event, Keys, Message, OPERATION_BYTES_MAX,
+    PAGE_BYTES_MAX, Pbft, Refusal, Sizes, ViewStatus, Watermarks,
 };
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::kv::{Operation, RequestId};
+use quorate_protocols::values::wall_clock::{Proposal, Witnesses};
 
 /// The maximum number of sequence numbers between checkpoints.
 const INTERVAL_MAX: u64 = 32;
@@ -294,6 +295,14 @@ impl<K: MemberKeys> Served for Pbft<K> {
             | Event::Entered { .. } => return Answer::Unknown,
         };
         session.client.answer(reply)
+    }
+
+    fn clock_witnesses(&self, _: &State<Self>) -> Option<Witnesses> {
+        Some(Pbft::clock_witnesses(self))
+    }
+
+    fn proposal(&self, state: &State<Self>, message: &Message) -> Option<Proposal> {
+        Pbft::proposal(self, state, message)
     }
 
     fn leadership(&self, state: &State<Self>) -> Option<Leadership> {

@@ -12,6 +12,7 @@ use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
 use quorate_protocols::consensus::raft::{self, Outcome, Refusal, Role, Snapshots};
 use quorate_protocols::timeouts::Timeout;
+use quorate_protocols::values::wall_clock::Witnesses;
 use quorate_protocols::values::{keyspace::Keyspace, transaction::BYTES_MAX};
 
 /// The settings on which a lease rests: a leader relies on the others not to vote for this long.
@@ -191,6 +192,15 @@ impl Served for Server {
             | Event::Committed { .. } => return Answer::Unknown,
         };
         client.answer(reply)
+    }
+
+    /// One witness is all that a follower can count on: it serves while it reaches only the leader.
+    fn clock_witnesses(&self, state: &State<Self>) -> Option<Witnesses> {
+        let voters = state.volatile.raft.members.membership.voters;
+        Some(Witnesses {
+            others: voters.difference(self.raft.me.into()),
+            needed: 1,
+        })
     }
 
     fn leadership(&self, state: &State<Self>) -> Option<Leadership> {

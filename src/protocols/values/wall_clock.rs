@@ -1,0 +1,242 @@
+//! # Comparing wall clocks
+//!
+//! Keys of a [keyspace](super::keyspace) expire by the times in the log, so one entry with a time
+//! from the future would remove them all. A [`Comparison`] keeps such times out of the log. Each
+//! member asks the others for their clocks, and takes commands only while its own clock agrees with
+//! enough of them. A replica of PBFT also ignores requests and orders whose time is too far ahead,
+//! because a Byzantine member would skip its own check.
+//!
+//! - **Source.** Cristian, *Probabilistic Clock Synchronization*, Distributed Computing 3, 1989, for
+//!   reading a remote clock. Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI 1999,
+//!   §4.6, for replicas that each check a proposed value.
+//! - **Guarantees.** *one wrong clock stamps nothing*: a time that passes [`Comparison::check`] is
+//!   within the tolerance and one round trip of the clocks of [`Witnesses::needed`] other members,
+//!   as they were last read. *members with right clocks serve, and no others*, once the members
+//!   have heard from each other and most clocks are right. *no time from the future is executed*:
+//!   f replicas of PBFT cannot have a time executed that is more than three tolerances ahead of
+//!   every correct clock.
+//! - **Assumes.** The monotonic clocks of the members run at the same rate. No answer arrives after
+//!   the member that asked has restarted; the sessions of the transport ensure that.
+//! - **Leaves out.** Setting clocks. If most clocks are wrong in the same way, their time counts.
+//! - **Limits of the check.** In the worlds `keyspace/clocks-*`, a clock is either right or far off,
+//!   and real time makes no progress. Round trips and the aging of readings are covered only by
+//!   the laws in `tests/laws/wall_clock.rs`.
+//!
+//! All times are in milliseconds. A *clock* counts from 1970 and may step. An *uptime* is
+//! monotonic, and counts from the member's start.
+
+use alloc::vec::Vec;
+
+use quorate_machine::{Map, NodeId, NodeSet};
+use serde::{Deserialize, Serialize};
+
+/// The longest round trip after which an answer is still used. A round trip adds to the tolerance.
+pub const ROUND_TRIP_MS_MAX: u64 = 2_000;
+/// The age after which a reading no longer counts against this member's clock.
+pub const OBJECTION_MS_MAX: u64 = 5_000;
+
+/// A message of the comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Message {
+    /// Asks for the receiver's clock.
+    Probe {
+        /// The sender's uptime.
+        asked_at: u64,
+    },
+    /// Answers a probe.
+    Answer {
+        /// The uptime in the probe.
+        asked_at: u64,
+        /// The clock of the member that answers.
+        clock: u64,
+    },
+}
+
+/// The members whose clocks count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Witnesses {
+    /// The other members that vote.
+    pub others: NodeSet,
+    /// The number of wrong clocks that must never decide: one with Raft, and f with PBFT. So many
+    /// other members have to agree, or all if there are fewer.
+    pub needed: usize,
+}
+
+/// The reason why a member must not put its clock into the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Doubt {
+    /// Too few members have answered, and none of them objects.
+    #[error("this member has not yet compared its clock with those of enough other members")]
+    Uncompared,
+    /// Too few members agree, or more object than agree.
+    #[error(
+        "this member's clock is {} ms {} those of {objecting}: set the wrong clock right, or use \
+         another member",
+        lead_ms.unsigned_abs(),
+        if *lead_ms < 0 { "behind" } else { "ahead of" }
+    )]
+    FarOff {
+        /// The members whose clocks differ by more than the tolerance.
+        objecting: NodeSet,
+        /// The lead of this member's clock over the nearest of theirs; negative if it is behind.
+        lead_ms: i64,
+    },
+}
+
+/// A time that another member of PBFT proposes for the log.
+///
+/// Each stage allows one tolerance more than the one before it. Correct clocks differ by at most a
+/// tolerance, so the primary accepts every request that a correct backup waits for, and the
+/// backups accept every order of a correct primary. With one limit for all stages, a faulty member
+/// could aim a request between two clocks, and so depose a correct primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proposal {
+    /// The time of a request that arrives at a backup.
+    ToBackup(u64),
+    /// The time of a request that arrives at the primary.
+    ToPrimary(u64),
+    /// The latest time in a batch that the primary has ordered.
+    Ordered(u64),
+}
+
+/// Another member's clock, which was read at some moment between two uptimes of this member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+struct Reading {
+    asked_at: u64,
+    received_at: u64,
+    clock: u64,
+}
+
+impl Reading {
+    /// The earliest time that the other clock can show at this uptime, unless it has stepped.
+    fn earliest(self, uptime: u64) -> u64 {
+        let age = uptime.saturating_sub(self.received_at);
+        self.clock.saturating_add(age)
+    }
+
+    /// The distance of `clock` from the times that the other clock can show; negative if behind.
+    fn lead_of(self, clock: u64, uptime: u64) -> i64 {
+        let earliest = self.earliest(uptime);
+        let latest = earliest.saturating_add(self.received_at.saturating_sub(self.asked_at));
+        let distance = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
+        distance(clock.saturating_sub(latest)) - distance(earliest.saturating_sub(clock))
+    }
+}
+
+/// One member's readings of the other members' clocks.
+///
+/// A reading is advanced by this member's uptime, not by its clock. So a step of the member's own
+/// clock is noticed at once, without any message.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Comparison {
+    tolerance_ms: u64,
+    readings: Map<NodeId, Reading>,
+}
+
+impl Comparison {
+    /// A comparison without readings. Two clocks agree if they differ by at most `tolerance_ms`.
+    pub fn new(tolerance_ms: u64) -> Self {
+        Self {
+            tolerance_ms,
+            readings: Map::default(),
+        }
+    }
+
+    /// Takes a message from another member, and returns the answer to send back, if any.
+    pub fn on_message(
+        &mut self,
+        from: NodeId,
+        message: Message,
+        clock: u64,
+        uptime: u64,
+    ) -> Option<Message> {
+        match message {
+            Message::Probe { asked_at } => Some(Message::Answer { asked_at, clock }),
+            Message::Answer { asked_at, clock } => {
+                let round_trip = uptime.checked_sub(asked_at)?;
+                let is_newer = (self.readings.get(&from)).is_none_or(|it| it.asked_at < asked_at);
+                if is_newer && round_trip <= ROUND_TRIP_MS_MAX {
+                    let reading = Reading {
+                        asked_at,
+                        received_at: uptime,
+                        clock,
+                    };
+                    self.readings.insert(from, reading);
+                }
+                None
+            }
+        }
+    }
+
+    /// Decides whether this member may put `clock` into the log now.
+    ///
+    /// # Errors
+    ///
+    /// If fewer than [`Witnesses::needed`] members agree, or if more members object than agree.
+    pub fn check(&self, clock: u64, uptime: u64, witnesses: Witnesses) -> Result<(), Doubt> {
+        let mut agreeing = 0;
+        let mut objecting = NodeSet::EMPTY;
+        let mut nearest: Option<i64> = None;
+        for (node, reading) in self.readings_of(witnesses) {
+            let lead = reading.lead_of(clock, uptime);
+            // An old reading may agree, so that a right clock keeps serving while one member is
+            // down and another is wrong. It may not object: its member cannot take it back.
+            if lead.unsigned_abs() <= self.tolerance_ms {
+                agreeing += 1;
+            } else if uptime.saturating_sub(reading.received_at) <= OBJECTION_MS_MAX {
+                objecting.insert(node);
+                nearest = nearest.into_iter().chain([lead]).min_by_key(|it| it.abs());
+            }
+        }
+        let needed = witnesses.needed.min(witnesses.others.len());
+        // This member's own clock is one more that agrees.
+        if needed <= agreeing && objecting.len() <= agreeing + 1 {
+            return Ok(());
+        }
+        Err(nearest.map_or(Doubt::Uncompared, |lead_ms| Doubt::FarOff {
+            objecting,
+            lead_ms,
+        }))
+    }
+
+    /// True if a replica of PBFT may take a message that proposes this time. A message that is
+    /// not admitted counts as lost, and is admitted when it is sent again late enough.
+    pub fn admits(
+        &self,
+        proposal: Proposal,
+        clock: u64,
+        uptime: u64,
+        witnesses: Witnesses,
+    ) -> bool {
+        let (time, tolerances) = match proposal {
+            Proposal::ToBackup(time) => (time, 1),
+            Proposal::ToPrimary(time) => (time, 2),
+            Proposal::Ordered(time) => (time, 3),
+        };
+        let margin = self.tolerance_ms.saturating_mul(tolerances);
+        time <= (self.agreed(clock, uptime, witnesses)).saturating_add(margin)
+    }
+
+    /// The time by which proposals are judged. A replica whose own clock is wrong goes by the
+    /// clocks of the others, and so remains a correct replica.
+    fn agreed(&self, clock: u64, uptime: u64, witnesses: Witnesses) -> u64 {
+        if self.check(clock, uptime, witnesses).is_ok() {
+            return clock;
+        }
+        let others = self.readings_of(witnesses);
+        let mut clocks: Vec<u64> = others.map(|(_, it)| it.earliest(uptime)).collect();
+        clocks.push(clock);
+        clocks.sort_unstable();
+        // Of 2f + 1 or more clocks, the median lies between two correct ones.
+        if 2 * witnesses.needed < clocks.len() {
+            clocks[(clocks.len() - 1) / 2]
+        } else {
+            clock
+        }
+    }
+
+    fn readings_of(&self, witnesses: Witnesses) -> impl Iterator<Item = (NodeId, Reading)> {
+        let all = self.readings.iter().map(|(node, it)| (*node, *it));
+        all.filter(move |(node, _)| witnesses.others.contains(*node))
+    }
+}
