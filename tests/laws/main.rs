@@ -37,6 +37,7 @@ mod timeout_conflicts;
 mod transaction_commit;
 mod two_phase_commit;
 mod vsr;
+mod wall_clock;
 
 /// The names that most laws need.
 mod prelude {

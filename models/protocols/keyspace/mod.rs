@@ -5,6 +5,8 @@
 //! tried on one replica without consensus, in `commands.rs`. Both kinds of world are judged by
 //! `specification.rs`.
 
+mod agreed_time;
+mod clocks;
 mod commands;
 mod expired;
 mod glob;
@@ -389,5 +391,9 @@ pub fn protocol() -> Protocol {
     };
     protocol.worlds.extend(commands::worlds());
     protocol.mutants.extend(commands::mutants());
+    protocol.worlds.extend(clocks::worlds());
+    protocol.mutants.extend(clocks::mutants());
+    protocol.worlds.extend(agreed_time::worlds());
+    protocol.mutants.extend(agreed_time::mutants());
     protocol
 }

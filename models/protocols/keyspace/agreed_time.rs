@@ -1,0 +1,183 @@
+//! A member of PBFT that signs a request with a time from the future.
+//!
+//! Four replicas begin with a key that has a deadline. The faulty member skips every check of
+//! clocks, and otherwise follows the protocol; the worlds of `pbft` have Byzantine replicas that do
+//! anything else. n3 takes part only in the recovery, and so do timers and view changes.
+
+use quorate_checker::bounded::Bound;
+use quorate_checker::ghost::NoGhost;
+use quorate_protocols::consensus::pbft::{self, Event, Message, Pbft, Sizes, Watermarks};
+use quorate_protocols::values::kv::{Operation, RequestId};
+use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry};
+use quorate_protocols::values::wall_clock::Comparison;
+
+use crate::pbft::Symbolic;
+use crate::prelude::*;
+
+const NO_FUTURE: &str = "no time from the future is executed";
+const SERVED: &str = "members with right clocks are served";
+
+const REAL_TIME: u64 = 100;
+const TOLERANCE: u64 = 10;
+/// The key outlives the latest time that a backup accepts from the primary.
+const DEADLINE: u64 = REAL_TIME + 3 * TOLERANCE + 1;
+const SILENT: NodeId = NodeId(3);
+
+type Replica = Pbft<Symbolic>;
+type Model = World<Variant<Replica>, NoGhost>;
+
+/// The server around a replica: it drops the messages whose times are not admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Host {
+    Correct,
+    ChecksNothing,
+    /// A seeded bug.
+    TrustsThePrimary,
+}
+
+impl Mutation<Replica> for Host {
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut pbft::Durable, &mut Outbox<Replica>) -> pbft::Volatile,
+        durable: &mut pbft::Durable,
+        out: &mut Outbox<Replica>,
+    ) -> pbft::Volatile {
+        let set = Action::Set("1".into(), Condition::Always, Expiry::At(DEADLINE));
+        durable.service.values.execute(&at(REAL_TIME, "x", set));
+        correct(durable, out)
+    }
+
+    fn mutate_input(
+        &self,
+        replica: &Replica,
+        state: &mut State<Replica>,
+        input: Input<Replica>,
+        _: &mut Outbox<Replica>,
+    ) -> Option<Input<Replica>> {
+        let Input::Message { message, .. } = &input else {
+            return Some(input);
+        };
+        let is_checked = match self {
+            Self::Correct => true,
+            Self::ChecksNothing => false,
+            Self::TrustsThePrimary => !matches!(message, Message::PrePrepare { .. }),
+        };
+        let proposal = replica.proposal(state, message).filter(|_| is_checked);
+        let witnesses = replica.clock_witnesses();
+        let admits = |it| Comparison::new(TOLERANCE).admits(it, REAL_TIME, 0, witnesses);
+        proposal.is_none_or(admits).then_some(input)
+    }
+
+    fn mutates_outputs(&self) -> bool {
+        false
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Bounds {
+    me: NodeId,
+}
+
+impl Bound<Replica> for Bounds {
+    fn is_beyond(&self, _: &State<Replica>, _: &pbft::Timer) -> bool {
+        true
+    }
+
+    /// Answers are lost as well, since no property here looks at them.
+    fn is_lost(&self, _: NodeId, message: &Message) -> bool {
+        self.me == SILENT || matches!(message, Message::Answer(_))
+    }
+}
+
+fn at(now: u64, key: &str, action: Action) -> Operation {
+    let steps = [(key.into(), action)];
+    Operation::Batch(Batch::new(now, [steps.into()].into()))
+}
+
+/// A write to another key than the one with the deadline.
+fn write(client: u64, now: u64) -> pbft::Call {
+    pbft::Call {
+        call_id: client,
+        request_id: RequestId::new(client, 1),
+        operation: at(now, "y", Action::Increment(1)),
+    }
+}
+
+/// The `faulty` member signs one request with the latest time that every replica accepts, and one
+/// with a time after the deadline.
+fn world(faulty: NodeId, others: Host) -> Model {
+    let sizes = Sizes::of(4);
+    let watermarks = Watermarks {
+        interval: 8,
+        window: 16,
+    };
+    let replica = |me| {
+        let host = if me == faulty {
+            Host::ChecksNothing
+        } else {
+            others
+        };
+        let replica = Pbft {
+            orders_max: 1,
+            ..Pbft::new(me, sizes, watermarks, Symbolic::Checked)
+        };
+        Variant::correct(replica)
+            .within(Bounds { me })
+            .bounded(host)
+    };
+    let correct = sizes.replicas.difference(faulty.into());
+    World::new("", sizes.replicas.iter().map(replica).collect(), NoGhost)
+        .client_at(faulty, [write(1, REAL_TIME + TOLERANCE)])
+        .client_at(faulty, [write(2, DEADLINE + 1)])
+        .always_without_messages(NO_FUTURE, move |it| {
+            let mut disks = it.disks().filter(|(node, _)| *node != faulty);
+            disks.all(|(_, disk)| disk.service.values.get(&"x".into()).is_some())
+        })
+        .sometimes_without_messages("a time within the tolerance is executed", |it| {
+            it.disks().any(|(_, disk)| 0 < disk.service.executed.0)
+        })
+        .recovers_with(
+            SERVED,
+            Duration::from_secs(10),
+            |_| true,
+            |it| {
+                let is_reply = |event: &Event| matches!(event, Event::Replied { call_id: 3, .. });
+                it.then_serves(correct, write(3, REAL_TIME), is_reply)
+                    .without_history()
+                    .without_messages()
+            },
+        )
+        .never("fire Resend")
+        .never("fire Retry")
+        .never("fire Suspect")
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds_by_subsumption(1, 1, || {
+            world(NodeId(2), Host::Correct)
+                .named("pbft-backup-from-future")
+                .describe("four replicas of PBFT; a backup signs a request from the future")
+        }),
+        Check::holds_by_subsumption(1, 1, || {
+            world(NodeId(0), Host::Correct)
+                .named("pbft-primary-from-future")
+                .describe("four replicas of PBFT; the primary orders a request from the future")
+        }),
+    ]
+}
+
+pub(super) fn mutants() -> Vec<Check> {
+    vec![
+        Check::violates(NO_FUTURE, 9, || {
+            world(NodeId(2), Host::ChecksNothing)
+                .named("pbft-takes-any-time")
+                .describe("replicas rely on each member to check its own clock")
+        }),
+        Check::violates(NO_FUTURE, 8, || {
+            world(NodeId(0), Host::TrustsThePrimary)
+                .named("pbft-trusts-time-of-primary")
+                .describe("replicas check the times of requests, but not those of orders")
+        }),
+    ]
+}

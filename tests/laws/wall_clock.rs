@@ -1,0 +1,118 @@
+//! The comparison of wall clocks, with round trips, aging readings and lying members.
+
+use proptest::prelude::*;
+use quorate_machine::{NodeId, NodeSet};
+use quorate_protocols::values::wall_clock::{
+    Comparison, Doubt, Message, OBJECTION_MS_MAX, Proposal, ROUND_TRIP_MS_MAX, Witnesses,
+};
+
+const TOLERANCE: u64 = 1_000;
+/// The real time at which the member started.
+const START: u64 = 1_000_000_000;
+
+/// The witnesses of n0 among so many members.
+fn witnesses(members: usize, needed: usize) -> Witnesses {
+    let others = NodeSet::first(members).difference(NodeId(0).into());
+    Witnesses { others, needed }
+}
+
+/// A comparison in which n1, n2, ... have answered at once with these clocks.
+fn having_read(clocks: &[u64]) -> Comparison {
+    let mut comparison = Comparison::new(TOLERANCE);
+    for (node, &clock) in (1..).map(NodeId).zip(clocks) {
+        comparison.on_message(node, Message::Answer { asked_at: 0, clock }, 0, 0);
+    }
+    comparison
+}
+
+proptest! {
+    #[test]
+    fn delays_never_fail_a_right_clock_and_excuse_at_most_one_round_trip(
+        there in 0..=ROUND_TRIP_MS_MAX / 2,
+        back in 0..=ROUND_TRIP_MS_MAX / 2,
+        age in 0..100_000_u64,
+        error in -4_000..4_000_i64,
+    ) {
+        let mut comparison = Comparison::new(TOLERANCE);
+        let answer = Message::Answer { asked_at: 0, clock: START + there };
+        comparison.on_message(NodeId(1), answer, 0, there + back);
+        let uptime = there + back + age;
+        let clock = (START + uptime).saturating_add_signed(error);
+        if comparison.check(clock, uptime, witnesses(3, 1)).is_ok() {
+            prop_assert!(error.unsigned_abs() <= TOLERANCE + there + back);
+        } else {
+            prop_assert!(TOLERANCE < error.unsigned_abs());
+        }
+    }
+
+    #[test]
+    fn no_numbers_in_an_answer_cause_a_panic(
+        asked_at in prop_oneof![Just(0), Just(u64::MAX), any::<u64>()],
+        theirs in prop_oneof![Just(0), Just(u64::MAX), any::<u64>()],
+        own in prop_oneof![Just(0), Just(u64::MAX), any::<u64>()],
+    ) {
+        let mut comparison = Comparison::new(TOLERANCE);
+        comparison.on_message(NodeId(1), Message::Answer { asked_at, clock: theirs }, own, 5);
+        let _ = comparison.check(own, 9, witnesses(2, 1)).map_err(|doubt| doubt.to_string());
+        comparison.admits(Proposal::Ordered(theirs), own, 9, witnesses(2, 1));
+    }
+
+    /// Three of four replicas have clocks within a tolerance, and the fourth says anything.
+    #[test]
+    fn each_stage_admits_what_an_earlier_one_has_and_nothing_far_ahead(
+        errors in [0..=TOLERANCE, 0..=TOLERANCE, 0..=TOLERANCE],
+        lies in [0..2 * START, 0..2 * START, 0..2 * START],
+        lead in 0..5 * TOLERANCE,
+    ) {
+        let clocks = errors.map(|error| START + error);
+        let admits = |me: usize, proposal| {
+            let others = [clocks[(me + 1) % 3], clocks[(me + 2) % 3], lies[me]];
+            having_read(&others).admits(proposal, clocks[me], 0, witnesses(4, 1))
+        };
+        let time = START + lead;
+        prop_assert!(admits(1, Proposal::ToBackup(clocks[2])));
+        prop_assert!(!admits(1, Proposal::ToBackup(time)) || admits(0, Proposal::ToPrimary(time)));
+        prop_assert!(!admits(0, Proposal::ToPrimary(time)) || admits(2, Proposal::Ordered(time)));
+        prop_assert!(!admits(2, Proposal::Ordered(time)) || time <= clocks[2] + 3 * TOLERANCE);
+    }
+}
+
+#[test]
+fn a_replica_with_a_wrong_clock_judges_by_the_clocks_of_the_others() {
+    let comparison = having_read(&[START; 3]);
+    for own in [0, 2 * START] {
+        let admits = |time| comparison.admits(Proposal::Ordered(time), own, 0, witnesses(4, 1));
+        assert!(admits(START));
+        assert!(!admits(START + 4 * TOLERANCE));
+    }
+}
+
+#[test]
+fn a_slow_or_overtaken_answer_is_ignored() {
+    let mut comparison = Comparison::new(TOLERANCE);
+    let answer = |asked_at, clock| Message::Answer { asked_at, clock };
+    let late = ROUND_TRIP_MS_MAX + 1;
+    comparison.on_message(NodeId(1), answer(0, START), 0, late);
+    let verdict = comparison.check(START, late, witnesses(2, 1));
+    assert_eq!(verdict, Err(Doubt::Uncompared));
+
+    comparison.on_message(NodeId(1), answer(late, START), 0, late);
+    comparison.on_message(NodeId(1), answer(late - 1, 0), 0, late);
+    assert_eq!(comparison.check(START, late, witnesses(2, 1)), Ok(()));
+}
+
+#[test]
+fn old_readings_agree_but_do_not_object() {
+    let comparison = having_read(&[START, 0, 0, 0]);
+    let serves = |age| comparison.check(START + age, age, witnesses(5, 1)).is_ok();
+    assert!(!serves(OBJECTION_MS_MAX));
+    assert!(serves(OBJECTION_MS_MAX + 1));
+}
+
+#[test]
+fn only_a_member_without_others_trusts_its_own_clock() {
+    let comparison = Comparison::new(TOLERANCE);
+    assert_eq!(comparison.check(START, 0, witnesses(1, 1)), Ok(()));
+    let verdict = comparison.check(START, 0, witnesses(2, 1));
+    assert_eq!(verdict, Err(Doubt::Uncompared));
+}
