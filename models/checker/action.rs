@@ -12,12 +12,12 @@ use crate::value::{AnyValue, Shared};
 pub enum Action {
     /// A client makes its next call.
     Call {
-        /// The client: the place of its script.
+        /// The index of the client, in the order in which the scripts were added.
         client: usize,
         /// The node it calls.
         node: NodeId,
     },
-    /// A message arrives. It stays in the network, for it may arrive again.
+    /// A message is delivered. It stays in the network, so that it can be delivered again.
     Deliver(Shared<AnyEnvelope>),
     /// A timer fires.
     Fire {
@@ -35,7 +35,7 @@ pub enum Action {
         /// The number of acknowledged writes that the disk has lost.
         lost: usize,
     },
-    /// The network is cut: the place of the cut in the world's list.
+    /// A partition begins. The number is an index into the world's list of cuts.
     Cut(usize),
     /// The cut heals.
     Heal,
@@ -44,7 +44,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// The node at which the action happens, if it is one.
+    /// The node at which the action happens. Returns `None` for a cut and for its healing.
     pub(crate) fn node(&self) -> Option<NodeId> {
         match self {
             Self::Call { node, .. }
@@ -60,15 +60,15 @@ impl Action {
 /// A partition of the network.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Cut {
-    /// These nodes and the others do not reach each other.
+    /// No message passes between these nodes and the others, in either direction.
     Split(NodeSet),
-    /// These nodes do not reach the others, but are reached by them.
+    /// Messages from these nodes to the others are lost. Messages in the other direction arrive.
     Mute(NodeSet),
-    /// This node and the others do not reach each other.
+    /// No message passes between this node and the others, in either direction.
     Isolate(NodeId),
-    /// These nodes and the others reach each other through one node alone.
+    /// Two sides cannot reach each other, but both can exchange messages with one bridge node.
     Bridge {
-        /// One side.
+        /// The nodes of one side. All remaining nodes, except the bridge, form the other side.
         side: NodeSet,
         /// The node that both sides reach.
         bridge: NodeId,
@@ -110,8 +110,8 @@ impl Cut {
         !self.blocks(one, other) && !self.blocks(other, one)
     }
 
-    /// The `members` that are [connected](Cut::connects) to a majority of them, in which they
-    /// count themselves. These are the nodes that could lead, or gather a quorum.
+    /// The `members` that are [connected](Cut::connects) to a majority of `members`, counting
+    /// themselves. These are the nodes that could lead, or gather a quorum.
     pub fn with_majority(&self, members: NodeSet) -> NodeSet {
         let has_majority = |node: &NodeId| {
             let connected = members.iter().filter(|other| self.connects(*node, *other));
@@ -120,8 +120,8 @@ impl Cut {
         members.iter().filter(has_majority).collect()
     }
 
-    /// Of the members [with a majority](Cut::with_majority), those that are connected to all
-    /// others of them. Whichever node leads, these nodes can follow it.
+    /// The members [with a majority](Cut::with_majority) that are also connected to every other
+    /// member with a majority. Whichever node leads, these nodes can follow it.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -137,9 +137,10 @@ impl Cut {
         able.iter().filter(reaches_all).collect()
     }
 
-    /// Every fault of one node's or one link's connectivity among these nodes: each link down,
-    /// each direction of a link down, and each node deaf, mute or cut off. That is 18 cuts of
-    /// three nodes, and 45 of five. For [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
+    /// Lists every fault of one node's or one link's connectivity among `nodes`: each link down,
+    /// each direction of a link down, and each node deaf, mute or cut off. Three nodes have 18 such
+    /// cuts, and five have 45. The list is meant for
+    /// [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
     pub fn partial(nodes: NodeSet) -> Vec<Self> {
         let mut cuts = Vec::new();
         for node in nodes {
@@ -158,9 +159,10 @@ impl Cut {
         cuts
     }
 
-    /// Every split, mute side and bridge of `count` nodes, each once: what a world lists when it
-    /// leaves the choice to the adversary. A split and a bridge are the same seen from both sides; cutting
-    /// one node off is a split of it.
+    /// Lists every [`Cut::Isolate`], [`Cut::Split`], [`Cut::Mute`] and [`Cut::Bridge`] of `count`
+    /// nodes, for a world that lets the adversary choose the partition. A split or a bridge is
+    /// listed for only one of its two sides. A split with a single node on one side is listed as
+    /// `Isolate`.
     ///
     /// Fewer than two nodes have no cuts. More than 16 have millions, and get an empty list too,
     /// which [`World::cuts`](crate::world::World::cuts) refuses.
@@ -217,7 +219,8 @@ impl fmt::Display for Cut {
 }
 
 impl Action {
-    /// The action as a sentence without its full stop. `cuts` are those of its world.
+    /// Describes the action in a sentence without a full stop. `cuts` is the world's list of cuts,
+    /// into which [`Action::Cut`] is an index.
     pub fn sentence(&self, cuts: &[Cut]) -> String {
         match self {
             Self::Call { client, node } => format!("client {client} calls {node}"),

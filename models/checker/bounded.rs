@@ -1,7 +1,9 @@
-//! Bounds that are kept by machines: a timer that would lead out of a world's bounds does not fire.
+//! Bounds that are enforced inside a machine: a timer does not fire if it would take the node out
+//! of the world's bounds, such as a highest term.
 //!
-//! A boundary of a world would do the same and leave the verdict BOUNDED. With these, every state within the bounds is reached, and
-//! the search is EXHAUSTED. [Recoveries](crate::recovery) run without them.
+//! A world's boundary could cut off the same states, but the verdict would then be BOUNDED. A
+//! bounded machine never takes those transitions, so its search ends as EXHAUSTED.
+//! [Recoveries](crate::recovery) run with the bounds lifted.
 
 use std::cell::Cell;
 use std::fmt::Debug;
@@ -16,19 +18,22 @@ use crate::mutant::{Mutation, Variant};
 use crate::node::{AnyMachine, AnyNode, Detail, Disk, Effect};
 use crate::value::AnyValue;
 
-/// The bounds of a machine. Within them it is the machine itself: all its states, and the transitions between them.
+/// Limits that make a machine finite. Within the limits, the bounded machine has the same states
+/// and transitions as the original.
 pub trait Bound<M: Machine>: Debug + Send + Sync + 'static {
-    /// True if the timer, firing in this state, leads out of the bounds. It stays set.
+    /// True if firing `timer` in `state` would exceed the bounds. The timer then stays set, and its
+    /// handler does not run.
     fn is_beyond(&self, state: &State<M>, timer: &M::Timer) -> bool;
 
-    /// True if this message is always lost, as any may be.
+    /// True if this message is never delivered. A network may lose any message, so this adds no
+    /// behaviour. Default: false.
     fn is_lost(&self, from: NodeId, message: &M::Message) -> bool {
         let _ = (from, message);
         false
     }
 }
 
-/// A bound of timers that is a function.
+/// A [`Bound`] made from a function that returns true if a timer may fire.
 pub(crate) struct TimerBound<F>(pub(crate) F);
 
 impl<F> Debug for TimerBound<F> {
@@ -75,7 +80,7 @@ impl<M: Machine, B: Bound<M>> Mutation<M> for Bounded<B> {
 }
 
 impl<M: Machine> Variant<M> {
-    /// The same machine within bounds of timers and messages.
+    /// Restricts the timers and the messages of this machine by `bound`.
     #[must_use]
     pub fn within(self, bound: impl Bound<M>) -> Self {
         self.bounded(Bounded(bound))
@@ -86,7 +91,8 @@ thread_local! {
     static LIFTED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// A machine whose bounds are lifted, however deep inside other machines they are.
+/// A machine that runs with all its bounds lifted. A thread-local flag lifts them, so that bounds
+/// nested inside wrapper machines are lifted too.
 pub(crate) struct Unbounded(pub(crate) Arc<dyn AnyMachine>);
 
 impl AnyMachine for Unbounded {

@@ -1,4 +1,5 @@
-//! The brute-force oracle: the states of a small world, counted without anything that makes counting fast.
+//! The brute-force oracle: a plain breadth-first search that counts the states of a small world
+//! without the engine's optimizations. Tests compare the engine's counts with these.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
@@ -13,19 +14,21 @@ use crate::world::AnyWorld;
 /// The counts of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counts {
-    /// Distinct states.
+    /// The number of distinct states.
     pub unique: usize,
-    /// Transitions that lead to states within the boundary, and the initial state.
+    /// The number of transitions that lead to states within the boundary, plus one for the initial
+    /// state.
     pub generated: usize,
-    /// Transitions that lead outside the boundary.
+    /// The number of transitions that lead outside the boundary.
     pub cut_off: usize,
-    /// For each property, in the world's order, the least number of steps to a state that decides it: a
-    /// counterexample, or for a `sometimes` an example.
+    /// For each property, in the world's order, the length of a shortest path to a counterexample
+    /// (for a `sometimes` property, to an example). `None` if there is no such path.
     pub decided: Vec<Option<usize>>,
 }
 
-/// Explores a world by its definition, level by level. States are compared by full equality, and nothing is looked
-/// up by content hash. The engine and stateright must count the same, or they lose states in silence.
+/// Explores a world breadth first, and counts its states. States are compared by full equality, and
+/// no step is looked up by content hash. If the engine or stateright counts fewer states, that
+/// search has silently lost some.
 pub fn count(world: impl Into<AnyWorld>) -> Counts {
     let world = world.into().without_memo();
     let swaps = swaps(world.len(), &world.symmetric);
@@ -60,11 +63,12 @@ pub fn count(world: impl Into<AnyWorld>) -> Counts {
 /// States, compared by full equality.
 pub type States = HashSet<WorldState, FixedState>;
 
-/// Visits every state of a world once, with the actions that change something in it and their effects. Returns all states.
+/// Calls `each` once for every reachable state, with the actions that change the state and the
+/// states that they lead to. Returns all reachable states.
 ///
 /// # Errors
 ///
-/// The first that `each` returns.
+/// Stops at the first error that `each` returns, and returns that error.
 pub fn visit(
     world: &AnyWorld,
     mut each: impl FnMut(&WorldState, &[(Action, WorldState)]) -> Result<(), String>,
@@ -83,7 +87,7 @@ pub fn visit(
     Ok(seen)
 }
 
-/// The actions that change something in a state, and their effects.
+/// The actions that change the state `last`, each with the state that it leads to.
 pub(crate) fn successors(world: &AnyWorld, last: &WorldState) -> Vec<(Action, WorldState)> {
     let mut successors = Vec::new();
     world.each_action(last, |action| {
@@ -114,7 +118,8 @@ struct Visited<'a> {
 }
 
 impl Visited<'_> {
-    /// Counts a state at this depth, and returns it if it is new.
+    /// Counts a state that was reached after `steps` steps. Returns the state if it is new and
+    /// within the boundary.
     fn add(&mut self, state: WorldState, steps: usize) -> Option<WorldState> {
         if !self.world.is_within_boundary(&state) {
             self.counts.cut_off += 1;
@@ -125,7 +130,7 @@ impl Visited<'_> {
             return None;
         }
         self.counts.unique += 1;
-        // One of each class of permutations is enough.
+        // Mark all symmetric images of the state as seen, so that each class is counted once.
         self.seen.extend(class(&mut self.images, &state));
         let properties = self.world.properties().iter();
         for (property, decided) in properties.zip(&mut self.counts.decided) {

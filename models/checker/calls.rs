@@ -1,4 +1,5 @@
-//! Worlds of a [`Protocol`]: call ids, the history of the clients, and the properties of every protocol.
+//! Worlds for a [`Protocol`]: the numbering of calls, the history of the clients' calls and
+//! answers, and the properties that apply to every protocol.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,35 +20,38 @@ use crate::state::nobody_waits;
 use crate::value::AnyValue;
 use crate::world::World;
 
-/// Once faults end, each call gets a reply or is given up, unless its node has crashed; one that is refused is made again. See
-/// [`World::returns_within`].
+/// The name of the property that, once faults end, each call gets a reply or is given up, unless
+/// its node has crashed. A refused call is retried. See [`World::returns_within`].
 pub const RETURNS: &str = "every call returns";
-/// No call gets two answers, or one from a node that was not called.
+/// The name of the property that no call is answered twice, or by a node that was not called.
 pub const RETURNS_ONCE: &str = "a call returns at most once, at its own node";
-/// Some call gets a reply, so [`World::linearizable`] has something to judge. Each call also adds a
-/// property of its own: that this call gets a reply in some state.
+/// The name of the property that some call gets a reply, so that [`World::linearizable`] does not
+/// hold vacuously. Each of the first 32 calls also adds a property of its own: that this call gets
+/// a reply in some state.
 pub const REPLIES: &str = "some call gets a reply";
-/// See [`World::linearizable`].
+/// The name of the property that [`World::linearizable`] adds.
 pub const LINEARIZABLE: &str = "linearizable";
-/// See [`World::tolerates`].
+/// The name of the property that [`World::tolerates`] adds.
 pub const TOLERATES: &str = "every call returns though nodes stay down";
-/// See [`World::serves_despite`].
+/// The name of the property that [`World::serves_despite`] adds.
 pub const SERVES_WHILE_CUT: &str = "serves while a cut lasts";
 
-/// The id of the call of [`World::serves_despite`]. The calls of scripts count from 1.
+/// The id of the call that [`World::serves_despite`] makes. It is far above the ids of scripted
+/// calls, which count from 1.
 const NEW_CALL: CallId = 1_000_000;
 
-/// The time in which calls return unless a world says otherwise.
+/// The default time within which calls must return in a recovery.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The type of [`World::of`].
+/// The type of world that [`World::of`] returns.
 pub type WorldOf<P> = World<Variant<Member<P>>, Calls<P>>;
 
 /// An operation of a protocol's client.
 pub type OperationOf<'a, P> = Operation<'a, <P as Protocol>::Call, <P as Protocol>::Reply>;
 
-/// Checks a history against the function that [`World::linearizable`] was given. Replies are compared in any form, which
-/// the second argument makes of them.
+/// A function that checks a history for linearizability against the sequential specification that
+/// [`World::linearizable`] was given. The second argument converts the specification's replies to
+/// the form that the replies in the history have.
 pub type Specification<P> = Arc<
     dyn Fn(
             &[Operation<'_, <P as Protocol>::Call, AnyValue>],
@@ -58,11 +62,12 @@ pub type Specification<P> = Arc<
         + Sync,
 >;
 
-/// The ghost of [`World::of`]: all calls and answers, in their order.
+/// The ghost (history variable) of [`World::of`]: all calls and answers, in their order.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Calls<P: Protocol> {
     history: History<P::Call, Answer<P::Reply>>,
-    /// The calls without an answer, by id, each with its node unless that has crashed since.
+    /// The unanswered calls, sorted by id, each with the node that was called. The node is `None`
+    /// if it has crashed since the call.
     open: Vec<(CallId, Option<NodeId>)>,
     has_stray_answer: bool,
 }
@@ -122,7 +127,8 @@ impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
 
     fn on_call(&mut self, _: usize, node: NodeId, Numbered(id, call): &Numbered<P::Call>) {
         let (operation, before) = (operation_id(*id), std::mem::take(&mut self.history));
-        // Without an attempt that was refused.
+        // A refused call is retried under the same id, so remove its earlier attempt from the
+        // history.
         let others = before
             .events()
             .iter()
@@ -145,7 +151,8 @@ impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
             let returned = self.history.returned(operation_id(*id), answer.clone());
             returned.expect("an open call has not returned");
         } else {
-            // After a crash no client listens.
+            // An answer to a call whose node has crashed is ignored, since no client waits for it.
+            // Any other unexpected answer violates `RETURNS_ONCE`.
             self.has_stray_answer |= !self.open.contains(&(*id, None));
         }
     }
@@ -167,7 +174,8 @@ impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
 
 impl<P: Protocol> WorldOf<P> {
     /// A world of `count` nodes that run `protocol`, with the properties [`RETURNS`] and
-    /// [`RETURNS_ONCE`]. Its network loses, repeats and reorders messages; add clients and other faults.
+    /// [`RETURNS_ONCE`]. Its network loses, repeats and reorders messages; add clients and other
+    /// faults.
     pub fn of(name: &str, count: usize, protocol: P) -> Self {
         let members = NodeSet::first(count);
         let member = |id| {
@@ -182,23 +190,24 @@ impl<P: Protocol> WorldOf<P> {
             open: Vec::new(),
             has_stray_answer: false,
         };
-        // One node too many is enough to be told so.
+        // A world has at most 64 nodes. Building at most 65 is enough for validation to report a
+        // larger `count`, however large it is.
         Self::new(name, (0..=64).take(count).map(member).collect(), calls)
             .describe(&format!("{count} nodes of {protocol:?}"))
             .always_observed(RETURNS_ONCE, |world| !world.ghost.has_stray_answer)
             .returns_within(PATIENCE)
     }
 
-    /// Sets the time after the last fault, or the number of timers, by which all clients have finished.
-    /// Default: a minute.
+    /// Sets how soon after the last fault all clients must have finished, as a time or as a number
+    /// of timers that fire. Default: a minute.
     #[must_use]
     pub fn returns_within(self, bound: impl Into<Within>) -> Self {
         self.except(RETURNS)
             .recovers_for_clients(RETURNS, bound, nobody_waits)
     }
 
-    /// Asks that calls return within a minute also while any `count` of these nodes are down for good. A client
-    /// whose contacts are all down is down with them.
+    /// Requires that calls return within a minute even while any `count` of `nodes` are permanently
+    /// down. A client whose contacts are all down makes no further calls.
     #[must_use]
     pub fn tolerates(self, nodes: impl Into<NodeSet>, count: usize) -> Self {
         let nodes = nodes.into();
@@ -220,11 +229,11 @@ impl<P: Protocol> WorldOf<P> {
         )
     }
 
-    /// Asks that the protocol serves while any one of these `cuts` lasts, such as those of
-    /// [`Cut::partial`]. From every reachable state, the cut begins, and the nodes get the time
-    /// `to_settle`. Then a new client makes this `call` at each node that is still
-    /// [connected to a majority](Cut::with_majority), and one of them must reply within a minute.
-    /// A refusal is no reply, nor is giving up.
+    /// Requires the protocol to serve clients while any one of `cuts` lasts, such as those of
+    /// [`Cut::partial`]. From every reachable state, the cut begins, and the nodes run for the time
+    /// `to_settle`. Then a new client makes `call` at each node that is still [connected to a
+    /// majority](Cut::with_majority), and one of those nodes must reply within a minute. Neither a
+    /// refusal nor an unknown outcome counts as a reply.
     ///
     /// [`World::tolerates_cuts`] asks for other goals, such as a leader that stays the same.
     #[must_use]
@@ -255,10 +264,12 @@ impl<P: Protocol> WorldOf<P> {
         )
     }
 
-    /// Asks that the replies are those of one object that starts as its default and executes each call with
-    /// `apply`, at some instant between the call and its return (Herlihy and Wing, TOPLAS 12(3), 1990).
+    /// Requires the history to be linearizable: the replies must be those of a single object that
+    /// starts as `S::default()` and executes each call with `apply`, at some instant between the
+    /// call and its return (Herlihy and Wing, TOPLAS 12(3), 1990).
     ///
-    /// Derive `Eq` and `Hash` for the object. If they ignore a field, a correct history may be refuted.
+    /// Derive `Eq` and `Hash` for the object. If they ignore a field, a correct history may be
+    /// refuted.
     #[must_use]
     pub fn linearizable<S: Value + Default>(
         self,
@@ -294,7 +305,8 @@ impl<P: Protocol> WorldOf<P> {
             })
     }
 
-    /// The check of [`World::linearizable`], for histories of deployed members.
+    /// The linearizability check that [`World::linearizable`] installed, if any, so that it can
+    /// also be applied to the history of a deployed cluster.
     pub fn specification(&self) -> Option<Specification<P>> {
         self.specification.as_ref()?.downcast_ref().cloned()
     }

@@ -1,31 +1,36 @@
 //! Causal consistency of session histories.
 //!
-//! A session is the sequence of operations of one client, with their results. Sessions have no common clock:
-//! unlike in [`crate::histories`], real-time order between them does not count. There are two criteria:
+//! A session is the sequence of operations of one client, with their results. Sessions have no
+//! common clock: unlike in [`crate::histories`], real-time order between them does not count. There
+//! are two criteria:
 //!
-//! - [`causal`]: weak causal consistency (`CC`). Operations have a causal order that extends the session
-//!   order, and each get, taken alone, is explained by some order of its causes that respects it.
-//! - [`convergent`]: causal convergence (`CCv`). In addition, one order explains all gets. Causal+ stores
-//!   guarantee it (Lloyd et al., SOSP 2011).
+//! - [`causal`]: weak causal consistency (`CC`). Operations have a causal order that extends the
+//!   session order, and each get, taken alone, is explained by some order of its causes that
+//!   respects it.
+//! - [`convergent`]: causal convergence (`CCv`). In addition, one order explains all gets. Causal+
+//!   stores guarantee it (Lloyd et al., SOSP 2011).
 //!
-//! The definitions are those of Bouajjani, Enea, Guerraoui and Hamza, *On Verifying Causal Consistency*, POPL
-//! 2017. Both problems are NP-complete in general, and polynomial if no two puts write the same value to one
-//! key: then a history is consistent if and only if it has none of a few *bad patterns*. Other histories are
-//! refused.
+//! The definitions are those of Bouajjani, Enea, Guerraoui and Hamza, *On Verifying Causal
+//! Consistency*, POPL
+//! 2017. Both problems are NP-complete in general, and polynomial if no two puts write the same
+//!       value to one key: then a history is consistent if and only if it has none of a few
+//!       *bad patterns*. Other histories are refused.
 //!
 //! # Complexity
 //!
-//! The causal order is the transitive closure of session order and reads-from, kept as a vector clock per
-//! operation, since every session is a chain. For a get it is enough to check the last put to its key in each
-//! session before it. So *n* operations of *k* sessions take *n·k* steps and a logarithm, where the bad
-//! patterns as written take *n*³. This follows Biswas and Enea, *On the Complexity of Checking Transactional
-//! Consistency*, OOPSLA 2019, for a fixed number of sessions.
+//! The causal order is the transitive closure of session order and reads-from. Each session is
+//! totally ordered, so the causal order can be kept as one vector clock per operation. For a get,
+//! it is enough to check the last put to its key that precedes it in each session. So *n*
+//! operations in *k* sessions take O(*n·k* log *n*) steps, whereas a literal search for the bad
+//! patterns takes O(*n*³). This follows Biswas and Enea, *On the Complexity of Checking
+//! Transactional Consistency*, OOPSLA 2019, for a fixed number of sessions.
 //!
 //! # Unknown outcomes
 //!
-//! A put that never returned may have taken effect at any later time, or not at all. It follows what its
-//! session had seen, but precedes nothing that the session did next. So it is a chain of its own and counts
-//! among the *k*. A get that never returned says nothing and has no place in a history.
+//! A put that never returned may have taken effect at any later time, or not at all. Such a put
+//! follows the earlier operations of its session, but does not precede the later ones. It is
+//! therefore treated as a session of its own, and counts towards *k*. A get that never returned
+//! carries no information, and must be left out of the history.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -70,11 +75,12 @@ impl Display for Place {
     }
 }
 
-/// A bad pattern, for which a history is refused, with its name in the paper.
+/// The reason why a history is rejected. The names in italics are those of the bad patterns in
+/// Bouajjani et al.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Pattern {
-    /// Two puts write the same value to one key, so reads-from is ambiguous. The history may be consistent or
-    /// not.
+    /// Two puts write the same value to one key, so reads-from is ambiguous. The history may be
+    /// consistent or not.
     Ambiguous(Place, Place),
     /// *`ThinAirRead`*: a get returned a value that was never written.
     ThinAir(Place),
@@ -96,8 +102,8 @@ pub enum Pattern {
         /// The get.
         get: Place,
     },
-    /// *`CyclicCF`*: no single order of concurrent puts explains all gets, since this operation would precede
-    /// itself.
+    /// *`CyclicCF`*: no single order of concurrent puts explains all gets, since this operation
+    /// would precede itself.
     CyclicConflicts(Place),
 }
 
@@ -152,7 +158,8 @@ pub fn convergent<K: Ord, V: Ord>(sessions: &[Vec<Operation<K, V>>]) -> Result<(
     }
 }
 
-/// Operations in chains: those of a session that returned, or a single put that did not.
+/// The causal order of a history. Operations are numbered consecutively and grouped into totally
+/// ordered *chains*: the completed operations of one session, or a single put that never returned.
 struct Causes<'a, K, V> {
     sessions: &'a [Vec<Operation<K, V>>],
     /// The position of each operation.
@@ -161,7 +168,8 @@ struct Causes<'a, K, V> {
     links: Vec<(usize, usize)>,
     /// The direct successors of each operation, by session order and reads-from.
     after: Vec<Vec<usize>>,
-    /// The vector clock of each operation: the number of operations of each chain up to it.
+    /// The vector clock of each operation: for each chain, the number of its operations that
+    /// causally precede this operation or are this operation.
     clocks: Vec<Vec<usize>>,
     /// The put that each get reads from.
     seen: BTreeMap<usize, usize>,
@@ -193,7 +201,7 @@ impl<'a, K: Ord, V: Ord> Causes<'a, K, V> {
         &self.sessions[session][operation]
     }
 
-    /// Builds the chains. Returns the put of each value to each key.
+    /// Builds the chains. Returns a map from each key and value to the put that wrote them.
     fn link(&mut self) -> Result<BTreeMap<(&'a K, &'a V), usize>, Pattern> {
         let mut writers = BTreeMap::new();
         let mut lone = self.sessions.len();
@@ -272,14 +280,15 @@ impl<'a, K: Ord, V: Ord> Causes<'a, K, V> {
         }
     }
 
-    /// True if `one` is a cause of `other`, or the same.
+    /// True if `one` causally precedes `other`, or is the same operation.
     fn is_before(&self, one: usize, other: usize) -> bool {
         let (chain, place) = self.links[one];
         place < self.clocks[other][chain]
     }
 
-    /// Checks each get against the last put to its key in each chain before it. Calls `conflict` with each
-    /// such put and the one that the get reads from, if they are concurrent.
+    /// Checks each get against the last put to its key that precedes the get in each chain. If the
+    /// get reads from a different put, which that last put does not overwrite, calls `conflict`
+    /// with the last put and the put that was read.
     fn check(&self, conflict: &mut impl FnMut(usize, usize)) -> Result<(), Pattern> {
         for at in 0..self.places.len() {
             let Operation::Get { key, .. } = self.operation(at) else {
@@ -310,7 +319,8 @@ impl<'a, K: Ord, V: Ord> Causes<'a, K, V> {
     }
 }
 
-/// A topological order (Kahn 1962), or an operation on a cycle or after one.
+/// Sorts the operations topologically (Kahn 1962). If there is a cycle, the error is an operation
+/// that lies on a cycle or is reachable from one.
 fn order(after: &[Vec<usize>]) -> Result<Vec<usize>, usize> {
     let mut before = vec![0_usize; after.len()];
     for next in after.iter().flatten() {

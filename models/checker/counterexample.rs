@@ -83,7 +83,7 @@ impl Named {
 }
 
 impl Counterexample {
-    /// The panic or the violated invariant that ends the recovery, if one does, as a clause.
+    /// Describes the panic or the violated invariant that ended the recovery, if there was one.
     pub(crate) fn failure_in_recovery(&self) -> Option<&str> {
         self.recovery.as_ref()?.failure.as_deref()
     }
@@ -93,7 +93,8 @@ impl Counterexample {
         self.steps.len()
     }
 
-    /// The data of [`trace::page`]. Nothing if the world has no such property.
+    /// Builds the data that [`trace::page`] prints as text. Returns `None` if the world has no such
+    /// property.
     pub fn new(
         protocol: &str,
         world: &AnyWorld,
@@ -121,14 +122,15 @@ impl Counterexample {
         })
     }
 
-    /// The data of a trace that was kept as text: see [`trace::parse`].
+    /// Rebuilds a counterexample from the text of a stored trace. Returns `None` if the text does
+    /// not match this world: see [`trace::parse`].
     pub fn replay(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Option<Self> {
         let path = trace::parse(protocol, world, property, text)?;
         Self::new(protocol, world, property, &path, Source::Search)
     }
 }
 
-/// Takes the actions, and describes them.
+/// Applies the actions of `path` to `state`, and returns a description of each step.
 fn follow(world: &AnyWorld, state: &mut WorldState, path: &[Action]) -> Vec<Step> {
     let steps = path.iter().map(|action| {
         let mut step = Step::new(world, state, action);

@@ -1,4 +1,5 @@
-//! The sequence diagram beside a path in stateright's Explorer. The atlas draws counterexamples in full.
+//! The sequence diagram beside a path in stateright's Explorer. The atlas draws counterexamples in
+//! full.
 
 use quorate_machine::NodeId;
 
@@ -6,7 +7,8 @@ use crate::action::Action;
 use crate::trace::{Steps, sentence_in, wrap};
 use crate::world::AnyWorld;
 
-/// Draws a path: a lifeline for each node, and each step's sentence beside its arrow. Lengths are in pixels.
+/// Draws a path: a lifeline for each node, and each step's sentence beside its arrow. Lengths are
+/// in pixels.
 pub(crate) fn svg(world: &AnyWorld, steps: &Steps) -> String {
     let x = |node: NodeId| 20 + 60 * node.0;
     let count = world.len() as u64;

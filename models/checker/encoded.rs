@@ -1,4 +1,5 @@
-//! A machine whose states, inputs and outputs are bytes.
+//! A machine whose states, inputs and outputs are encoded as bytes, so that a process can run it
+//! without knowing its types. This is used to replay traces in real processes.
 
 use quorate_machine::{Durable, Input, Machine, NodeId, Output, State, Step, boot, step};
 use serde::de::DeserializeOwned;
@@ -9,7 +10,7 @@ use crate::value::encode;
 /// An encoded value.
 pub type Bytes = Vec<u8>;
 
-/// An input that a process is given by its controller.
+/// An input that a process gets from the controller of the replay, rather than from the network.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LocalInput {
     /// A client calls.
@@ -20,13 +21,13 @@ pub enum LocalInput {
     Own(Bytes),
 }
 
-/// The machine of one node, in bytes.
+/// The machine of one node, with encoded states, inputs and outputs.
 pub trait EncodedMachine: Send + Sync {
-    /// Boots from the changes that the disk holds.
+    /// Boots the node from a disk that is rebuilt by applying `changes` to an empty disk.
     fn boot(&self, changes: &[Bytes]) -> Stepped;
     /// Handles one input. `from` is the sender of a message.
     fn step(&self, state: &[u8], from: NodeId, input: &LocalInput) -> Stepped;
-    /// The local invariant.
+    /// True if the machine's local invariant holds in the encoded `state`.
     fn holds(&self, state: &[u8]) -> bool;
 }
 
@@ -40,7 +41,8 @@ pub struct Stepped {
     pub outputs: Vec<EncodedOutput>,
 }
 
-/// An output other than of timers, which fire when the script says so.
+/// A message or an event that a step produced. Requests to set or cancel timers are left out,
+/// because the replay's script decides when timers fire.
 pub enum EncodedOutput {
     /// A message to a node.
     Send(NodeId, Bytes),

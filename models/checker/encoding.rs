@@ -1,4 +1,5 @@
-//! Tests values against the encoding of deployed nodes, and says which field goes wrong.
+//! Tests that values survive the encoding that deployed nodes use, and names the field that does
+//! not.
 //!
 //! The generic functions here are compiled once for each type of each protocol, so they leave all
 //! formatting to functions that are not generic.
@@ -16,12 +17,12 @@ pub(crate) fn encoding(value: &impl serde::Serialize) -> Encoding {
     postcard::to_stdvec(value)
 }
 
-/// Encodes and decodes a value. The error says how the value failed to come back equal.
+/// Encodes and decodes a value. If the result differs from the original, the error says how.
 pub(crate) fn round_trip<T: Value>(value: &T) -> Result<T, String> {
     let bytes = encoding(value).map_err(|error| failed(value, "cannot be encoded", &error))?;
     let hash = |value: &T| FixedState::default().hash_one(value);
     match postcard::take_from_bytes::<T>(&bytes) {
-        // `Hash` is asked too, because `Eq` may ignore the very field that serde has skipped.
+        // Compare the hashes too, because `Eq` may ignore the very field that serde has skipped.
         Ok((back, [])) if back == *value && hash(&back) == hash(value) => Ok(back),
         Ok((back, _)) => Err(changed(value, &back)),
         Err(error) => Err(failed(value, "cannot be decoded", &error)),
@@ -41,7 +42,7 @@ fn changed(value: &dyn Debug, back: &dyn Debug) -> String {
 pub(crate) enum JournalFault {
     /// A change does not survive its encoding.
     Encoding(String),
-    /// The changes lead to another disk.
+    /// Replaying the changes produces a different disk.
     Replay(String),
 }
 
@@ -66,8 +67,8 @@ fn not_restored(old: &dyn Debug, new: &dyn Debug, replayed: &dyn Debug) -> Journ
     ))
 }
 
-/// A remark that names the first field in which two values print differently, such as
-/// "; the field `vote.term` differs". Empty if that difference is not inside a named field.
+/// A remark that names the first field in which two values print differently, such as "; the field
+/// `vote.term` differs". Empty if the difference is not inside a named field.
 pub(crate) fn differing_field(one: &dyn Debug, other: &dyn Debug) -> String {
     let (one, other) = (format!("{one:#?}"), format!("{other:#?}"));
     // The enclosing fields of the present line, each with its indentation.

@@ -1,9 +1,10 @@
 //! Serves stateright's Explorer for a world, with the world's name and its counterexample.
 //!
-//! The Explorer of stateright 0.31 names a model after its Rust type, and it evaluates no property
-//! in the states that it shows: it says "Searching" even at a violation, until its own search gets
-//! there. It has no setting for either. So it listens on a private port, and this module forwards
-//! each request to it and fills in those two facts in the JSON of its answers.
+//! The Explorer of stateright 0.31 has two shortcomings, and no setting for either. It names a
+//! model after its Rust type. It also evaluates no property in the states that it shows, so it says
+//! "Searching" even at a violation, until its own search gets there. The Explorer therefore listens
+//! on a private port, and this module is a proxy in front of it that adds the name and the
+//! violation to its JSON answers.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -16,14 +17,15 @@ use tiny_http::{Request, Response, Server};
 use crate::reference::Reference;
 use crate::world::AnyWorld;
 
-/// A counterexample, as the Explorer names it.
+/// A counterexample, in the form in which the Explorer refers to it.
 pub(crate) struct Violation {
     pub(crate) property: &'static str,
     /// The indices of its actions, separated by slashes: see [`crate::trace::link`].
     pub(crate) link: String,
 }
 
-/// An Explorer that listens, and does not answer yet.
+/// The proxy in front of stateright's Explorer. It is bound to its port, but answers requests only
+/// once `serve` is called.
 pub(crate) struct Explorer {
     server: Server,
     /// The address of stateright's own server.
@@ -40,7 +42,8 @@ impl Explorer {
         violation: Option<Violation>,
     ) -> io::Result<Self> {
         let server = Server::from_listener(listener, None).map_err(io::Error::other)?;
-        // stateright takes an address and does not tell which port it got, so a free one is found first.
+        // stateright takes an address and does not tell which port it got, so a free one is found
+        // first.
         let backend = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
         std::thread::Builder::new().spawn(move || {
             Reference::new(world).checker().serve(backend);
@@ -89,7 +92,8 @@ impl Explorer {
         Ok(Response::from_data(body).with_status_code(status))
     }
 
-    /// Completes the status, which is an object, or the next states, which are a list.
+    /// Adds the world's name and its violation to an answer of the Explorer. The answer is either
+    /// the status (an object) or the successor states (a list).
     fn complete(&self, mut answer: Value) -> Value {
         if let Some(model) = answer.get_mut("model") {
             *model = json!(self.title);
@@ -113,7 +117,8 @@ impl Explorer {
         // Each property is a list of its kind, its name and the path to its discovery.
         match properties.iter_mut().find(|it| it[1] == *property) {
             Some(listed) => *listed = json!(["Always", property, link]),
-            // stateright is given no `eventually` property.
+            // The property is missing from the list because stateright is not given `eventually`
+            // properties.
             None => properties.push(json!(["Eventually", property, link])),
         }
     }

@@ -1,4 +1,4 @@
-//! A registry as JSON, from which `quorate-atlas` makes pages.
+//! Exports a registry of protocols as JSON, from which `quorate-atlas` generates its pages.
 
 use std::fs;
 use std::path::Path;
@@ -151,12 +151,14 @@ impl WalkReport {
     }
 }
 
-/// Writes `schema.json`, `list.json` and each counterexample as `PROTOCOL/WORLD.json` into `out`. A trace that is
-/// `kept` as `PROTOCOL/WORLD.txt` is replayed; other mutants, and worlds without pinned counts, are searched.
+/// Writes `schema.json`, `list.json` and each counterexample as `PROTOCOL/WORLD.json` into the
+/// folder `out`. If the folder `kept` has a stored trace `PROTOCOL/WORLD.txt` for a mutant, that
+/// trace is replayed. Other mutants, and worlds without pinned counts, are searched.
 ///
 /// # Errors
 ///
-/// If `out` holds anything but an earlier export, a file cannot be written, or a mutant is not caught as expected.
+/// If `out` holds anything but an earlier export, a file cannot be written, or a mutant is not
+/// caught as expected.
 pub fn export(registry: &[Protocol], kept: Option<&Path>, out: &Path) -> Result<(), String> {
     let is_used = fs::read_dir(out.join(".")).is_ok_and(|mut files| files.next().is_some());
     if is_used && !(out.join("list.json").exists() && out.join("schema.json").exists()) {
@@ -176,7 +178,8 @@ pub fn export(registry: &[Protocol], kept: Option<&Path>, out: &Path) -> Result<
             let file = out.join(format!("{name}.json"));
             match find(protocol.name, check, text)? {
                 Some(found) => write(&file, &json(&found))?,
-                // The bug that an earlier export showed may be fixed by now.
+                // Remove the counterexample of an earlier export, since that bug may have been
+                // fixed.
                 None => _ = fs::remove_file(file),
             }
         }
@@ -217,7 +220,7 @@ fn find(
     }
 }
 
-/// A value as JSON.
+/// Serializes a value as compact JSON.
 pub fn json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("keys are strings")
 }
@@ -228,11 +231,11 @@ fn write(file: &Path, text: &str) -> Result<(), String> {
         .map_err(|error| format!("cannot write {}: {error}", file.display()))
 }
 
-/// Runs `quorate-atlas` by this command.
+/// Runs `command`, which starts `quorate-atlas`, and waits for it to finish.
 ///
 /// # Errors
 ///
-/// If it cannot be started, or fails.
+/// If the program cannot be started, or exits with a failure.
 pub fn render(command: &mut Command) -> Result<(), String> {
     match command.status() {
         Ok(status) if status.success() => Ok(()),

@@ -1,10 +1,13 @@
-//! Fused steps, and their obligations.
+//! The reduction that fuses invisible steps, and a test of its proof obligations.
 //!
-//! A node that counts votes passes through many states that no other node sees, and a world multiplies them by those of every
-//! other node. With fused steps ([`World::fuse_invisible_steps`](crate::world::World::fuse_invisible_steps)) an invisible step
-//! waits until something comes of it. That is sound if it *can* wait: if no step elsewhere prevents it or is changed by
-//! it. In a network that forgets nothing it can, which is checked here in every state of a world; and so is that both worlds
-//! have the same environments.
+//! A step is *invisible* if it changes only its own node, and sends and emits nothing new. A node
+//! that counts votes takes many such steps, and each intermediate state combines with the states of
+//! every other node. [`World::fuse_invisible_steps`](crate::world::World::fuse_invisible_steps)
+//! defers invisible steps until they lead to a visible one.
+//!
+//! That is sound if an invisible step commutes with every step at another node, as it does in a
+//! network that keeps all messages. This module checks that they commute in every state of a world,
+//! and that the world reaches the same environments with and without fusion.
 
 use crate::action::Action;
 use crate::brute_force::visit;
@@ -12,25 +15,27 @@ use crate::engine::environments;
 use crate::state::WorldState;
 use crate::world::{AnyWorld, Steps};
 
-/// The number of times that each obligation was discharged.
+/// The number of cases in which each proof obligation was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Discharged {
-    /// States of the world step by step.
+    /// The number of states without fusion.
     pub states: usize,
-    /// An invisible step and a step elsewhere had the same effect in either order.
+    /// The number of times that an invisible step and a step elsewhere had the same effect in
+    /// either order.
     pub deferred: usize,
-    /// Distinct environments: the same with and without fusion.
+    /// The number of distinct environments, which is the same with and without fusion.
     pub environments: usize,
-    /// States with fused steps.
+    /// The number of states with fusion.
     pub reduced: usize,
 }
 
-/// Checks the obligations of [`World::fuse_invisible_steps`](crate::world::World::fuse_invisible_steps), in every state that the
-/// world has step by step.
+/// Checks the proof obligations of
+/// [`World::fuse_invisible_steps`](crate::world::World::fuse_invisible_steps) in every state of the
+/// world without fusion. `make` builds the world.
 ///
 /// # Errors
 ///
-/// The obligation that fails, and where.
+/// Describes the obligation that fails, with the state or the counts that show it.
 pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, String> {
     let world = || make().into().without_symmetry();
     check(&world(), &world().without_fusion())
@@ -44,12 +49,12 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
             return Ok(()); // Nothing is deferred here.
         }
         let invisible = successors.iter().filter(|(step, next)| {
-            // An event counts even where it leaves the ghost as it was.
+            // A step that emits an event is visible, even if the event leaves the ghost unchanged.
             is_invisible(state, next) && world.events(state, step).is_empty()
         });
         for (step, then) in invisible {
             for (other, next) in successors {
-                // Nothing happens after a failure, and nothing has to.
+                // A failure ends the run, so the steps need not commute with it.
                 if other.node() == step.node() || next.environment.failure.is_some() {
                     continue;
                 }
@@ -77,7 +82,7 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
     }
 }
 
-/// True if one node changed, and nothing was sent or observed.
+/// True if the step from `last` to `next` sent no new message and left the environment unchanged.
 fn is_invisible(last: &WorldState, next: &WorldState) -> bool {
     let is_known = |envelope| last.network.binary_search(envelope).is_ok();
     next.network.iter().all(is_known) && last.environment == next.environment

@@ -1,8 +1,9 @@
 //! Ghosts: history variables, which properties need to remember the past.
 //!
-//! Properties are stated over the events that nodes *emitted*, never over the memory of a node that may have
-//! crashed. But a history is state, and each distinct history multiplies the states of a world. So each
-//! protocol folds its events into the smallest value that its properties need, and that is its ghost.
+//! Properties are stated over the events that nodes *emitted*, never over the memory of a node that
+//! may have crashed. But a history is state, and each distinct history multiplies the states of a
+//! world. So each protocol folds its events into the smallest value that its properties need, and
+//! that is its ghost.
 
 use std::any::Any;
 use std::fmt::{self, Debug};
@@ -16,44 +17,50 @@ use crate::permutation::Permutation;
 use crate::value::{AnyValue, Hashed};
 use crate::watchdog::{Code, Running};
 
-/// A history variable: folded from calls, events and crashes, in the order in which they happen.
+/// A history variable. It is updated with each call, event and crash, in the order in which they
+/// happen.
 pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
-    /// Tells whether a call has had a reply. If there is such a function, each call must have one in some state.
+    /// An optional function that tells whether a call has had a reply. If it is given, the world
+    /// gets a `sometimes` property for each of its first 32 calls: that the call gets a reply.
     const HAS_REPLY: Option<fn(&Self, CallId) -> bool> = None;
 
-    /// Gives a call of a script an id that no other has, unless scripts number their calls themselves.
+    /// Stores the unique `id` in a scripted call. The default does nothing, which suits scripts
+    /// that number their calls themselves.
     fn assign_id(call: &mut M::Call, id: CallId) {
         let _ = (call, id);
     }
 
-    /// The id of a call whose answer its client waits for. Nothing if no event will name it.
+    /// The id by which an event will answer `call`. Returns `None` if no event answers the call, in
+    /// which case the client does not wait.
     fn call_id(call: &M::Call) -> Option<CallId>;
 
-    /// The call that an event answers, if it answers one.
+    /// The id of the call that `event` answers, if it answers one.
     fn finished(event: &M::Event) -> Option<CallId>;
 
-    /// True of an answer after which a client makes the same call again in a [recovery](crate::recovery).
+    /// True if `event` refuses a call. In a [recovery](crate::recovery), the client then retries
+    /// the call.
     fn is_refusal(event: &M::Event) -> bool {
         let _ = event;
         false
     }
 
-    /// Client `client` calls `node`.
+    /// Records that the client with index `client` calls `node`.
     fn on_call(&mut self, client: usize, node: NodeId, call: &M::Call) {
         let _ = (client, node, call);
     }
 
-    /// `node` emits an event.
+    /// Records that `node` emits an event.
     fn on_event(&mut self, node: NodeId, event: &M::Event) {
         let _ = (node, event);
     }
 
-    /// `node` crashes.
+    /// Records that `node` crashes.
     fn on_crash(&mut self, node: NodeId) {
         let _ = node;
     }
 
-    /// The same history with the nodes permuted. Default: a ghost that names no node.
+    /// Returns the same history with its node ids permuted. The default returns a copy, which is
+    /// correct only for a ghost that contains no node ids.
     #[must_use]
     fn permuted(&self, permutation: &Permutation) -> Self {
         let _ = permutation;
@@ -65,7 +72,7 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct NoGhost;
 
-/// Nothing to print.
+/// Prints nothing, so that traces omit the ghost.
 impl Debug for NoGhost {
     fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
         Ok(())
@@ -82,7 +89,7 @@ impl<M: Machine> Ghost<M> for NoGhost {
     }
 }
 
-/// The properties that were violated so far: for ghosts that check as they fold.
+/// The names of the properties violated so far, for ghosts that check each event as they record it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Violations(Vec<&'static str>);
 
@@ -193,7 +200,7 @@ impl AnyGhost {
         }))
     }
 
-    /// The ghost, by whoever knows its type.
+    /// Downcasts the ghost. Panics unless `M` and `G` are the types that it was created with.
     pub(crate) fn typed<M: Machine, G: Ghost<M>>(&self) -> &G {
         let typed: Option<&Typed<M, G>> = (&*self.0 as &dyn Any).downcast_ref();
         &typed.expect("a world has one ghost").ghost.value

@@ -1,7 +1,8 @@
 //! Finds out why a search does not end: the fields that only grow along a long random walk.
 //!
-//! A finite world has no such field, since every long walk in it stops or goes in circles. The fields are read
-//! from the `Debug` text of nodes and messages, so that a protocol has nothing to implement.
+//! A finite world has no such field, since every long walk in it ends or repeats a state. The
+//! fields are read from the `Debug` text of nodes and messages, so that a protocol has nothing to
+//! implement.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +14,21 @@ use crate::value::{fingerprint, variant};
 use crate::world::AnyWorld;
 
 const WALKS: u64 = 12;
-/// A field only grows if it is larger at each of so many samples, which are so many steps apart.
+/// A field counts as growing if its size increases across all `SAMPLES` samples, which are taken
+/// `STEPS` steps apart.
 const SAMPLES: usize = 6;
 const STEPS: usize = 100;
-/// A walk ends at a state whose text is longer.
+/// A walk is abandoned once the `Debug` text of its state exceeds this many bytes.
 const TEXT_BYTES_MAX: usize = 1 << 22;
 
-/// The size of each field, by its path: the sum of its numbers and its length, over all nodes or messages.
+/// The size of each field, by its path. A field's size is the sum of the numbers in it plus the
+/// length of its text, added over all nodes. For a kind of message, the size is the number of such
+/// messages.
 type Sizes = BTreeMap<String, u128>;
 
-/// The fields that grow without end, such as `disk.term`; or the messages, if no field of a node does. Empty if a few
-/// walks find none, which proves nothing.
+/// Lists the fields of nodes that seem to grow without bound, such as `disk.term`. If there are
+/// none, lists the kinds of messages whose number grows. The list is empty if a few random walks
+/// find neither, which does not prove that the world is finite.
 pub fn growing_fields(world: &AnyWorld) -> Vec<String> {
     let mut walks = (0..WALKS).filter_map(|seed| walk(world, seed));
     let Some(sizes) = walks.find(|sizes| !sizes.is_empty()) else {
@@ -39,7 +44,8 @@ pub fn growing_fields(world: &AnyWorld) -> Vec<String> {
     if fields.is_empty() { messages } else { fields }
 }
 
-/// The fields that grew from each sample to the next. Nothing if the walk comes to an end.
+/// Takes one walk, and returns the fields that grew from each sample to the next. Returns `None` if
+/// the walk ends early.
 fn walk(world: &AnyWorld, seed: u64) -> Option<Sizes> {
     let mut rng = Rng::with_seed(seed);
     let mut state = world.initial();
@@ -47,7 +53,9 @@ fn walk(world: &AnyWorld, seed: u64) -> Option<Sizes> {
     for step in 1..=SAMPLES * STEPS {
         let mut actions = world.actions(&state);
         rng.shuffle(&mut actions);
-        // Ballots grow only while nothing is decided. So some kinds of messages come last: none, a third, or all.
+        // Ballots grow only while nothing is decided, so some walks must starve the protocol of
+        // messages. Seed 0 delays no messages, seed 1 delays all, and every other seed delays about
+        // a third of the kinds of messages.
         actions.sort_by_cached_key(|action| {
             let Action::Deliver(sent) = action else {
                 return false;
@@ -75,7 +83,7 @@ fn walk(world: &AnyWorld, seed: u64) -> Option<Sizes> {
 fn sizes(state: &WorldState) -> Sizes {
     let mut sizes = Sizes::new();
     for line in format!("{:?}", state.clone().without_messages()).lines() {
-        // Such as `n0 disk    Disk { term: 1 }`, or the same without the node.
+        // A line looks like `n0 disk    Disk { term: 1 }`. Lines after a node's first have no id.
         let rest = line
             .split_once(' ')
             .map_or("", |(_, rest)| rest.trim_start());
@@ -90,7 +98,8 @@ fn sizes(state: &WorldState) -> Sizes {
     sizes
 }
 
-/// Adds each word of a `Debug` text to the fields that it lies in. Elements of collections count as one field.
+/// Adds the size of each token of a `Debug` text to all fields that enclose the token. The elements
+/// of a collection count towards the collection's field.
 fn measure(root: &str, text: &str, sizes: &mut Sizes) {
     // For each open bracket: whether it is within a collection, and the field that is being read.
     let mut open = vec![(false, Some(root)), (false, None)];

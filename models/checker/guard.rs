@@ -1,7 +1,8 @@
 //! Runs the user's code so that its panics become values.
 //!
-//! A mistake of the user is found deep in the search, in functions that run for every state and
-//! return no `Result`. So [`raise`] unwinds with the error, and [`guarded`] turns it back into one.
+//! Mistakes in the user's code are detected deep in the search, in functions that run for every
+//! state and return no `Result`. So [`raise`] unwinds the stack with the error as its payload, and
+//! [`guarded`] catches it and returns it as an `Err`.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -10,7 +11,7 @@ use std::sync::{Mutex, Once, PoisonError};
 
 use crate::error::CheckError;
 
-/// The stack of a thread that runs handlers. Only the pages that are used take memory.
+/// The stack size, 2 GiB, of a thread that runs handlers. Only the pages that are used take memory.
 ///
 /// A stack overflow aborts the process, and safe Rust cannot catch it. With a stack this large, the
 /// [watchdog](crate::watchdog) sees an endless recursion long before the stack ends.
@@ -23,15 +24,16 @@ thread_local! {
     static LOCATION: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Ends the enclosing [`guarded`] with an error. Outside of one, panics with the error's message.
+/// Unwinds to the enclosing [`guarded`], which returns `error`. Outside of `guarded`, panics with
+/// the error's message.
 #[cold]
 pub(crate) fn raise(error: CheckError) -> ! {
     assert!(IS_CAUGHT.get(), "{error}");
     resume_unwind(Box::new(error))
 }
 
-/// Runs `work` on a thread with a large stack. Returns what it [raises](raise) or panics with as an
-/// error.
+/// Runs `work` on a thread with a large stack. If `work` [raises](raise) an error or panics,
+/// returns that as an error.
 pub(crate) fn guarded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, CheckError> {
     // The work must outlive a failed attempt to start the thread.
     let work = Mutex::new(Some(work));
@@ -49,13 +51,13 @@ pub(crate) fn guarded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, Che
         let builder = std::thread::Builder::new().stack_size(STACK_BYTES);
         match builder.spawn_scoped(scope, run) {
             Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            // The system does not grant so much address space.
+            // The system may refuse that much address space. Then run on the current thread.
             Err(_) => run(),
         }
     })
 }
 
-/// Runs `attempt`. A panic becomes its message, and prints nothing.
+/// Runs `attempt`. If it panics, returns the panic's message as the error, and prints nothing.
 pub(crate) fn quietly<T>(attempt: &mut dyn FnMut() -> T) -> Result<T, String> {
     catch(attempt).map_err(|payload| message_of(&*payload))
 }

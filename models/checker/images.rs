@@ -14,14 +14,14 @@ use crate::value::{AnyValue, Shared, fingerprint};
 use crate::world::AnyWorld;
 
 impl Permutation {
-    /// The index of the cut that is to the permuted nodes what `cut` is to the original ones.
+    /// Permutes the nodes of the cut with index `cut`, and returns the index of the resulting cut.
     fn cut(&self, world: &AnyWorld, cut: usize) -> usize {
         let cuts = &world.faults.cuts;
         let image = self.find_cut(cuts, &cuts[cut]);
         image.expect("a valid world lists every permutation of each cut")
     }
 
-    /// The image of an environment, whose ghost is this one.
+    /// Permutes the nodes in an environment. `ghost` is the environment's ghost, already permuted.
     pub(crate) fn environment(
         &self,
         world: &AnyWorld,
@@ -43,7 +43,7 @@ impl Permutation {
     }
 
     fn failure(&self, failure: &Failure) -> Shared<Failure> {
-        // The message of a panic may name nodes, and nothing says where.
+        // The message of a panic is left as it is: node ids cannot be located in free text.
         Failure::new(self.node(failure.node), failure.bug.clone())
     }
 }
@@ -109,7 +109,8 @@ impl AnyWorld {
     }
 }
 
-/// The images of states under one permutation. Each part that several states share is permuted once.
+/// The images of states under one permutation. Each part that several states share is permuted
+/// once.
 pub(crate) struct Images<'a> {
     pub(crate) world: &'a AnyWorld,
     pub(crate) permutation: &'a Permutation,
@@ -119,7 +120,7 @@ pub(crate) struct Images<'a> {
 }
 
 impl<'a> Images<'a> {
-    /// The images under each of these permutations.
+    /// Creates an empty cache of images for each of the `permutations`.
     pub(crate) fn all(world: &'a AnyWorld, permutations: &'a [Permutation]) -> Vec<Self> {
         let permutations = permutations.iter();
         let images = permutations.map(|permutation| Self {
@@ -184,7 +185,8 @@ impl<'a> Images<'a> {
     }
 }
 
-/// Swaps of neighbours among symmetric nodes.
+/// The swaps of adjacent nodes within each set of symmetric nodes. Together they generate all
+/// permutations of those sets.
 pub(crate) fn swaps(count: usize, kinds: &[NodeSet]) -> Vec<Permutation> {
     let mut swaps = Vec::new();
     for kind in kinds {
@@ -195,7 +197,7 @@ pub(crate) fn swaps(count: usize, kinds: &[NodeSet]) -> Vec<Permutation> {
     swaps
 }
 
-/// A state and all its permutations.
+/// The symmetry class of `state`: the state itself and all its images.
 pub(crate) fn class(images: &mut [Images<'_>], state: &WorldState) -> HashSet<WorldState> {
     let mut class = HashSet::from([state.clone()]);
     let mut waiting = vec![state.clone()];

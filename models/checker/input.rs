@@ -1,4 +1,4 @@
-//! Messages on their way, and the inputs of a node, for a machine of any type.
+//! Messages in flight, and the inputs of a node, for a machine of any type.
 
 use std::fmt;
 
@@ -6,7 +6,8 @@ use quorate_machine::NodeId;
 
 use crate::value::{AnyValue, Shared};
 
-/// A message on its way. Of one receiver and sender, the order is that of the messages.
+/// A message in flight, with its type erased. Envelopes are ordered by receiver, then by sender,
+/// then by message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AnyEnvelope {
     /// The receiver.
@@ -17,7 +18,7 @@ pub struct AnyEnvelope {
     pub message: AnyValue,
 }
 
-/// A message on its way, with its type.
+/// A message in flight, with its concrete type.
 #[derive(Clone, Copy, Debug)]
 pub struct Envelope<'a, T> {
     /// The receiver.
@@ -29,7 +30,7 @@ pub struct Envelope<'a, T> {
 }
 
 impl AnyEnvelope {
-    /// The envelope, by whoever knows the type of the message.
+    /// Downcasts the message. Panics unless it has the type `T`.
     pub(crate) fn typed<T: 'static>(&self) -> Envelope<'_, T> {
         Envelope {
             to: self.to,
@@ -41,7 +42,7 @@ impl AnyEnvelope {
 
 /// An input of one node.
 pub(crate) enum NodeInput<'a> {
-    /// The node starts from its disk, less this many of the last writes.
+    /// The node boots from its disk, which has lost its last `lost` writes.
     Boot { lost: usize },
     /// The application calls.
     Call(&'a AnyValue),

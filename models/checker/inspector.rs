@@ -14,9 +14,9 @@
 //! | computing the step again gives the same result | sampled steps, [`REPEATS`] times each; rechecked steps, once |
 //! | swapping symmetric nodes swaps the result | sampled steps |
 //!
-//! The sampled steps are the first so many, and after them one in [`STRIDE`]. With the full budget
-//! of [`SAMPLES`], each of the other steps is *rechecked*; with a tenth of that budget,
-//! every tenth step. The steps of recoveries are not inspected.
+//! The first steps of a search are *sampled*, up to a budget, and after them one step in
+//! [`STRIDE`]. With the full budget of [`SAMPLES`], each of the remaining steps is *rechecked*;
+//! with a tenth of that budget, every tenth step is. The steps of recoveries are not inspected.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -40,9 +40,9 @@ use crate::world::AnyWorld;
 /// The number of times that a sampled step is computed again. A step that takes one of two results
 /// at random escapes with a chance of one in a million.
 const REPEATS: usize = 20;
-/// The full budget of a check: the number of first steps that are sampled.
+/// The full sampling budget: the number of steps at the start of a search that are all sampled.
 pub(crate) const SAMPLES: usize = 5_000;
-/// One in so many steps is sampled after the first ones.
+/// Once the budget is used up, one step in this many is sampled.
 const STRIDE: usize = 1024;
 
 /// Chooses the first items of a sequence, and after them one in [`STRIDE`].
@@ -65,7 +65,7 @@ impl Sampler {
     }
 }
 
-/// A distinct node, by its `Hash`.
+/// The first node state that was seen with a given hash.
 struct Known {
     node: AnyNode,
     /// The content hash of its disk.
@@ -89,7 +89,7 @@ pub(crate) struct Inspector<'w> {
     /// Each swap of two symmetric nodes.
     swaps: Vec<[NodeId; 2]>,
     nodes: HashMap<u64, Known, FixedState>,
-    /// The hashes of the disks that have taken their round trip.
+    /// The hashes of the disks whose encoding has been tested.
     disks: HashSet<u64, FixedState>,
     /// The hashes of the disk before and after each step whose journal was replayed.
     writes: HashSet<(u64, u64), FixedState>,
@@ -99,7 +99,7 @@ pub(crate) struct Inspector<'w> {
     ghosts: HashMap<u64, AnyGhost, FixedState>,
 }
 
-/// One step, for the messages of errors.
+/// The step that is being inspected, for error messages.
 #[derive(Clone, Copy)]
 struct At<'a> {
     id: NodeId,
@@ -130,7 +130,8 @@ impl At<'_> {
 }
 
 impl Values {
-    /// Inspects a value that a step produced. Encodings are compared only if it `is_thorough`.
+    /// Inspects a value that a step produced. If an earlier value has the same hash, the two must
+    /// be equal; with `is_thorough`, their encodings must be equal too.
     fn inspect(&mut self, at: At<'_>, what: &str, value: &AnyValue, is_thorough: bool) {
         let hash = fingerprint(value);
         if let Some(known) = self.by_hash.get(&hash) {
@@ -151,8 +152,8 @@ impl Values {
 }
 
 impl<'w> Inspector<'w> {
-    /// An inspector that samples the first `samples` steps. Inspects the steps that lead to the
-    /// initial state at once.
+    /// Creates an inspector that samples the first `samples` steps, and immediately inspects the
+    /// steps that lead to the initial state.
     pub(crate) fn new(world: &'w AnyWorld, samples: usize) -> Self {
         let sampler = Sampler {
             first: samples,
@@ -200,7 +201,8 @@ impl<'w> Inspector<'w> {
         }
     }
 
-    /// The effect of an input on a node, or nothing if the input cannot happen there.
+    /// Computes and inspects the effect of an input on a node. Returns `None` if the node cannot
+    /// take that input in its present state.
     pub(crate) fn step(
         &mut self,
         id: NodeId,
@@ -223,7 +225,8 @@ impl<'w> Inspector<'w> {
             if is_thorough {
                 self.compare_encodings(at, &effect.after);
             }
-            // The first copy of the node is used from here on, which compares by its address.
+            // Continue with the first copy of this node state, so that later comparisons succeed on
+            // the pointers alone.
             effect.after = self.inspect_node(at, &effect.after);
         }
         for sent in &effect.sent {
@@ -270,7 +273,8 @@ impl<'w> Inspector<'w> {
         }
     }
 
-    /// Inspects the node after a step, and the journal of the step. Returns the first equal node.
+    /// Inspects the node after a step, and the journal of the step. Returns the first copy that was
+    /// seen of this node state.
     fn inspect_node(&mut self, at: At<'_>, after: &AnyNode) -> AnyNode {
         let (node, disk) = match self.nodes.get(&after.fingerprint()) {
             Some(known) if known.node == *after => (known.node.clone(), known.disk),
@@ -281,7 +285,8 @@ impl<'w> Inspector<'w> {
             NodeInput::Boot { lost } => *lost,
             NodeInput::Call(_) | NodeInput::Message(_) | NodeInput::Timer(_) => 0,
         };
-        // A node that is down is not known here. Those steps are few, and are all replayed.
+        // `self.nodes` has no entry for a node that is down. Steps from such a node are few, so the
+        // journal of each is replayed.
         let old_disk = self.nodes.get(&at.before.fingerprint()).map(|it| it.disk);
         if old_disk.is_none_or(|old_disk| self.writes.insert((old_disk, disk))) {
             inspect_journal(at, &mut || after.replay_journal(Some((at.before, lost))));
@@ -398,7 +403,7 @@ impl<'w> Inspector<'w> {
                 seen.len()
             )));
         }
-        // Two forgeries that `Eq` takes for one would be one attack instead of two.
+        // If `Eq` or `Hash` confused two forged messages, the search would try only one of them.
         let forger = self.world.machines[0].byzantine();
         for sent in &forged {
             let at = At {
@@ -444,7 +449,7 @@ fn inspect_journal(at: At<'_>, replay: &mut dyn FnMut() -> Result<(), JournalFau
     at.fail(Rule::Journaled, fault, &evidence)
 }
 
-/// Says how two effects of one step differ, each after its label.
+/// Describes how two effects of the same step differ. `first` and `second` label the two.
 fn contrast(id: NodeId, [first, second]: [&str; 2], one: &Effect, other: &Effect) -> String {
     let describe = |effect: &Effect| {
         if outputs(id, one) != outputs(id, other) {

@@ -1,4 +1,5 @@
-//! The laws of every machine, for property tests: they take any machine and any run of it.
+//! The laws that every machine must obey, for property tests. They can be checked on any machine
+//! and any sequence of inputs.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -10,16 +11,18 @@ use serde::de::DeserializeOwned;
 /// One thing that happens to a lone node in a property test.
 #[derive(Clone, Debug)]
 pub enum Move<M: Machine> {
-    /// Any input, a forged message too. A timer fires only if it is set.
+    /// An input, which may be a forged message. A timer fires only if it is set.
     Input(Input<M>),
     /// A crash, and a restart from the disk.
     Restart,
 }
 
-/// Runs `moves` through `machine`, and asserts the laws of every machine: equal arguments
-/// give equal results; nothing panics; [`Machine::holds`] of every state, and [`Machine::still_holds`] after
-/// every step; every value survives its encoding; and the changes of a step,
-/// applied to the disk as it was, give the disk as it is.
+/// Runs `moves` through `machine`, and asserts the laws of every machine:
+///
+/// - Equal states and inputs give equal results, and nothing panics.
+/// - [`Machine::holds`] is true of every state, and [`Machine::still_holds`] after every step.
+/// - Every value survives its encoding.
+/// - Applying the changes of a step to the old disk gives the new disk.
 ///
 /// # Panics
 ///

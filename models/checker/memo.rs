@@ -1,7 +1,7 @@
-//! A memo table: each distinct step of a node and each distinct fold of a ghost is computed once.
+//! A memo table: each distinct step of a node and each distinct update of a ghost is computed once.
 //!
-//! A step is a pure function of one node's state and one input, and a world of a million states may hold a few
-//! thousand distinct steps.
+//! A step is a pure function of one node's state and one input, and a world of a million states may
+//! hold a few thousand distinct steps.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -28,9 +28,10 @@ impl NodeInput<'_> {
 
 /// The known effect of an input on a node.
 enum Known {
-    /// The input cannot happen there.
+    /// The node cannot take the input in this state.
     Impossible,
-    /// Nothing changes: not the node, and nothing is sent or emitted. At most, timers are set again.
+    /// The node stays the same, and sends and emits nothing. At most, it restarts timers that are
+    /// already set.
     Idle(Arc<Effect>),
     Busy(Arc<Effect>),
 }
@@ -52,14 +53,14 @@ impl Known {
 
 type Table<V> = RwLock<HashMap<(u64, u64), V, FixedState>>;
 
-/// An end of a message.
+/// The sender or the receiver of a message.
 #[derive(Clone, Copy)]
 pub(crate) enum End {
     Sender,
     Receiver,
 }
 
-/// The steps and folds computed so far, by content hash.
+/// The steps of nodes and the updates of ghosts computed so far, by content hash.
 pub(crate) struct Memo {
     enabled: bool,
     effects: Table<Known>,
@@ -79,7 +80,7 @@ impl Default for Memo {
     }
 }
 
-/// A node and its machine, to which an input happens.
+/// The node that takes an input: its machine, its kind of disk, its id and its state.
 #[derive(Clone, Copy)]
 pub(crate) struct At<'a> {
     pub(crate) machine: &'a dyn AnyMachine,
@@ -97,7 +98,7 @@ impl Memo {
         }
     }
 
-    /// The effect of an input, or nothing if it cannot happen there.
+    /// The effect of an input, or `None` if the node cannot take the input in this state.
     pub(crate) fn effect(&self, at: At<'_>, input: &NodeInput<'_>) -> Option<Arc<Effect>> {
         self.look_up(at, input, |known| match known {
             Known::Impossible => None,
@@ -105,7 +106,7 @@ impl Memo {
         })
     }
 
-    /// The effect of an input, or nothing if it changes nothing.
+    /// As `effect`, but also returns `None` if the input changes nothing.
     pub(crate) fn busy_effect(&self, at: At<'_>, input: &NodeInput<'_>) -> Option<Arc<Effect>> {
         self.look_up(at, input, |known| match known {
             Known::Impossible | Known::Idle(_) => None,
@@ -124,13 +125,13 @@ impl Memo {
         if !self.enabled {
             return take(&compute());
         }
-        // Nodes differ by configuration too, so that the same content at two nodes is two things.
+        // Nodes may be configured differently, so equal states of two nodes need different keys.
         let place = id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let key = (node.fingerprint() ^ place, input.fingerprint());
         recall(&self.effects, key, compute, take)
     }
 
-    /// Whether a message is obsolete at this end.
+    /// Returns the cached result of `is_obsolete` for a message and the `node` at one `end` of it.
     pub(crate) fn is_obsolete(
         &self,
         end: End,
@@ -197,6 +198,6 @@ fn recall<V, T>(
     }
     let value = compute();
     let mut known = known.write().unwrap_or_else(PoisonError::into_inner);
-    // Another thread may have been first. Equal content, so either will do.
+    // Another thread may have inserted the key meanwhile. Its value is equal, so either will do.
     take(known.entry(key).or_insert(value))
 }

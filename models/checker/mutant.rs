@@ -1,8 +1,9 @@
 //! Mutants: machines with one seeded bug each, which show that some property catches it.
 //!
-//! A [`Mutation`] changes what goes into the correct machine, or what comes out of it. The mutant has the calls, messages,
-//! timers, events and states of the correct machine, so that the same worlds, ghosts and properties apply. Bounds are made the
-//! same way: a timer that would lead out of a world's bounds is ignored, and every state within them is reached.
+//! A [`Mutation`] changes what goes into the correct machine, or what comes out of it. The mutant
+//! has the same types of calls, messages, timers, events and states as the correct machine, so that
+//! the same worlds, ghosts and properties apply. Bounds use the same mechanism: they are mutations
+//! that ignore a timer which would take the node out of a world's bounds.
 
 use std::cell::Cell;
 use std::fmt;
@@ -13,7 +14,8 @@ use std::time::Duration;
 
 use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State, handle};
 
-/// A change of a machine: hooks around its handlers. All default to no change.
+/// A modification of a machine, given as hooks around its handlers. By default, each hook changes
+/// nothing.
 pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
     /// Boots the node. `correct` does what the correct machine does.
     fn boot(
@@ -25,7 +27,8 @@ pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
         correct(durable, out)
     }
 
-    /// Changes an input before the correct machine gets it. Nothing if the mutant has handled it, or ignores it.
+    /// Changes an input before the correct machine gets it. Returns `None` if the mutant has
+    /// handled the input itself, or ignores it.
     fn mutate_input(
         &self,
         correct: &M,
@@ -37,8 +40,8 @@ pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
         Some(input)
     }
 
-    /// Changes the state and the outputs after the correct machine has handled an input. `before` is the state that it
-    /// got.
+    /// Changes the state and the outputs after the correct machine has handled an input. `before`
+    /// is the state in which the correct machine received the input.
     fn mutate_output(
         &self,
         correct: &M,
@@ -61,22 +64,24 @@ pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
         correct.delay(timer)
     }
 
-    /// The local invariant, where it is not the default: that of the correct machine for bounds, and none for bugs, so that
-    /// the world's own properties must catch them.
+    /// Overrides the local invariant. With `None`, the default, a bound keeps the invariant of the
+    /// correct machine, and a bug has no invariant, so that the world's own properties must catch
+    /// the bug.
     fn holds(&self, correct: &M, state: &State<M>) -> Option<bool> {
         let _ = (correct, state);
         None
     }
 }
 
-/// A correct machine, a mutant of it, or either within bounds: one type, so that their worlds share one.
+/// A correct machine or a mutant of it, with or without bounds. All of these have one type, so that
+/// the same code can build their worlds.
 #[derive(Clone)]
 pub struct Variant<M: Machine> {
     correct: M,
     layers: Vec<Layer<M>>,
 }
 
-/// A change of a machine, the outermost last.
+/// One modification of a machine. In a list of layers, the last one is the outermost.
 #[derive(Clone)]
 enum Layer<M: Machine> {
     Bug(Arc<dyn Mutation<M>>),
@@ -87,7 +92,8 @@ thread_local! {
     static CORRECT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `act` with every mutant of this thread acting as the correct machine: shows the step at which it deviates.
+/// Runs `act` with all seeded bugs switched off on this thread. Traces use this to find the step at
+/// which a mutant deviates from the correct machine.
 pub(crate) fn as_correct<T>(act: impl FnOnce() -> T) -> T {
     let before = CORRECT.replace(true);
     let done = act();
@@ -96,7 +102,7 @@ pub(crate) fn as_correct<T>(act: impl FnOnce() -> T) -> T {
 }
 
 impl<M: Machine> Variant<M> {
-    /// The correct machine.
+    /// Wraps the correct machine, without a bug and without bounds.
     pub fn correct(machine: M) -> Self {
         Self {
             correct: machine,
@@ -109,20 +115,21 @@ impl<M: Machine> Variant<M> {
         Self::correct(machine).with_bug(bug)
     }
 
-    /// The same machine with a bug, inside its bounds.
+    /// Adds a bug as the innermost layer, so that existing bounds apply to the mutant too.
     pub(crate) fn with_bug(mut self, bug: impl Mutation<M>) -> Self {
         self.layers.insert(0, Layer::Bug(Arc::new(bug)));
         self
     }
 
-    /// The same machine within bounds. They change nothing of what is correct.
+    /// Adds a bound as the outermost layer. Unlike a bug, a bound stays in force when a trace
+    /// compares the mutant with the correct machine.
     #[must_use]
     pub fn bounded(mut self, bound: impl Mutation<M>) -> Self {
         self.layers.push(Layer::Bound(Arc::new(bound)));
         self
     }
 
-    /// Another machine with the bug of this one, and without its bounds.
+    /// Seeds the bugs of this variant into another machine, `correct`. The bounds are not copied.
     #[must_use]
     pub fn seeded_in(&self, correct: M) -> Self {
         let mut layers = self.layers.clone();
@@ -130,7 +137,7 @@ impl<M: Machine> Variant<M> {
         Self { correct, layers }
     }
 
-    /// The machine itself, whatever its bug.
+    /// The underlying correct machine, without bugs and bounds.
     pub fn machine(&self) -> &M {
         &self.correct
     }
@@ -169,7 +176,7 @@ impl<M: Machine> Variant<M> {
     }
 }
 
-/// Lets the innermost machine handle an input, within these layers.
+/// Handles an input by passing it through `layers`, outermost first, to the correct machine.
 fn run<M: Machine>(
     correct: &M,
     layers: &[&dyn Mutation<M>],
@@ -195,7 +202,7 @@ fn run<M: Machine>(
     }
 }
 
-/// Boots the innermost machine within these layers.
+/// Boots the correct machine through `layers`, outermost first.
 fn start<M: Machine>(
     correct: &M,
     layers: &[&dyn Mutation<M>],
@@ -275,7 +282,7 @@ impl<M: Machine> Machine for Variant<M> {
     }
 }
 
-/// The same state as one of the correct machine.
+/// Copies a variant's state into the state type of the correct machine.
 fn unwrapped<M: Machine>(state: &State<Variant<M>>) -> State<M> {
     State {
         durable: state.durable.clone(),
@@ -302,7 +309,7 @@ impl<M: Machine> fmt::Debug for Variant<M> {
     }
 }
 
-/// Two are equal if they are copies of one.
+/// Two variants are equal if their machines are equal and they share the same layers, by pointer.
 impl<M: Machine> PartialEq for Variant<M> {
     fn eq(&self, other: &Self) -> bool {
         let same = |(one, other): (&Layer<M>, &Layer<M>)| Arc::ptr_eq(one.change(), other.change());
@@ -320,5 +327,6 @@ impl<M: Machine> Hash for Variant<M> {
     }
 }
 
-/// Builds a participant from the correct machine: [`Variant::correct`], or a mutant.
+/// A function that wraps a correct machine for a world: either [`Variant::correct`], or a function
+/// that seeds a bug.
 pub type Make<'a, M> = &'a (dyn Fn(M) -> Variant<M> + Sync);

@@ -9,7 +9,8 @@ use crate::state::{Bug, Failure, WorldState};
 use crate::value::AnyValue;
 use crate::world::AnyWorld;
 
-/// An action in a known state: a call is then printed with its arguments.
+/// Describes an action that is taken in the state `last`. Unlike [`Action::sentence`], this prints
+/// a call with its arguments.
 pub fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> String {
     if let Action::Call { client, node } = action
         && let Some(at) = last.environment.clients.get(*client)
@@ -45,7 +46,8 @@ pub(crate) fn failure(Failure { node, bug }: &Failure) -> String {
     }
 }
 
-/// Messages as lines, one for each broadcast.
+/// Describes messages, one line for each. A message that a node sends to several receivers takes
+/// one line.
 fn sends<'a>(sent: impl Iterator<Item = (NodeId, NodeId, &'a AnyValue)>) -> Vec<String> {
     let mut groups: Vec<(NodeId, &AnyValue, Vec<NodeId>)> = Vec::new();
     for (from, to, message) in sent {
@@ -62,7 +64,8 @@ fn sends<'a>(sent: impl Iterator<Item = (NodeId, NodeId, &'a AnyValue)>) -> Vec<
     lines.collect()
 }
 
-/// The step of the correct machine where a mutant takes another one; nothing where both take the same.
+/// Describes what the correct machine would do for `action`, if the mutant does something else.
+/// Returns `None` if both do the same.
 pub(crate) fn deviation(world: &AnyWorld, last: &WorldState, action: &Action) -> Option<String> {
     let (node, input) = world.input(last, action)?;
     let effect = world.effect_of(last, node, &input)?;
@@ -91,7 +94,7 @@ fn output_clauses(node: NodeId, effect: &Effect) -> Vec<String> {
     events.chain(sent).collect()
 }
 
-/// All that others can see of a step of `node`, as one clause.
+/// Describes the messages, the events and the failure of a step of `node`, in one clause.
 pub(crate) fn outputs(node: NodeId, effect: &Effect) -> String {
     let mut clauses = output_clauses(node, effect);
     clauses.extend(effect.failure.as_deref().map(failure));

@@ -1,7 +1,7 @@
-//! Nodes of any machine behind one type, and the step that one takes.
+//! Type-erased nodes, and the computation of a node's step.
 //!
-//! The search, the traces and the reference checks know no machine. All that is compiled for each machine is
-//! in this file: one step, equality, hashing and printing.
+//! The search, the traces and the reference checks are not generic over the machine. The code that
+//! is compiled for each machine is in this file: one step, equality, hashing and printing.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -26,16 +26,17 @@ pub enum Node<M: Machine> {
     Up {
         /// Its state.
         state: State<M>,
-        /// The timers that are set, in order.
+        /// The timers that are set, sorted.
         timers: Vec<M::Timer>,
-        /// Earlier contents of the disk, oldest first, to which a lying one may fall back.
+        /// Earlier contents of the disk, oldest first. A disk that loses writes may revert to any
+        /// of them in a crash. Empty if disks are honest.
         unflushed: Vec<M::Durable>,
     },
     /// The node has crashed.
     Down {
         /// The content of its disk.
         durable: M::Durable,
-        /// As of a node that runs.
+        /// Earlier contents of the disk, oldest first, from which the node may restart instead.
         unflushed: Vec<M::Durable>,
     },
     /// The node is controlled by the adversary.
@@ -70,7 +71,7 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// The timers that are set, in order.
+    /// The timers that are set, sorted. Empty unless the node runs.
     pub fn timers(&self) -> &[M::Timer] {
         match self {
             Self::Up { timers, .. } => timers,
@@ -83,11 +84,11 @@ impl<M: Machine> Node<M> {
 #[derive(Clone)]
 pub struct AnyNode(Arc<dyn ErasedNode>);
 
-/// The condition of a node, whatever its machine.
+/// Whether a node is up, down or Byzantine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
     Up,
-    /// The disk may have lost this many of the last writes, or fewer.
+    /// The node has crashed. Its disk may have lost up to `unflushed` of the last writes.
     Down {
         unflushed: usize,
     },
@@ -247,18 +248,18 @@ impl Printed {
 }
 
 impl AnyNode {
-    /// Forgets the machine of a node.
+    /// Erases the machine type of a node.
     pub fn new<M: Machine>(node: Node<M>) -> Self {
         Self(Arc::new(Hashed::new(node)))
     }
 
-    /// The node, if it is of this machine.
+    /// Downcasts the node. Returns `None` unless its machine has the type `M`.
     pub fn get<M: Machine>(&self) -> Option<&Node<M>> {
         let node: Option<&Hashed<Node<M>>> = (&*self.0 as &dyn Any).downcast_ref();
         node.map(|node| &node.value)
     }
 
-    /// The node, by whoever knows its machine.
+    /// Downcasts the node. Panics unless its machine has the type `M`.
     pub(crate) fn typed<M: Machine>(&self) -> &Node<M> {
         self.get().expect("the nodes of a world have one machine")
     }
@@ -277,7 +278,7 @@ impl AnyNode {
         self.status() == Status::Up
     }
 
-    /// The timers that are set, in order.
+    /// The timers that are set, sorted.
     pub(crate) fn timers(&self) -> Vec<AnyValue> {
         self.0.timers()
     }
@@ -287,7 +288,7 @@ impl AnyNode {
         self.0.crashed()
     }
 
-    /// Writes the node as some lines.
+    /// Prints the node's disk, memory and timers, each on a line of its own.
     pub(crate) fn write(&self, id: NodeId, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let node = self.print();
         let Some(disk) = node.disk else {
@@ -307,13 +308,15 @@ impl AnyNode {
         self.0.print()
     }
 
-    /// The encodings of the disk and, if the node runs, of its whole state.
+    /// The encodings of the disk and of the whole state. The second is empty if the node is down.
+    /// Returns `None` for a Byzantine node.
     pub fn encode(&self) -> Option<[Vec<u8>; 2]> {
         self.0.encode()
     }
 }
 
-/// The questions of the [inspector](crate::inspector). A part that the node lacks counts as empty.
+/// Methods for the [inspector](crate::inspector). A part that the node lacks, such as the memory of
+/// a crashed node, counts as empty.
 impl AnyNode {
     pub(crate) fn is_same_allocation(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -329,7 +332,8 @@ impl AnyNode {
         self.0.disk_fingerprint()
     }
 
-    /// Whether `Eq` calls the disks of two nodes equal, and their memories.
+    /// Compares two nodes by `Eq`. Returns whether their disks are equal, and whether their
+    /// memories are.
     pub(crate) fn equal_parts(&self, other: &Self) -> [bool; 2] {
         self.0.equal_parts(other)
     }
@@ -347,8 +351,9 @@ impl AnyNode {
         self.0.round_trip_memory()
     }
 
-    /// Replays the changes that lead to this node's disk: `since` the disk of an earlier node, less
-    /// so many lost writes, or else since the empty disk.
+    /// Tests that replaying the journal reproduces this node's disk. `since` gives the node before
+    /// the step and the number of writes that its disk lost. With `None`, the replay starts from an
+    /// empty disk.
     pub(crate) fn replay_journal(&self, since: Option<(&Self, usize)>) -> Result<(), JournalFault> {
         self.0.replay_journal(since)
     }
@@ -375,7 +380,8 @@ impl Debug for AnyNode {
     }
 }
 
-/// A bug of a machine that showed. Nothing happens in a world after it.
+/// A panic or a violated local invariant at one node. It ends the run: no action is possible
+/// afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Failure {
     /// The node.
@@ -384,7 +390,7 @@ pub struct Failure {
     pub bug: Bug,
 }
 
-/// A bug that shows whatever the properties are.
+/// A kind of failure that every world detects, whatever properties its author has added.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Bug {
     /// A handler panicked, with this message.
@@ -402,16 +408,16 @@ impl Failure {
 /// The fault model of disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Disk {
-    /// A disk keeps what it acknowledged.
+    /// The disk keeps every write that it has acknowledged.
     Honest,
-    /// A crash may take any number of the writes since the last boot, the last ones first.
+    /// In a crash, the disk may lose any number of its most recent writes, back to the last boot.
     Lying,
 }
 
-/// The part of a step that is computed.
+/// Whether the computation of a step may take a shortcut.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Detail {
-    /// A message that leaves the state equal, and has no outputs, gives the old node back.
+    /// If a message leaves the state equal and causes no outputs, the old node is reused.
     Quick,
     /// The new node is always built, so that it can be inspected without trusting its `Eq`.
     Full,
@@ -420,13 +426,13 @@ pub(crate) enum Detail {
 /// The result of one step of one node.
 #[derive(PartialEq)]
 pub(crate) struct Effect {
-    /// The node after it.
+    /// The node after the step.
     pub(crate) after: AnyNode,
-    /// The messages that it sent, in order.
+    /// The messages that the node sent, in order.
     pub(crate) sent: Vec<Shared<AnyEnvelope>>,
-    /// The timers that it set, again or for the first time.
+    /// The timers that the node set, including those that were already set.
     pub(crate) timers: Vec<AnyValue>,
-    /// The events that it emitted, in order.
+    /// The events that the node emitted, in order.
     pub(crate) events: Vec<AnyValue>,
     /// A panic or a violated invariant.
     pub(crate) failure: Option<Shared<Failure>>,
@@ -438,7 +444,8 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
     fn unbooted(&self) -> AnyNode;
     /// A Byzantine node in place of this one.
     fn byzantine(&self) -> AnyNode;
-    /// The effect of an input, or nothing if it cannot happen to the node.
+    /// The effect of an input, or `None` if the node cannot take it: for example, a message to a
+    /// node that is down, or a timer that is not set.
     fn step(
         &self,
         disk: Disk,
@@ -447,9 +454,10 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
         input: &NodeInput<'_>,
         detail: Detail,
     ) -> Option<Effect>;
-    /// [`Machine::still_holds`]; true unless both nodes run.
+    /// Evaluates [`Machine::still_holds`]. Returns true if the node is not up both before and
+    /// after.
     fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool;
-    /// [`Machine::delay`].
+    /// The range of delays of a timer: see [`Machine::delay`].
     fn delay(&self, timer: &AnyValue) -> Range<Duration>;
     /// The machine for a process that replays a trace.
     fn encoded_machine(&self) -> Arc<dyn crate::encoded::EncodedMachine>;
@@ -507,7 +515,7 @@ fn compute<M: Machine>(
     input: &NodeInput<'_>,
     detail: Detail,
 ) -> Option<Effect> {
-    // The content of the disk before, what it may fall back to, and the timers that are set.
+    // Collect the disk before the step, its earlier contents, and the timers that stay set.
     let (durable, mut unflushed, timers, begin) = match (before.typed(), input) {
         (node @ Node::Down { .. }, NodeInput::Boot { lost }) => {
             let durable = node.disk_without(*lost)?;
@@ -543,7 +551,8 @@ fn compute<M: Machine>(
         Ok(done) => done,
         Err(words) => return Some(Effect::failed(before, me, words)),
     };
-    // Most messages change nothing. The node was hashed, and its invariants were checked, when it came about.
+    // Most messages change nothing. Reusing the old node then saves hashing it and checking its
+    // invariant, which was done when that node was built.
     let may_be_idle = detail == Detail::Quick && matches!(input, NodeInput::Message(_));
     if may_be_idle && outputs.is_empty() && before.typed::<M>().up() == Some(&state) {
         return Some(Effect::none(before));

@@ -1,10 +1,14 @@
-//! Obsolete messages, and the obligations of dropping them.
+//! The reduction that drops obsolete messages, and a test of its proof obligations.
 //!
-//! The network of a world forgets nothing, so an answer to a question that was settled long ago stays in the state for
-//! ever, and every state is multiplied by which such answers exist. A message is *obsolete* if delivering it changes nothing,
-//! now and ever after. A world may drop obsolete messages ([`World::drop_obsolete`](crate::world::World::drop_obsolete)); that is
-//! sound if what it calls obsolete is, which is checked exhaustively, in the same world with every message kept.
-//! This check is the oracle, for small worlds. [`check_dropped`](crate::engine::check_dropped) does the same for worlds of millions of states.
+//! The network of a world keeps every message, so the answer to a request that was settled long ago
+//! stays in the state forever. States that differ only in such answers multiply the size of the
+//! search. A message is *obsolete* if delivering it changes nothing, now or in any later state.
+//!
+//! A world may drop obsolete messages
+//! ([`World::drop_obsolete`](crate::world::World::drop_obsolete)). That is sound if the messages
+//! that the world declares obsolete really are. This module checks that exhaustively, in the same
+//! world with every message kept, and so suits only small worlds.
+//! [`check_dropped`](crate::engine::check_dropped) does the same for worlds of millions of states.
 
 use crate::action::Action;
 use crate::brute_force::{States, visit};
@@ -12,25 +16,26 @@ use crate::state::WorldState;
 use crate::value::Shared;
 use crate::world::AnyWorld;
 
-/// The number of times that each obligation was discharged.
+/// The number of cases in which each proof obligation was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Discharged {
-    /// States of the world with every message kept.
+    /// The number of states with every message kept.
     pub states: usize,
-    /// An obsolete message was delivered, and nothing changed but that other obsolete ones were sent.
+    /// The number of deliveries of an obsolete message. Each changed nothing, except that it may
+    /// have sent other obsolete messages.
     pub inert: usize,
-    /// A message was obsolete before a transition, and after it.
+    /// The number of times that an obsolete message was still obsolete after a transition.
     pub stays: usize,
-    /// States of the world that drops: they differ from the others in nothing but obsolete messages.
+    /// The number of states with obsolete messages dropped.
     pub reduced: usize,
 }
 
-/// Checks the obligations of [`World::drop_obsolete`](crate::world::World::drop_obsolete), in every state of the world with every
-/// message kept.
+/// Checks the obligations of [`World::drop_obsolete`](crate::world::World::drop_obsolete), in every
+/// state of the world with every message kept.
 ///
 /// # Errors
 ///
-/// The obligation that fails, and where.
+/// Describes the obligation that fails, with the state or the counts that show it.
 pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, String> {
     check(&make().into(), &make().into().with_obsolete())
 }

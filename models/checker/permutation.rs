@@ -1,9 +1,12 @@
 //! Permutations of node ids, applied to any value.
 //!
-//! Messages and states are [`Value`]s, so they have an encoding, and an encoding says where a [`NodeId`] or a
-//! [`NodeSet`] is. A value is permuted in that form: every node id in it, every member of every set, and the keys of maps,
-//! which are sorted again. So no protocol has code for it. A protocol must not hide an id in a bare number, or keep a sorted
-//! list where it means a set; the obligations find that out.
+//! Messages and states are [`Value`]s, so serde can turn them into a tree that shows where each
+//! [`NodeId`] and [`NodeSet`] is. A value is permuted in that form: every node id, every member of
+//! a set, and the keys of maps, which are then sorted again. So no protocol needs its own code for
+//! permutations.
+//!
+//! In return, a protocol must not store a node id as a bare number, or use a sorted list of ids as
+//! a set. The audit of symmetry detects such mistakes.
 
 use quorate_machine::{NodeId, NodeSet, Value};
 use serde_content::{Data, Number, Serializer};
@@ -17,11 +20,12 @@ pub(crate) type Content = serde_content::Value<'static>;
 pub struct Permutation(Vec<NodeId>);
 
 impl Permutation {
-    /// Node *i* becomes `images[i]`. Other nodes keep their ids.
+    /// Creates the permutation that maps node *i* to `images[i]`. Nodes beyond the list keep their
+    /// ids.
     ///
     /// # Panics
     ///
-    /// If two nodes have one image, or an image is none of the nodes.
+    /// If `images` is not a permutation of the ids from 0 to `images.len() - 1`.
     pub fn new(images: Vec<NodeId>) -> Self {
         let distinct: NodeSet = images.iter().copied().collect();
         assert_eq!(
@@ -69,7 +73,8 @@ impl Permutation {
     ///
     /// # Panics
     ///
-    /// If postcard cannot decode the value, as with serde's `untagged` and `flatten`. The runtime could not send it either.
+    /// If postcard cannot decode the value, as with serde's `untagged` and `flatten`. The runtime
+    /// could not send it either.
     pub fn value<T: Value>(&self, value: &T) -> T {
         match self.encode(content(value)) {
             Some(bytes) => {
@@ -79,7 +84,9 @@ impl Permutation {
         }
     }
 
-    /// The image in bytes, unless nothing changes. To decode the tree itself would take a fifth more code for all models.
+    /// Permutes `content` and encodes it. Returns `None` if the permutation changes nothing. The
+    /// caller decodes the bytes, because deserializing from the tree itself would add a fifth to
+    /// the compiled code of the models.
     fn encode(&self, mut content: Content) -> Option<Vec<u8>> {
         let changed = self.permute(&mut content);
         changed.then(|| postcard::to_stdvec(&content).expect("a value has an encoding"))
@@ -174,7 +181,7 @@ pub(crate) fn bits(set: NodeSet) -> u64 {
     set.iter().fold(0, |bits, id| bits | 1 << id.0)
 }
 
-/// The number inside a struct of this name that is nothing else.
+/// The number inside `content`, if `content` is a newtype struct with this `name` around a `u64`.
 fn number(content: &Content, name: &str) -> Option<u64> {
     let Content::Struct(value) = content else {
         return None;
@@ -187,7 +194,8 @@ fn number(content: &Content, name: &str) -> Option<u64> {
     }
 }
 
-/// Puts a number in place of the one inside. Always true.
+/// Replaces the number inside a newtype struct. Always returns true, which callers pass on as
+/// "changed".
 fn set_number(content: &mut Content, number: u64) -> bool {
     if let Content::Struct(value) = content {
         value.data = Data::NewType {

@@ -6,7 +6,8 @@ pub use std::process::ExitCode;
 pub use std::time::Duration;
 
 pub use quorate_machine::protocol::{Node, Protocol};
-// Not `Durable`: all data has its `apply`, which would clash with that of a state machine.
+// `Durable` is left out. Every data type implements it, so its method `apply` would clash with the
+// `apply` of a user's state machine.
 pub use quorate_machine::{CallId, Data, Machine, NodeId, NodeSet, Outbox, State, state};
 pub use serde;
 

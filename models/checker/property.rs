@@ -1,4 +1,4 @@
-//! Properties, and how much of a state each looks at.
+//! Properties, the part of a state that each one reads, and the options of recoveries.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,33 +23,36 @@ use crate::watchdog::{Code, Running};
 pub enum Kind {
     /// Safety: true of every reachable state.
     Always,
-    /// Not vacuous: true of some reachable state.
+    /// Reachability: true of some reachable state. Such a property shows that the others do not
+    /// hold vacuously.
     Sometimes,
-    /// Liveness that is checked state by state: from every reachable state, once all faults end, the goal is
-    /// reached in time. See [`crate::recovery`].
+    /// Liveness that is checked state by state: from every reachable state, once all faults end,
+    /// the goal is reached in time. See [`crate::recovery`].
     Recovers {
-        /// The bound.
+        /// The time, or the number of timers, within which the goal must be reached.
         within: Within,
     },
-    /// Liveness of runs: on every weakly fair run, the goal is reached, and reached again whenever it was left.
+    /// Liveness of runs: on every weakly fair run, the goal is reached, and is reached again
+    /// whenever it stops being true.
     ///
-    /// Weakly fair: a message that could arrive and would change something, a timer that is set, a restart, a
-    /// client's next call and the healing of a cut are not put off for ever while they are possible all the
-    /// time. Further faults may happen or not.
+    /// Weak fairness means that an action which stays possible is not postponed forever. It applies
+    /// to the delivery of a message that would change something, a timer that is set, a restart, a
+    /// client's next call and the healing of a cut. Further faults may or may not happen.
     Eventually,
 }
 
 /// The bound of a recovery. A number converts to timers, a `Duration` to time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Within {
-    /// At most so many timers fire.
+    /// At most this many timers fire.
     Timers(u32),
-    /// At most so much time passes, by the delays of timers. Each timer takes at least a 100,000th of it.
+    /// At most this much time passes, measured by the delays of the timers that fire. Each timer
+    /// counts as at least 1/100,000 of the bound, so that every recovery ends.
     Time(Duration),
 }
 
 impl Within {
-    /// The sum of costs that a recovery may have.
+    /// The total cost that a recovery may spend: a number of timers, or a time in nanoseconds.
     pub(crate) fn budget(self) -> u64 {
         match self {
             Self::Timers(count) => count.into(),
@@ -57,7 +60,8 @@ impl Within {
         }
     }
 
-    /// The cost of a timer that fires so long after the one before: never 0, so that every recovery ends.
+    /// The cost of a timer that fires `waited` after the previous timer. The cost is never 0, so
+    /// that every recovery ends.
     pub(crate) fn cost(self, waited: Duration) -> u64 {
         match self {
             Self::Timers(_) => 1,
@@ -66,7 +70,8 @@ impl Within {
     }
 }
 
-/// Saturates at a century, so that sums of two do not overflow.
+/// Converts to nanoseconds. Saturates at 2^62, about 146 years, so that the sum of two results does
+/// not overflow.
 fn nanoseconds(time: Duration) -> u64 {
     u64::try_from(time.as_nanos())
         .unwrap_or(u64::MAX)
@@ -95,7 +100,8 @@ impl fmt::Display for Within {
     }
 }
 
-/// The part of a state that a condition looks at, and may be evaluated once for.
+/// The part of a state that a condition reads. The condition needs to be evaluated only once for
+/// each distinct value of that part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     /// The environment.
@@ -111,7 +117,7 @@ pub(crate) enum Scope {
 /// A condition on the clients.
 pub(crate) type ClientCondition = Arc<dyn Fn(&[Client]) -> bool + Send + Sync>;
 
-/// The pairs of a key and a value in nodes and in messages.
+/// Functions that extract key-value pairs from nodes and messages, for [`Condition::OneValue`].
 pub(crate) struct Pairs {
     pub(crate) of_node: Box<dyn Fn(&AnyNode) -> Vec<[AnyValue; 2]> + Send + Sync>,
     pub(crate) of_message: Box<dyn Fn(&AnyEnvelope) -> Vec<[AnyValue; 2]> + Send + Sync>,
@@ -120,11 +126,11 @@ pub(crate) struct Pairs {
 /// A condition on a state.
 #[derive(Clone)]
 pub(crate) enum Condition {
-    /// On the clients alone.
+    /// A condition that reads only the clients.
     Clients(ClientCondition),
     /// No key has two values.
     OneValue(Arc<Pairs>),
-    /// On so much of a state.
+    /// A condition that reads the part of the state that the [`Scope`] names.
     Of(Scope, Arc<dyn Fn(&Parts<'_>) -> bool + Send + Sync>),
 }
 
@@ -191,20 +197,22 @@ impl Condition {
 /// A property of a world.
 #[derive(Clone)]
 pub struct Property {
-    /// The name, which the protocol's page uses too.
+    /// The name, which is unique within a world. The protocol's documentation uses the same name.
     pub name: &'static str,
     /// The kind.
     pub kind: Kind,
     /// The condition, or for [`Kind::Recovers`] and [`Kind::Eventually`] the goal.
     pub(crate) condition: Condition,
-    /// The recoveries of [`Kind::Recovers`].
+    /// The options of the recovery, for [`Kind::Recovers`].
     pub(crate) plan: Plan,
-    /// If the property is asked while cuts last, the goal and the plan under each cut.
+    /// For a property that must hold while a cut lasts, one case for each cut, with its own goal
+    /// and plan. Otherwise empty.
     pub(crate) under_cuts: Vec<Property>,
 }
 
 impl Property {
-    /// The goals and plans that a [`Kind::Recovers`] consists of. All of them must succeed.
+    /// The cases of a [`Kind::Recovers`] property, all of which must succeed: one for each lasting
+    /// cut, or else the property itself.
     pub(crate) fn recoveries(&self) -> &[Property] {
         if self.under_cuts.is_empty() {
             std::slice::from_ref(self)
@@ -213,7 +221,8 @@ impl Property {
         }
     }
 
-    /// Each of the [recoveries](Self::recoveries), with the one under the image of its cut.
+    /// Pairs each of the [recoveries](Self::recoveries) with the recovery whose cut is the image of
+    /// its cut under `permutation`. A recovery without a cut is paired with itself.
     pub(crate) fn recoveries_with_images(&self, permutation: &Permutation) -> Vec<(&Self, &Self)> {
         let cuts = self.lasting_cuts();
         let cases = self.recoveries().iter().filter_map(|case| {
@@ -233,12 +242,13 @@ impl Property {
         cuts.flatten().collect()
     }
 
-    /// The sets of nodes without which the goal must be reached, too: [`Recovery::despite`].
+    /// The sets of nodes whose permanent failure must not prevent the goal: see
+    /// [`Recovery::despite`].
     pub fn failures(&self) -> &[NodeSet] {
         &self.plan.failures
     }
 
-    /// True if the property is of states, and looks at the environment alone.
+    /// True for an `always` or `sometimes` property that reads only the environment.
     pub(crate) fn is_of_environment(&self) -> bool {
         let looks_there = match &self.condition {
             Condition::Clients(_) | Condition::Of(Scope::Observed, _) => true,
@@ -305,7 +315,8 @@ impl Steadiness {
     }
 }
 
-/// A new call after a recovery. It succeeds by an event that it `serves`, or in a state of which `until` holds.
+/// A new call that is made once a recovery has reached its goal. The call succeeds when a node
+/// emits an event for which `serves` is true, or when the condition `until` holds.
 #[derive(Clone)]
 pub(crate) struct Probe {
     pub(crate) contacts: NodeSet,
@@ -315,18 +326,20 @@ pub(crate) struct Probe {
     pub(crate) until: Option<Condition>,
 }
 
-/// The options of a [recovery](crate::recovery), for [`World::recovers_with`](crate::world::World::recovers_with).
+/// The options of a [recovery](crate::recovery), for
+/// [`World::recovers_with`](crate::world::World::recovers_with).
 #[must_use]
 pub struct Recovery<M, G> {
     pub(crate) plan: Plan,
-    /// The new calls of all recoveries of the world.
+    /// The calls that the world's recoveries make after reaching their goals, without duplicates.
     pub(crate) probes: Vec<AnyValue>,
     pub(crate) types: PhantomData<fn(M, G)>,
 }
 
 impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
-    /// Asks for the goal also if any `count` of these nodes, or fewer, fail for good: they crash in the state from which
-    /// the recovery starts, whatever the budget of crashes, and the messages on their way are lost.
+    /// Requires the goal to be reached even if up to `count` of `nodes` fail permanently. Those
+    /// nodes crash in the state from which the recovery starts, regardless of the budget of
+    /// crashes, and all messages in flight are lost.
     pub fn despite(mut self, count: usize, nodes: NodeSet) -> Self {
         self.plan.failures.extend(subsets(count, nodes));
         self
@@ -350,9 +363,12 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         self
     }
 
-    /// Asks that a new call is served once the goal is reached: a goal such as "every call returns" is met by
-    /// refusals, too. The call is made at one running contact after the other until a node emits an event that
-    /// `serves` it, and as many timers may fire again. The ghost sees nothing of it.
+    /// Requires that a new `call` is served once the goal is reached. This matters because a goal
+    /// such as "every call returns" can be met without serving anybody.
+    ///
+    /// The call is made at one running contact after another, until a node emits an event for which
+    /// `serves` is true. The recovery's bound starts afresh for this call. The ghost records
+    /// neither the call nor its events.
     pub fn then_serves(
         self,
         contacts: NodeSet,
@@ -367,7 +383,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         )
     }
 
-    /// As [`Recovery::then_serves`], for a call that is made at every running contact, and leads to a goal of the nodes.
+    /// As [`Recovery::then_serves`], but the call is made at every running contact, and succeeds
+    /// when `goal` is true of the nodes.
     pub fn then_reaches(
         self,
         contacts: NodeSet,
@@ -404,8 +421,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         self
     }
 
-    /// Asks for the goal only from states of which this is true. The world also gets a `sometimes`
-    /// property that there is such a state.
+    /// Requires a recovery only from states in which `condition` is true. The world also gets a
+    /// `sometimes` property that such a state exists.
     pub fn when(
         mut self,
         condition: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
@@ -414,27 +431,29 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         self
     }
 
-    /// Declares that the goal does not look at the ghost, which is then not kept up to date: much cheaper.
+    /// Declares that the goal does not read the ghost. The ghost is then not updated during the
+    /// recovery, which is much cheaper.
     pub fn without_history(mut self) -> Self {
         self.plan.has_history = false;
         self
     }
 
-    /// Stops the scripts of the clients.
+    /// Stops the clients: they make no further scripted calls during the recovery.
     pub fn without_calls(mut self) -> Self {
         self.plan.has_calls = false;
         self
     }
 
-    /// Loses the messages on their way in every case: much cheaper, and hardly weaker, since the state after their
-    /// arrival is a state of the world, too.
+    /// Tries only the recovery in which the messages in flight are lost, and not the one in which
+    /// they arrive. This is much cheaper and hardly weaker, since the state after their arrival is
+    /// also a state of the world, from which a recovery starts.
     pub fn without_messages(mut self) -> Self {
         self.plan.delivers = false;
         self
     }
 
-    /// Crashes and restarts every node first, so that the recovery depends on the disks alone: for worlds that leave
-    /// out the memory and the timers that only progress needs.
+    /// Crashes and restarts every node first, so that the recovery depends only on the disks. This
+    /// suits worlds that leave out the memory and the timers that are needed only for progress.
     pub fn from_disks(mut self) -> Self {
         self.plan.restarts = true;
         self.without_messages()

@@ -1,11 +1,12 @@
 //! Random walks through worlds that are too large to exhaust.
 //!
-//! A walk starts in the initial state and takes one random action after another. It finds what lies deep and is common; it
-//! proves nothing.
+//! A walk starts in the initial state and takes one random action after another. Walks find
+//! violations that lie deep but are common. Finding none proves nothing.
 //!
-//! Walks that are all alike miss what needs one kind of action to be rare and another frequent. So each walk has weights of its
-//! own: the kinds of actions it favours, those it never takes, and the nodes that receive little. This is swarm testing (Groce,
-//! Zhang, Eide, Chen and Regehr, ISSTA 2012). A walk is a function of the world, the seed and its number alone.
+//! Walks with the same probabilities all miss a bug that needs one kind of action to be rare and
+//! another to be frequent. So each walk draws its own weights: which kinds of actions it favours,
+//! which it never takes, and which nodes rarely act. This is swarm testing (Groce, Zhang, Eide,
+//! Chen and Regehr, ISSTA 2012). A walk is determined by the world, the seed and the walk's number.
 
 use std::ops::ControlFlow;
 
@@ -18,12 +19,12 @@ use crate::state::WorldState;
 use crate::value::fingerprint;
 use crate::world::AnyWorld;
 
-/// The amount of walking.
+/// The seed, the number and the length of random walks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Walks {
     /// The seed: two runs with one seed are the same.
     pub seed: u64,
-    /// The largest number of walks: the first that violates a property is the last.
+    /// The most walks to take. The search stops earlier if a walk violates a property.
     pub walks: usize,
     /// The largest number of steps of a walk.
     pub steps: usize,
@@ -38,18 +39,21 @@ pub struct Walked {
     pub steps: usize,
     /// For each `sometimes`, whether a walk reached an example.
     pub reached: Vec<(&'static str, bool)>,
-    /// The property that the last walk violated, and a path to the violation: the walk without the steps that were not needed.
-    /// It need not be a shortest one.
+    /// The property that the last walk violated, and a path to the violation: the walk without the
+    /// steps that were not needed. It need not be a shortest one.
     pub violated: Option<(&'static str, Vec<Action>)>,
 }
 
-/// The mean length of a walk that checks a reduction, unless nothing more can happen before.
+/// The mean number of steps of a walk that audits a reduction. A walk ends earlier if no action is
+/// possible.
 pub(crate) const WALK: usize = 100;
 
-/// One state in so many is asked about recovery, and the last of a walk.
+/// Recoveries are slow, so they are tried from only one state in this many, and from the last state
+/// of each walk.
 const RECOVERY: usize = 16;
 
-/// Walks at random, until a property is violated. `watch` is called before every walk, and may end them.
+/// Takes random walks until a property is violated or the `plan` is complete. `watch` is called
+/// with the number of each walk before it starts, and can stop the search.
 pub fn walk(
     world: &AnyWorld,
     plan: Walks,
@@ -78,11 +82,11 @@ pub fn walk(
     found
 }
 
-/// The preferences of a walk.
+/// The relative probabilities with which one walk chooses its actions.
 struct Weights {
-    /// For each kind of action.
+    /// The weight of each kind of action.
     kinds: [u64; 8],
-    /// For each node, as the place of an action.
+    /// The weight of each node, which applies to the actions that happen at that node.
     nodes: Vec<u64>,
 }
 
@@ -93,7 +97,7 @@ impl Weights {
         for kind in &mut kinds {
             *kind = weight(&[0, 1, 4, 16, 16]);
         }
-        // Without calls and messages little happens.
+        // Calls (0) and deliveries (1) never get the weight 0, since little happens without them.
         kinds[0] = weight(&[1, 4, 16]);
         kinds[1] = weight(&[4, 16, 64]);
         let nodes = (0..nodes).map(|_| weight(&[1, 8, 8, 8]));
@@ -122,7 +126,7 @@ impl Weights {
     }
 }
 
-/// Takes one walk: the path, up to the state that violates a property, if one does.
+/// Takes one walk, and returns its path. The walk ends early at a state that violates a property.
 fn walk_once(world: &AnyWorld, plan: Walks, number: usize, found: &mut Walked) -> Vec<Action> {
     let mut rng = Rng::with_seed(fingerprint(&(plan.seed, number as u64)));
     let weights = Weights::new(&mut rng, world.len());
@@ -165,7 +169,8 @@ fn walk_once(world: &AnyWorld, plan: Walks, number: usize, found: &mut Walked) -
     }
 }
 
-/// True if the state violates a property, which is noted.
+/// Evaluates the properties in `state`, and records the results in `found`. Returns true if a
+/// property is violated. `recovers` properties are evaluated only if `recovers` is true.
 fn evaluate(world: &AnyWorld, state: &WorldState, recovers: bool, found: &mut Walked) -> bool {
     for property in world.properties() {
         match property.kind {
@@ -176,7 +181,7 @@ fn evaluate(world: &AnyWorld, state: &WorldState, recovers: bool, found: &mut Wa
                     *reached = *reached || world.satisfies(property, state);
                 }
             }
-            // A walk is no infinite run.
+            // A finite walk cannot refute `eventually`.
             Kind::Eventually => {}
             Kind::Recovers { .. } if !recovers => {}
             Kind::Always | Kind::Recovers { .. } => {
@@ -190,7 +195,8 @@ fn evaluate(world: &AnyWorld, state: &WorldState, recovers: bool, found: &mut Wa
     false
 }
 
-/// Removes from a path the steps that are not needed to violate the property: first long pieces, then short ones.
+/// Removes the steps of `path` that are not needed to violate the property. It tries to remove long
+/// runs of steps first, then shorter ones.
 pub(crate) fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec<Action> {
     let mut path = violating(world, property, path.iter()).unwrap_or(path);
     let mut piece = path.len().div_ceil(2);
@@ -213,7 +219,8 @@ pub(crate) fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec
     path
 }
 
-/// The actions of `path` that are possible one after the other and change something, up to the violation, if there is one.
+/// Replays `path`, skipping actions that are impossible or change nothing. Returns the actions
+/// taken up to the violation, or `None` if the property is not violated.
 fn violating<'p>(
     world: &AnyWorld,
     property: &str,
@@ -223,7 +230,8 @@ fn violating<'p>(
     let mut state = world.initial();
     let mut taken = Vec::new();
     for action in path {
-        // A recovery is costly, and is tried at the end.
+        // Only `always` is evaluated at every step. A recovery is slow, and is tried only at the
+        // end.
         if property.kind == Kind::Always && !world.satisfies(property, &state) {
             return Some(taken);
         }

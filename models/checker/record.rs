@@ -1,6 +1,7 @@
 //! The file that `check --record` writes: the last successful run of each world.
 //!
-//! A world that is too large for every test run is believed only as far as such a run shows.
+//! For a world that is too large to be searched in every test run, this record is the only
+//! evidence.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -21,12 +22,13 @@ pub struct Run {
     pub world: String,
     /// EXHAUSTED for a world, REFUTED for a seeded bug.
     pub verdict: String,
-    /// The Git commit of the current folder when the command began, with `-dirty` after it if files
-    /// were changed. Nothing outside a repository.
+    /// The Git commit of the current folder when the command began, with the suffix `-dirty` if
+    /// files were changed. `None` outside a repository.
     pub commit: Option<String>,
     /// The day in UTC on which the search ended, such as `2026-12-26`.
     pub date: String,
-    /// The number of cores, if the world was searched by subsumption.
+    /// For a search by subsumption, the number of distinct cores: states without their messages
+    /// (not CPU cores). See [`crate::subsumption`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cores: Option<usize>,
     /// The number of distinct states; with subsumption, of the maximal ones.
@@ -35,7 +37,8 @@ pub struct Run {
     pub transitions: usize,
     /// The number of properties that were checked.
     pub properties: usize,
-    /// The duration of the search by the clock, in seconds. After a checkpoint, of the last part only.
+    /// The wall-clock duration of the search, in seconds. For a search that resumed from a
+    /// checkpoint, only the time since it resumed.
     pub seconds: f64,
     /// The value of `--workers`.
     pub workers: usize,
@@ -62,7 +65,8 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Writes the file once as it is, so that a bad one is refused before hours are spent.
+    /// Opens the record, and rewrites the file unchanged, so that an invalid or unwritable file is
+    /// reported before a search of several hours.
     pub(crate) fn open(file: &Path, workers: usize) -> Result<Self, String> {
         let recorder = Self {
             file: file.to_owned(),
@@ -110,7 +114,8 @@ impl Recorder {
         }
     }
 
-    /// Changes the list. The file is replaced by a rename, so that an interruption loses nothing.
+    /// Applies `change` to the runs in the file. The file is replaced by a rename, so that an
+    /// interruption loses nothing.
     fn update(&self, change: impl FnOnce(&mut Vec<Run>)) -> Result<(), String> {
         let update = || {
             let mut runs = read(&self.file)?;

@@ -1,27 +1,34 @@
 //! Recovery: the fair schedule without faults that follows the last fault.
 //!
-//! `recovers` asks of *every* reachable state: if nothing more goes wrong, is the goal reached, and how soon? The
-//! schedule is this one:
+//! `recovers` asks of *every* reachable state: if nothing more goes wrong, is the goal reached, and
+//! how soon? The schedule is this one:
 //!
-//! 1. The cut heals, and every node that is down restarts from its disk. Byzantine nodes fall silent.
-//!    [Bounds](crate::bounded) are lifted, so that the last term of a world is no excuse.
-//! 2. The messages on their way are all lost, or all arrive once more: both are tried, and both must reach the goal.
-//!    From then on every message arrives, once, in the order of sending, before any timer fires.
-//! 3. Timers fire in the order in which they are due, by [`Machine::delay`](quorate_machine::Machine::delay): node *i*
-//!    of *n* draws its delay *(i + 1) / (n + 1)* of the way through the range, so that ties are broken as chance would.
-//! 4. Clients go on with their scripts, and call their contacts in turn. A call that is
-//!    [refused](crate::ghost::Ghost::is_refusal) goes to the next contact, and after the last one waits for a timer.
+//! 1. The cut heals, and every node that is down restarts from its disk. Byzantine nodes fall
+//!    silent. [Bounds](crate::bounded) are lifted, so that a bound such as a highest term cannot
+//!    prevent progress.
+//! 2. The messages in flight are either all lost or all delivered once more. Both cases are tried,
+//!    and both must reach the goal. From then on every message arrives once, in the order of
+//!    sending, before any timer fires.
+//! 3. Timers fire in the order in which they are due, by
+//!    [`Machine::delay`](quorate_machine::Machine::delay). Node *i* of *n* takes the delay that
+//!    lies *(i + 1) / (n + 1)* of the way through the range, which breaks ties as random delays
+//!    would.
+//! 4. Clients continue their scripts, and call their contacts in turn. A call that is
+//!    [refused](crate::ghost::Ghost::is_refusal) is retried at the next contact. Once all contacts
+//!    have refused, the client waits until a timer fires.
 //!
-//! [`Recovery`](crate::property::Recovery) asks for more: the same while some nodes are down for good, that the goal
-//! stays reached, and service for a new call afterwards.
-//! [`World::tolerates_cuts`](crate::world::World::tolerates_cuts) asks for the same schedule while a cut lasts: the
-//! messages that the cut blocks are lost.
+//! [`Recovery`](crate::property::Recovery) can require more: that the goal is reached while some
+//! nodes are permanently down, that the goal stays true, and that a new call is served afterwards.
+//! [`World::tolerates_cuts`](crate::world::World::tolerates_cuts) runs the same schedule while a
+//! cut lasts: the messages that the cut blocks are lost.
 //!
-//! This is one fair schedule, not all of them: a goal that it reaches can be reached from
-//! everywhere, and where it fails a cluster stands still though nothing is wrong any more. stateright's `eventually` would
-//! quantify over all schedules, but misses cycles and joins.
+//! This is one fair schedule, not all of them. If it succeeds from every state, the goal is always
+//! reachable. If it fails, the cluster misses its goal although no fault remains. stateright's
+//! `eventually` would quantify over all schedules, but it misses cycles, and paths that join a
+//! state which it has already visited.
 //!
-//! This module is the definition, and prints traces. The search runs a faster equal, `engine/recovery.rs`.
+//! This module defines the schedule, and prints it in traces. The search runs a faster, equivalent
+//! implementation, `engine/recovery.rs`.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -38,29 +45,30 @@ use crate::step::Step;
 use crate::value::{AnyValue, Shared, fingerprint};
 use crate::world::AnyWorld;
 
-/// More deliveries than this between two timers never end.
+/// After this many deliveries and calls without a timer in between, the exchange of messages is
+/// considered endless, and the recovery fails.
 pub(crate) const DELIVERIES_MAX: u32 = 10_000;
 
-/// A longer delay counts as this one, thirty days, so that the sums of delays do not overflow.
+/// Delays are capped at thirty days, so that their sums do not overflow.
 const DELAY_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// The beginning of a recovery.
+/// The conditions under which one recovery starts.
 #[derive(Clone, Copy)]
 pub(crate) struct Start<'a> {
     /// The goal and the plan: one of the [recoveries](Property::recoveries) of a property.
     pub(crate) case: &'a Property,
-    /// The messages on their way arrive. Otherwise they are lost.
+    /// True if the messages in flight are delivered, false if they are lost.
     pub(crate) delivers: bool,
-    /// The nodes that are down for good.
+    /// The nodes that are permanently down.
     pub(crate) failed: NodeSet,
 }
 
-/// The end of the period in which a goal must stay reached.
+/// The outcome of the period during which a goal must stay true.
 pub(crate) enum Watched {
     /// The goal held throughout, and the value was the same.
     Steady,
-    /// The goal was left or the value changed, after timers of this cost. Any period that begins
-    /// before the change contains it, so the recovery goes on from here.
+    /// The goal became false or the value changed, after timers with a total of this `cost`. No
+    /// period that begins before the change can be steady, so the recovery continues from here.
     Changed { cost: u64 },
     /// A machine failed, or messages caused each other without end.
     Failed,
@@ -147,7 +155,8 @@ impl Recorded {
     }
 }
 
-/// The first recovery from `state` that fails, if the property asks for any.
+/// Records the first recovery from `state` that fails. Returns `None` if all succeed, or if the
+/// property is not a `recovers` property.
 pub(crate) fn record(
     world: &AnyWorld,
     state: &WorldState,
@@ -179,7 +188,8 @@ pub(crate) fn delay(world: &AnyWorld, id: NodeId, timer: &AnyValue) -> Duration 
     range.start + width * place / nodes.saturating_add(1)
 }
 
-/// The nodes at which calls were made in a recovery: client, place in its script, node.
+/// The calls attempted during a recovery, each as the client's index, the position in its script,
+/// and the node that was called.
 #[derive(Default)]
 pub(crate) struct Attempts(smallvec::SmallVec<[(usize, u32, NodeId); 8]>);
 
@@ -201,7 +211,7 @@ impl Attempts {
         Some(node)
     }
 
-    /// The attempts at the present calls that were refused.
+    /// The refused attempts at each client's current call.
     pub(crate) fn refused(&self, clients: &[Client]) -> Vec<(usize, u32, NodeId)> {
         let is_refused = |(client, next, node): &(usize, u32, NodeId)| {
             clients
@@ -211,7 +221,8 @@ impl Attempts {
         self.0.iter().copied().filter(is_refused).collect()
     }
 
-    /// Lets clients that were refused everywhere begin again.
+    /// Forgets the refusals of idle clients when a timer fires, so that those clients try all their
+    /// contacts again.
     pub(crate) fn on_timer(&mut self, clients: &[Client]) {
         let refused = self.refused(clients).into_iter();
         let waiting = (0..)
@@ -224,7 +235,8 @@ impl Attempts {
     }
 }
 
-/// One place in a recovery. The network of the state is empty: messages are `in_flight`, in the order of sending.
+/// A recovery in progress. The network of `state` is empty: the messages are queued in `in_flight`
+/// instead, in the order of sending.
 struct Schedule<'a> {
     world: &'a AnyWorld,
     goal: &'a Condition,
@@ -235,7 +247,7 @@ struct Schedule<'a> {
     fired: u32,
     due: Vec<(Duration, NodeId, AnyValue)>,
     in_flight: VecDeque<Shared<AnyEnvelope>>,
-    /// The new call, once it is made.
+    /// The new call that must be served after the goal is reached. `None` until that phase begins.
     probe: Option<&'a Probe>,
     is_served: bool,
     attempts: Attempts,
@@ -294,7 +306,8 @@ impl<'a> Schedule<'a> {
         schedule
     }
 
-    /// True if the goal is reached, and the new call is served then.
+    /// Runs the recovery. Returns true if the goal is reached within `limit`, and the plan's new
+    /// call, if it has one, is then served.
     fn recovers(&mut self, limit: Within) -> bool {
         if !self.run(limit, self.plan.steadiness.as_ref(), Self::is_at_goal) {
             return false;
@@ -386,7 +399,8 @@ impl<'a> Schedule<'a> {
         self.refused().is_empty() && self.goal.holds(&self.state.parts())
     }
 
-    /// Goes on from the goal for the period in which the goal and the value must stay.
+    /// Continues from the goal for the period of `steadiness`, and checks that the goal stays true
+    /// and the value stays the same.
     fn watch(&mut self, limit: Within, steadiness: &Steadiness) -> Watched {
         let first = steadiness.value(&self.state.parts());
         let (mut kept, mut cost) = (0, 0);
@@ -457,7 +471,8 @@ impl<'a> Schedule<'a> {
         self.step(id, &input);
     }
 
-    /// Gives an input to a node; what it sends is on its way even if it was sent before.
+    /// Gives an input to a node. Each message that the node sends is queued, even if an equal one
+    /// was sent before.
     fn step(&mut self, id: NodeId, input: &NodeInput<'_>) {
         let effect = self.world.effect_of(&self.state, id, input);
         let Some(effect) = effect.filter(|_| self.state.environment.failure.is_none()) else {
@@ -491,7 +506,8 @@ impl<'a> Schedule<'a> {
         fingerprint(&(&self.state, due.collect::<Vec<_>>(), self.refused()))
     }
 
-    /// Delivers every message, and lets clients call, until nothing is left to do. False if that never ends.
+    /// Delivers messages and lets clients call until nothing is left to do. Returns false if that
+    /// does not end, or if a node fails.
     fn settle(&mut self) -> bool {
         for _ in 0..DELIVERIES_MAX {
             if self.state.environment.failure.is_some() {
@@ -528,10 +544,10 @@ impl<'a> Schedule<'a> {
         })
     }
 
-    /// Lets the timer fire that is due first.
+    /// Fires the timer that is due first. Returns false if no timer is set.
     fn fire(&mut self) -> bool {
         let state = &self.state;
-        // Timers that were cancelled meanwhile are due no more.
+        // Forget the timers that have been cancelled since they were set.
         self.due.retain(|(_, id, timer)| {
             let node = state.node(*id);
             node.is_some_and(|node| node.timers().binary_search(timer).is_ok())
@@ -550,8 +566,8 @@ impl<'a> Schedule<'a> {
 }
 
 impl AnyWorld {
-    /// Evaluates a property in a state: for `recovers`, whether the recovery reaches the goal; for `eventually`,
-    /// whether this is the goal.
+    /// Evaluates a property in a state. For `recovers`, returns whether every recovery from the
+    /// state reaches the goal. For `eventually`, returns whether the goal is true in the state.
     pub fn satisfies(&self, property: &Property, state: &WorldState) -> bool {
         match property.kind {
             Kind::Always | Kind::Sometimes | Kind::Eventually => {

@@ -1,4 +1,5 @@
-//! The reference search: a world as a [`stateright::Model`], for stateright's checkers and its Explorer.
+//! The reference search: a world as a [`stateright::Model`], for stateright's checkers and its
+//! Explorer.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
@@ -13,10 +14,12 @@ use crate::state::WorldState;
 use crate::world::AnyWorld;
 use crate::{diagram, trace};
 
-/// A world for stateright. Every permutation of a state is a state of its own here, and every step one.
+/// A world as a stateright model. Symmetry and the fusion of steps are ignored: each permutation of
+/// a state is a separate state, and each step a separate transition.
 pub struct Reference {
     world: AnyWorld,
-    /// The properties that were decided, a bit for the place of each: stateright 0.31 overwrites a discovery with every later one.
+    /// A bit for each property that already has a discovery. Such a property is not evaluated
+    /// again, because stateright 0.31 would overwrite the discovery with every later one.
     decided: AtomicU64,
     /// The transitions across the boundary, which stateright drops without counting them.
     cut_off: AtomicUsize,
@@ -54,7 +57,8 @@ impl Reference {
     }
 }
 
-/// The condition at place `N`: stateright takes plain function pointers, which capture nothing.
+/// Evaluates the property with index `N`. The index is a const parameter because stateright takes
+/// plain function pointers, which capture nothing.
 fn nth<const N: usize>(model: &Reference, state: &WorldState) -> bool {
     model.satisfies(N, state)
 }
@@ -177,7 +181,7 @@ pub(crate) fn search(
     };
     let violated = first(&|kind, is_discovered| kind != Kind::Sometimes && is_discovered);
     let unreached = first(&|kind, is_discovered| kind == Kind::Sometimes && !is_discovered);
-    // stateright calls a search done even if a limit has ended it, so the limits are asked instead.
+    // stateright calls a search done even if a limit has ended it, so check the limits here.
     let was_stopped = model.is_stopped.load(Ordering::Relaxed)
         || transitions_max.is_some_and(|most| most <= checker.state_count());
     let cut_off = model.cut_off.load(Ordering::Relaxed);

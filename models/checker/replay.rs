@@ -1,7 +1,7 @@
-//! A counterexample in bytes: for real processes that replay it, one for each node.
+//! A counterexample in encoded form, to be replayed by real processes, one for each node.
 //!
-//! The processes are the simulator's: a [`Script`] says what each is to do, and what it must send, emit and keep. An
-//! [`EncodedMachine`] is the machine of one node, in bytes.
+//! The simulator runs those processes. A [`Script`] says which inputs each process gets, and what
+//! the process must send, emit and store. An [`EncodedMachine`] is the machine that a process runs.
 
 use quorate_machine::NodeId;
 use serde::{Deserialize, Serialize};
@@ -16,11 +16,11 @@ use crate::world::{AnyWorld, Disk};
 /// One step of a script.
 #[derive(Clone, Debug)]
 pub enum Instruction {
-    /// A process starts from its disk, which has lost this many of the last writes.
+    /// A process starts from its disk.
     Boot {
         /// The node.
         node: usize,
-        /// The writes lost.
+        /// The number of most recent writes that the disk has lost.
         lost: usize,
     },
     /// A process is given an input.
@@ -41,7 +41,7 @@ pub enum Instruction {
     },
     /// A process is killed.
     Kill(usize),
-    /// Nothing happens at a node.
+    /// No process is involved in the step: a cut begins or heals.
     Nothing,
 }
 
@@ -59,19 +59,21 @@ pub struct Outcome {
 /// An instruction, and its expected result.
 #[derive(Clone, Debug)]
 pub struct Line {
-    /// The number of the step in the trace, if it is one.
+    /// The number of the step in the trace, counted from 1. `None` for the initial boots and the
+    /// steps of the world's prefix.
     pub step: Option<usize>,
     /// The step as a sentence.
     pub sentence: String,
     /// The instruction.
     pub instruction: Instruction,
-    /// The outcome, and the messages sent to others: none if the process stops.
+    /// The expected outcome, and the messages sent to other nodes, each with its receiver. `None`
+    /// if the step runs no handler, or if the machine fails.
     pub expected: Option<(Outcome, Vec<(usize, Bytes)>)>,
-    /// The step writes to the disk.
+    /// True if the step changes the disk.
     pub writes: bool,
 }
 
-/// A trace for processes.
+/// A trace as a list of instructions for real processes.
 #[derive(Clone, Debug)]
 pub struct Script {
     /// For each node, whether it is Byzantine.
@@ -86,11 +88,11 @@ fn place(node: NodeId) -> usize {
     usize::try_from(node.0).unwrap_or(usize::MAX)
 }
 
-/// The script of a path.
+/// Converts a path into a script, which begins with the boots of the nodes and the world's prefix.
 ///
 /// # Panics
 ///
-/// If the path is none of this world.
+/// If `path` is not a path of this world.
 pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
     let count = world.len();
     let byzantine = (0..count).map(|node| world.faults.byzantine.contains(NodeId(node as u64)));
@@ -158,7 +160,8 @@ fn deliver(sent: &AnyEnvelope) -> Instruction {
     }
 }
 
-/// The outcome of a step, and the messages to other nodes of the world. Nothing if the machine fails.
+/// The outcome of a step, and the messages to other nodes of the world. Returns `None` if the
+/// machine fails.
 fn expected(node: NodeId, count: usize, effect: &Effect) -> Option<(Outcome, Vec<(usize, Bytes)>)> {
     let [_, state] = effect.after.encode().filter(|_| effect.failure.is_none())?;
     let (own, sent): (Vec<_>, Vec<_>) = (effect.sent.iter()).partition(|sent| sent.to == node);
@@ -174,6 +177,6 @@ fn expected(node: NodeId, count: usize, effect: &Effect) -> Option<(Outcome, Vec
     let sent = sent
         .iter()
         .map(|sent| (place(sent.to), sent.message.encode()));
-    // Clients beyond the world have no process.
+    // Drop messages to ids outside the world, such as clients, which have no process.
     Some((outcome, sent.filter(|(to, _)| *to < count).collect()))
 }

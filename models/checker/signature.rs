@@ -1,4 +1,5 @@
-//! The part of the symmetry reduction that knows a machine's types: permuted nodes, and their signatures.
+//! The part of the symmetry reduction that knows a machine's types: permuted nodes, and their
+//! signatures.
 
 use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
@@ -11,7 +12,7 @@ use crate::permutation::{Content, Permutation, bits, content, node_id, node_set}
 use crate::state::Environment;
 use crate::value::{AnyValue, fingerprint};
 
-/// The permutation of the values of one machine, by whoever knows its types.
+/// Permutes the type-erased values of a machine. An implementation knows the machine's types.
 pub(crate) trait Permute: Send + Sync {
     fn node(&self, permutation: &Permutation, node: &AnyNode) -> AnyNode;
     fn message(&self, permutation: &Permutation, message: &AnyValue) -> AnyValue;
@@ -21,7 +22,7 @@ pub(crate) trait Permute: Send + Sync {
     fn message_signature(&self, signature: &Signature<'_>, message: &AnyValue) -> u64;
 }
 
-/// The types of one machine.
+/// The implementation of [`Permute`] for the machine `M`.
 pub(crate) struct Typed<M>(PhantomData<fn(M)>);
 
 impl<M> Default for Typed<M> {
@@ -83,17 +84,19 @@ impl<M: Machine> Permute for Typed<M> {
     }
 }
 
-/// The signature of values for one of the symmetric nodes: a hash in which that node is *me*, each of the others *one of my
-/// kind*, and the rest themselves. Permuting nodes of a kind moves signatures along with them, and changes none.
+/// Computes signatures: hashes of values from the viewpoint of one symmetric node, `me`. In a
+/// signature, the id `me` hashes as a special value, any other symmetric id hashes as the index of
+/// its set, and all remaining ids hash as themselves. Permuting both a value and `me` therefore
+/// leaves the signature unchanged.
 pub(crate) struct Signature<'a> {
-    /// The nodes that are symmetric, kind by kind.
+    /// The sets of symmetric nodes.
     pub(crate) kinds: &'a [NodeSet],
-    /// The node.
+    /// The node from whose viewpoint values are hashed.
     pub(crate) me: NodeId,
 }
 
 impl Signature<'_> {
-    /// Of a node in its place.
+    /// The signature of `node`, whose id is `place`.
     fn of_node<M: Machine>(&self, place: NodeId, node: &Node<M>) -> u64 {
         let (kind, state, timers, unflushed) = match node {
             Node::Up {
@@ -108,7 +111,7 @@ impl Signature<'_> {
             Node::Byzantine => (2, None, &[][..], &[][..]),
         };
         let state = state.map(|state| (self.of(&state.durable), self.of(&state.volatile)));
-        // Permuting changes the order of the timers.
+        // A permutation may reorder the timers, so combine them by a sum, which ignores order.
         let timers = (timers.iter()).fold(0, |sum: u64, timer| sum.wrapping_add(self.of(timer)));
         fingerprint(&(
             kind,
@@ -119,7 +122,8 @@ impl Signature<'_> {
         ))
     }
 
-    /// Of the clients and of a failure. The ghost has one signature for all nodes.
+    /// The signature of the nodes that clients wait for, and of the node that failed. The ghost is
+    /// left out.
     pub(crate) fn of_environment(&self, environment: &Environment) -> u64 {
         let clients = &environment.clients;
         let waiting = clients
@@ -181,7 +185,7 @@ impl Signature<'_> {
             Content::Bytes(value) => value.hash(into),
             Content::Seq(values) | Content::Tuple(values) => self.put_all(values, into),
             Content::Map(entries) => {
-                // Their order is that of the names.
+                // The order of the entries may depend on node ids, so combine them by a sum.
                 let entry = |(key, value): &(Content, Content)| {
                     fingerprint(&(self.of_content(key), self.of_content(value)))
                 };

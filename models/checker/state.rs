@@ -1,8 +1,8 @@
 //! The state of a world, and the parts of it that properties look at.
 //!
-//! The search holds a [`WorldState`], which knows no types. Properties are written over [`Snapshot`],
-//! [`WithoutMessages`] and [`Observed`]: views that give the types back. The less a property looks at, the less
-//! often it is evaluated.
+//! The search holds a [`WorldState`], whose types are erased. Properties are written over
+//! [`Snapshot`], [`WithoutMessages`] and [`Observed`], which are typed views of it. The smaller the
+//! part of a state that a property reads, the less often the property is evaluated.
 
 use std::cell::Cell;
 use std::fmt;
@@ -16,20 +16,22 @@ pub use crate::input::{AnyEnvelope, Envelope};
 pub use crate::node::{AnyNode, Bug, Failure, Node};
 use crate::value::Shared;
 
-/// Every message that was ever sent, and is not obsolete: loss, repetition and reordering at once.
+/// Every message that was ever sent and is not obsolete. Any of them may be delivered any number of
+/// times, which models loss, duplication and reordering.
 pub type Network = Shared<Vec<Shared<AnyEnvelope>>>;
 
 /// The progress of a scripted client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Client {
-    /// The call it makes next, or waits for: the place in its script.
+    /// The index, in the client's script, of the call that it makes next or is waiting for.
     pub next: u32,
-    /// The node that it waits for.
+    /// The node whose answer the client is waiting for, if any.
     pub waiting: Option<NodeId>,
 }
 
 impl Client {
-    /// Goes on if it waits for a node that crashes: no answer will come, and the outcome is unknown.
+    /// If the client is waiting for `node`, moves on to its next call: no answer will come, and the
+    /// outcome of the call is unknown.
     pub(crate) fn on_crash(&mut self, node: NodeId) {
         if self.waiting.take_if(|waiting| *waiting == node).is_some() {
             self.next += 1;
@@ -49,7 +51,7 @@ pub struct Adversary {
     pub crashes: u32,
     /// Cuts that may still happen.
     pub cuts: u32,
-    /// The cut in force: its place in the world's list.
+    /// The cut in force, as an index into the world's list of cuts.
     pub cut: Option<usize>,
 }
 
@@ -69,7 +71,7 @@ pub struct Environment {
     pub ghost: AnyGhost,
     /// The remaining faults.
     pub adversary: Adversary,
-    /// A bug, if one showed.
+    /// The panic or the violated local invariant that ended the run, if any.
     pub failure: Option<Shared<Failure>>,
 }
 
@@ -80,7 +82,7 @@ pub struct WorldState {
     pub nodes: Box<[AnyNode]>,
     /// The messages, sorted.
     pub network: Network,
-    /// Everything else.
+    /// The clients, the ghost and the remaining faults.
     pub environment: Environment,
 }
 
@@ -96,7 +98,7 @@ impl WorldState {
         nodes.filter(|(_, node)| node.is_up()).map(|(id, _)| id)
     }
 
-    /// The same state with nothing on its way.
+    /// The same state with an empty network.
     #[must_use]
     pub fn without_messages(mut self) -> Self {
         self.network = Shared::new(Vec::new());
@@ -148,7 +150,8 @@ impl fmt::Debug for WorldState {
     }
 }
 
-/// A state as its parts, wherever they are kept.
+/// A borrowed view of a state, whose parts may be stored separately. It records which parts a
+/// condition reads.
 pub(crate) struct Parts<'a> {
     nodes: Vec<&'a AnyNode>,
     /// True if a condition has asked for more than the running nodes.
@@ -191,13 +194,14 @@ impl<'a> Parts<'a> {
         }
     }
 
-    /// True if a condition has asked for the messages since the last call.
+    /// True if a condition has read the messages since this method was last called.
     pub(crate) fn were_messages_read(&self) -> bool {
         self.were_read.take()
     }
 }
 
-/// The environment as properties see it: the cheapest view, evaluated once for each distinct environment.
+/// The environment as properties see it: the cheapest view, evaluated once for each distinct
+/// environment.
 #[derive(Debug)]
 pub struct Observed<'a, G> {
     /// The history variable.
@@ -206,7 +210,7 @@ pub struct Observed<'a, G> {
     pub clients: &'a [Client],
     /// The remaining faults.
     pub adversary: Adversary,
-    /// A bug, if one showed.
+    /// The panic or the violated local invariant that ended the run, if any.
     pub failure: Option<&'a Failure>,
 }
 
@@ -224,7 +228,8 @@ impl<'a, G> Observed<'a, G> {
     }
 }
 
-/// A state without its messages: evaluated once for each distinct one.
+/// A typed view of a state without its messages. A property over this view is evaluated once for
+/// each distinct combination of nodes and environment.
 pub struct WithoutMessages<'a, M, G> {
     parts: &'a Parts<'a>,
     observed: Observed<'a, G>,
@@ -274,7 +279,8 @@ impl<'a, M: Machine, G: Ghost<M>> WithoutMessages<'a, M, G> {
     }
 }
 
-/// A state with its types. A property that asks for the messages is evaluated once for each state.
+/// A typed view of a whole state. A property that reads the messages is evaluated once for each
+/// state.
 pub struct Snapshot<'a, M, G>(WithoutMessages<'a, M, G>);
 
 impl<'a, M, G> Deref for Snapshot<'a, M, G> {
@@ -295,7 +301,7 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
         self.parts.messages().iter().map(|sent| sent.typed())
     }
 
-    /// The state itself, to go on from it in another world.
+    /// Copies the state, for example to continue from it in another world.
     pub fn to_state(&self) -> WorldState {
         self.parts.to_state()
     }

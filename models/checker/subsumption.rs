@@ -107,14 +107,14 @@ pub enum CompareError {
     Search(#[from] CheckError),
 }
 
-/// Compares a search by subsumption on so many `threads` with the search of every state.
+/// Compares a search by subsumption, on `threads` threads, with the search of every state.
 ///
 /// The reference search visits every state without symmetry, and finds the maximal states by their
 /// definition. The two searches must reach the same nodes and environments, count the same numbers
 /// of cores and of maximal states, and decide the same properties. Only a recovery in which
 /// messages arrive may fail in the reference alone, and then not from a maximal state.
 ///
-/// Returns the counts on which the searches agree, or nothing if the world cannot be searched by
+/// Returns the counts on which the searches agree, or `None` if the world cannot be searched by
 /// subsumption.
 ///
 /// # Errors
@@ -227,8 +227,8 @@ fn run(world: &AnyWorld, subsumption: Subsumption, threads: usize) -> Result<Out
     search_with(world, options, &workers, &mut ignore_progress)
 }
 
-/// Searches a world with one more property, which lists the states that it is asked about. They
-/// have their messages only if `scope` is the whole state.
+/// Searches a world with an extra property that records each state in which it is evaluated. The
+/// recorded states include their messages only if `scope` is the whole state.
 fn search_and_list(
     world: &AnyWorld,
     scope: Scope,

@@ -1,11 +1,13 @@
-//! Symmetry: states that differ only in which of some nodes is which are one.
+//! Symmetry reduction: states that differ only by a renaming of interchangeable nodes count as one.
 //!
-//! If a world treats some nodes alike, each of its states has permutations, one for each way of renaming those nodes, and
-//! what can happen in one can happen in all. It is enough to visit one of each class. A world declares the nodes
-//! ([`World::symmetric`](crate::world::World::symmetric)); that is sound if permuting commutes with every action, which
-//! [`obligations`] checks exhaustively, in the same world without the reduction.
+//! If a world treats some nodes alike, renaming those nodes in a state gives an equivalent state,
+//! called its *image*. It is enough to visit one state of each equivalence class. A world declares
+//! its interchangeable nodes with [`World::symmetric`](crate::world::World::symmetric). The
+//! reduction is sound if renaming commutes with every action, which [`obligations`] checks
+//! exhaustively, in the same world without the reduction.
 //!
-//! The idea is Ip and Dill's, *Better Verification Through Symmetry* (CHDL 1993), whose scalar sets are node ids here.
+//! The idea is Ip and Dill's, *Better Verification Through Symmetry* (CHDL 1993), whose scalar sets
+//! are node ids here.
 
 use std::collections::HashSet;
 
@@ -22,29 +24,32 @@ use crate::random_walk::WALK;
 use crate::state::WorldState;
 use crate::world::AnyWorld;
 
-/// The number of times that each obligation was discharged.
+/// The number of cases in which each proof obligation was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Discharged {
-    /// States of the world without the reduction.
+    /// The number of states without the reduction.
     pub states: usize,
-    /// An action was possible in a state, and its image in the image of the state.
+    /// The number of times that an action was possible in a state, and the action's image in the
+    /// state's image.
     pub permuted: usize,
-    /// A property had the same value in a state and in its image.
+    /// The number of times that a property had the same value in a state and in its image.
     pub evaluated: usize,
-    /// States that are no permutations of each other: as many as the reduced world has.
+    /// The number of equivalence classes, which equals the number of states with the reduction.
     pub reduced: usize,
 }
 
-/// Checks the obligations of [`World::symmetric`](crate::world::World::symmetric) in every state of the world without the
-/// reduction: swapping two symmetric nodes commutes with every action, and changes the value of no property. Swaps of
-/// neighbours are enough, since all permutations are made of them.
+/// Checks the obligations of [`World::symmetric`](crate::world::World::symmetric) in every state of
+/// the world without the reduction: swapping two symmetric nodes commutes with every action, and
+/// changes the value of no property. Swaps of neighbours are enough, since all permutations are
+/// made of them.
 ///
-/// A forgery may have another one with the same effect in place of its image. Of a `recovers`
-/// property only the goal is compared: its schedule breaks ties by node ids, and is not symmetric.
+/// The image of a forged message need not be offered, if another forged message has the same
+/// effect. For a `recovers` property, only the goal is compared, because the recovery's schedule
+/// breaks ties by node ids and so is not symmetric.
 ///
 /// # Errors
 ///
-/// The obligation that fails, and where.
+/// Describes the obligation that fails, with the state or the counts that show it.
 pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, String> {
     check(&make().into(), &make().into().without_symmetry())
 }
@@ -79,7 +84,8 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
     }
 }
 
-/// Checks the same obligations in so many states of random walks, in a world of any size.
+/// Checks the same obligations as [`obligations`] in `states` states of random walks. This works in
+/// a world of any size.
 pub(crate) fn check_on_walks(world: &AnyWorld, states: usize) -> Result<(), String> {
     let swaps = swaps(world.len(), &world.symmetric);
     let mut images = Images::all(world, &swaps);
@@ -105,7 +111,8 @@ fn begins_alike(world: &AnyWorld, images: &mut [Images<'_>]) -> Result<(), Strin
         .ok_or_else(|| "the initial state is not its own image".to_owned())
 }
 
-/// Checks that the images of the actions possible in a state are possible in its image, with the images of their effects.
+/// Checks that a permutation commutes with each of the `transitions` from `state`, and changes
+/// neither the value of a property nor that of the boundary.
 fn commutes(
     images: &mut Images<'_>,
     state: &WorldState,
@@ -124,7 +131,8 @@ fn commutes(
     }
     for (action, next) in transitions {
         let expected = (images.action(action), images.state(next));
-        // Of forgeries with one effect a Byzantine node may offer any one, so there the state alone counts.
+        // Among forged messages with the same effect, a Byzantine node may offer any one. For those
+        // actions, compare only the resulting state.
         let is_forged = matches!(action, Action::Forge(_));
         if !(found.iter()).any(|it| it.1 == expected.1 && (is_forged || it.0 == expected.0)) {
             return Err(format!(
@@ -134,7 +142,7 @@ fn commutes(
         done.permuted += 1;
     }
     for property in world.properties() {
-        // Of a recovery these are the goal, and the condition under which the goal is asked.
+        // For a recovery, compare its goal and its `when` condition.
         let values = |case: &Property, state: &WorldState| {
             let when = case.plan.when.as_ref().map(|it| it.holds(&state.parts()));
             (case.condition.holds(&state.parts()), when)
@@ -158,8 +166,9 @@ fn commutes(
     Ok(())
 }
 
-/// The permutation of a path from whose end a recovery fails. Recoveries break ties by node ids, so of the states that
-/// the search takes for one, only some may violate the property.
+/// Returns a permutation of `path` from whose last state the recovery of `property` fails.
+/// Recoveries break ties by node ids, so only some states of an equivalence class may violate the
+/// property. For other kinds of properties, returns `path` unchanged.
 pub(crate) fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) -> Vec<Action> {
     let mut properties = world.properties().iter();
     let recovery = properties
@@ -185,7 +194,8 @@ pub(crate) fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) 
     path.to_vec()
 }
 
-/// The same path with the forgeries that the world offers: the image of one may be another with the same effect.
+/// Replaces each action of `path` that the world does not offer by an offered action with the same
+/// effect. A permuted path can contain such forged messages.
 fn as_offered(world: &AnyWorld, mut path: Vec<Action>) -> Vec<Action> {
     let mut state = world.initial();
     for action in &mut path {

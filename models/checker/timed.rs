@@ -1,15 +1,16 @@
 //! Machines with clocks, for protocols whose safety rests on time, such as leases.
 //!
-//! In a [`World`](crate::world::World) any timer that is set may fire at any time. Here each node has a clock
-//! as well, which ticks whenever the search lets it, and a *timed* timer fires after a number of ticks, given
-//! by its [`Timing`]. Clocks run at any relative speed: a bound on their drift is an assumption, which the
-//! ghost keeps track of.
+//! In a [`World`](crate::world::World) any timer that is set may fire at any time. Here each node
+//! has a clock as well, which ticks whenever the search lets it, and a *timed* timer fires after a
+//! number of ticks, given by its [`Timing`]. Clocks run at any relative speed: a bound on their
+//! drift is an assumption, which the ghost keeps track of.
 //!
-//! The state holds the ticks left until each timer fires, not the time, so it stays finite. A clock ticks only
-//! while a timer counts, and never past one that has to fire.
+//! The state holds the ticks left until each timer fires, not the time, so the state space stays
+//! finite. A clock ticks only while some timer is counting down, and stops when a timer must fire.
 //!
-//! [`Timed`] gives each node of a world a clock of its own. A model with a common clock holds several
-//! [`TimedNode`]s in one machine, ticks them together, and adds the network that it assumes.
+//! [`Timed`] gives each node of a world a clock of its own. A model with a common clock holds
+//! several [`TimedNode`]s in one machine, ticks them together, and adds the network that it
+//! assumes.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -22,12 +23,13 @@ use quorate_machine::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The timed timers of a machine, and their ticks.
+/// Says which timers of a machine are timed, and after how many ticks they fire.
 pub trait Timing<M: Machine>: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
-    /// The length of a tick in a recovery, beside the delays of the other timers.
+    /// The duration of one tick in a recovery, where ticks are scheduled among the untimed timers.
     const TICK: Duration = Duration::from_millis(1);
 
-    /// The ticks after which `timer` fires. Nothing if it may fire at any time.
+    /// The range of ticks after which `timer` fires. Returns `None` for an untimed timer, which may
+    /// fire at any time.
     fn count(&self, machine: &M, timer: &M::Timer) -> Option<Count>;
 
     /// Whether the machine emits [`TimedEvent::Started`] and [`TimedEvent::Stopped`] for `timer`.
@@ -42,7 +44,7 @@ pub trait Timing<M: Machine>: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'st
 pub struct Count {
     /// The ticks after which the timer may fire.
     pub least: u64,
-    /// The ticks after which it has to. Nothing if it may wait for ever.
+    /// The ticks after which the timer must fire. `None` if it may wait forever.
     pub most: Option<u64>,
 }
 
@@ -58,7 +60,8 @@ fn tick<T: Value>(timers: &mut Map<T, Count>) {
     *timers = left.collect();
 }
 
-/// A node under a common clock. Its timers count one tick for each millisecond of [`Machine::delay`].
+/// A node under a common clock. Its timers count one tick for each millisecond of
+/// [`Machine::delay`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound(deserialize = "D: Value, V: Value, T: Value"))]
 pub struct TimedNode<D, V, T: Element + Ord> {
@@ -132,7 +135,7 @@ impl<D: Durable, V: Value, T: Value> TimedNode<D, V, T> {
 pub struct Timed<M, C> {
     /// The machine.
     pub machine: M,
-    /// Its timed timers.
+    /// The timing of the machine's timers.
     pub timing: C,
 }
 
@@ -247,7 +250,8 @@ impl<M: Machine, C: Timing<M>> Timed<M, C> {
         }
     }
 
-    /// Sets the timers that may fire now, and cancels the others.
+    /// Sets the timed timers that may fire now, and cancels the others. Sets the clock's tick only
+    /// if some timer is counting down and none must fire first.
     fn set_due_timers(left: &Map<M::Timer, Count>, out: &mut Outbox<Self>) {
         for (timer, count) in left {
             if count.least == 0 {

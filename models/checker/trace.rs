@@ -15,13 +15,13 @@ use crate::world::AnyWorld;
 
 /// Lines are wrapped at this column.
 const WIDTH: usize = 120;
-/// A recovery schedule is cut after so many lines.
+/// The most lines of a recovery schedule that are printed before its last line.
 const SCHEDULE_MAX: usize = 40;
 
 static PROGRAM: OnceLock<String> = OnceLock::new();
 
-/// Sets the command that runs this program's command line, such as `cargo model`, so that traces say how to
-/// print them again. The first call counts; returns the command in force.
+/// Sets the command that starts this program, such as `cargo model`, so that a trace can say how to
+/// reproduce it. Only the first call has an effect. Returns the command in force.
 pub fn set_program(command: &str) -> &'static str {
     PROGRAM.get_or_init(|| command.to_owned())
 }
@@ -46,7 +46,7 @@ pub(crate) fn command(
     }
 }
 
-/// A word as an argument in a POSIX shell.
+/// Quotes `word`, if necessary, as one argument for a POSIX shell.
 pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_./".contains(letter);
     if !word.is_empty() && word.chars().all(is_plain) {
@@ -58,7 +58,8 @@ pub(crate) fn quoted(word: &str) -> String {
 /// A path: each state with the action that leaves it.
 pub(crate) type Steps = [(WorldState, Option<Action>)];
 
-/// The states along `path`, with the action that leaves each: the form that stateright's paths have.
+/// The states along `path`, with the action that leaves each: the form that stateright's paths
+/// have.
 pub fn replay(world: &AnyWorld, path: &[Action]) -> Vec<(WorldState, Option<Action>)> {
     let mut state = world.initial();
     let mut steps = Vec::with_capacity(path.len() + 1);
@@ -71,7 +72,8 @@ pub fn replay(world: &AnyWorld, path: &[Action]) -> Vec<(WorldState, Option<Acti
     steps
 }
 
-/// The path as stateright's Explorer names it: the place of each action among those possible.
+/// Encodes a path as in the URLs of stateright's Explorer: the index of each action among the
+/// possible actions, separated by slashes.
 pub fn link(world: &AnyWorld, path: &[Action]) -> String {
     let mut link = "0".to_owned();
     for (state, action) in replay(world, path) {
@@ -86,7 +88,7 @@ pub fn link(world: &AnyWorld, path: &[Action]) -> String {
     link
 }
 
-/// The lines that a step removed and added, marked `-` and `+`.
+/// A diff of the `Debug` texts of two states: the lines removed and added, marked `-` and `+`.
 pub fn difference(last: &WorldState, next: &WorldState) -> String {
     let (old, new) = (format!("{last:?}"), format!("{next:?}"));
     let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
@@ -106,13 +108,16 @@ pub fn difference(last: &WorldState, next: &WorldState) -> String {
 pub enum Source {
     /// An exhaustive search, level by level: the path is a shortest one.
     Search,
-    /// The same, for one property that was asked for by its name.
+    /// A breadth-first search for one property that was requested by name: the path is a shortest
+    /// one.
     Property,
-    /// A random walk, or a search by subsumption: no step is needless, but another path may be shorter.
+    /// A random walk, or a search by subsumption: no step is needless, but another path may be
+    /// shorter.
     Walk,
 }
 
-/// The text in lines of at most `width` characters, broken at spaces: one after `first`, the rest after `indent`.
+/// Wraps `text` at spaces into lines of at most `width` characters. The first line begins with
+/// `first`, and the others with `indent`.
 pub(crate) fn wrap(first: &str, indent: &str, text: &str, width: usize) -> String {
     let (mut lines, mut line) = (String::new(), first.to_owned());
     for (at, word) in text.split(' ').enumerate() {
@@ -130,7 +135,7 @@ pub(crate) fn wrap(first: &str, indent: &str, text: &str, width: usize) -> Strin
 struct Page(String);
 
 impl Page {
-    /// Adds a line that begins with `first` and goes on below its text.
+    /// Adds `text` after the prefix `first`, and indents its continuation lines.
     fn line(&mut self, first: &str, text: &str) {
         let indent = " ".repeat(first.chars().count() + 2);
         self.0 += &wrap(first, &indent, text, WIDTH);
@@ -141,8 +146,8 @@ impl Page {
     }
 }
 
-/// The page of a path that decides a property: byte for byte the same in every run. `protocol` is the name under which the
-/// world is registered.
+/// Formats a path that violates `property`, or reaches a `sometimes` property, as text. The text is
+/// identical in every run. `protocol` is the name under which the world is registered.
 pub fn page(
     protocol: &str,
     world: &AnyWorld,
@@ -206,9 +211,9 @@ pub fn page(
     page.0
 }
 
-/// The path of a counterexample that was kept as the text of its [`page`], found without a search.
-/// Nothing unless the path gives this very text again. That no trace is shorter, and that a cycle
-/// is fair, is taken from the text.
+/// Recovers the path of a counterexample from the text that [`page`] printed, without a search.
+/// Returns `None` unless the path prints exactly this text again and violates the property. The
+/// text's claims that no trace is shorter, and that a cycle is fair, are not verified.
 pub fn parse(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Option<Vec<Action>> {
     let violated = world.properties().iter().find(|p| p.name == property)?;
     let squeeze = |text: &str| text.split_whitespace().collect::<String>();
@@ -293,7 +298,7 @@ fn head(
     }
 }
 
-/// The schedule that fails to recover.
+/// Formats the recovery from the state `end` that fails to reach the goal.
 fn schedule(world: &AnyWorld, end: &WorldState, within: Within, property: &Property) -> String {
     let mut page = Page::default();
     let Some(start) = recovery::failing(world, end, within, property) else {
@@ -335,7 +340,8 @@ fn schedule(world: &AnyWorld, end: &WorldState, within: Within, property: &Prope
     page.0
 }
 
-/// The number of the step from which on a path leads back to its end, if it does.
+/// If the last state of a path also occurs earlier, returns the number of the step, counted from 1,
+/// with which that cycle begins.
 pub(crate) fn cycle(steps: &Steps) -> Option<usize> {
     let ((end, _), before) = steps.split_last()?;
     let at = before.iter().position(|(state, _)| state == end)?;

@@ -1,4 +1,5 @@
-//! The transitions of a world: its initial state, the actions possible in a state, and their effects.
+//! The transitions of a world: its initial state, the actions possible in a state, and their
+//! effects.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ impl AnyWorld {
     ///
     /// # Panics
     ///
-    /// If an action of the prefix cannot happen, or is not one action, or if the assumption is false from the start.
+    /// If an entry of the world's prefix does not match exactly one possible action, or changes
+    /// nothing, or if the world's assumption is false from the start.
     pub fn initial(&self) -> WorldState {
         self.begin().0
     }
@@ -103,13 +105,14 @@ impl AnyWorld {
         }
     }
 
-    /// The state after `action`, or nothing if the action changes nothing or cannot happen.
+    /// The state after `action`. Returns `None` if the action changes nothing, cannot happen, or
+    /// would violate the world's assumption.
     pub fn apply(&self, last: &WorldState, action: &Action) -> Option<WorldState> {
         self.follow(last, action)
             .filter(|next| self.is_assumed(&next.environment.ghost))
     }
 
-    /// The same, whether the assumption holds or not.
+    /// As [`AnyWorld::apply`], but ignores the world's assumption.
     pub(crate) fn follow(&self, last: &WorldState, action: &Action) -> Option<WorldState> {
         if last.environment.failure.is_some() {
             return None;
@@ -157,13 +160,14 @@ impl AnyWorld {
         }
     }
 
-    /// Updates a client that calls: it waits, if its call has an id.
+    /// Updates a client that makes a call. The client waits for an answer only if the call has an
+    /// id.
     pub(crate) fn wait(&self, clients: &mut [Client], client: usize, node: NodeId) {
         let call = self.call(client, clients[client]);
         if call.is_some_and(|call| self.ghost.call_id(call).is_some()) {
             clients[client].waiting = Some(node);
         } else {
-            // No event will name the call: the client goes on at once.
+            // No event will answer this call, so the client moves on to its next call at once.
             clients[client].next += 1;
         }
     }
@@ -177,14 +181,15 @@ impl AnyWorld {
         Some(next)
     }
 
-    /// Updates the environment when a node crashes. Nothing if no crash is left.
+    /// Updates the environment when a node crashes. Returns `None` if the budget of crashes is used
+    /// up.
     pub(crate) fn on_crash(&self, next: &mut Environment, node: NodeId) -> Option<()> {
         next.adversary.crashes = next.adversary.crashes.checked_sub(1)?;
         self.observe_crash(next, node);
         Some(())
     }
 
-    /// The same, whatever the budget of crashes.
+    /// Tells the clients and the ghost of a crash, without charging the budget of crashes.
     pub(crate) fn observe_crash(&self, next: &mut Environment, node: NodeId) {
         next.clients
             .iter_mut()
@@ -222,7 +227,8 @@ impl AnyWorld {
             && is_obsolete(End::Sender, from, &obsolete.sender)
     }
 
-    /// Gives an input to one node, and spreads its effect.
+    /// Gives an input to one node, and applies the effect to the network and the environment.
+    /// Returns `None` if nothing changes.
     pub(crate) fn happen(
         &self,
         last: &WorldState,
@@ -309,7 +315,8 @@ impl AnyWorld {
         events.unwrap_or_default()
     }
 
-    /// The effect of `action` on the node at which it happens in `last`, if it is one.
+    /// The node at which `action` happens in `last`, and the effect there. Returns `None` if the
+    /// action runs no handler.
     pub(crate) fn effect(
         &self,
         last: &WorldState,
@@ -349,7 +356,7 @@ impl AnyWorld {
         })
     }
 
-    /// The effect of an input on a node, computed anew.
+    /// The effect of an input on a node, computed without the memo table.
     pub(crate) fn recompute(
         &self,
         last: &WorldState,
@@ -360,8 +367,8 @@ impl AnyWorld {
         (at.machine).step(at.disk, at.id, at.node, input, Detail::Quick)
     }
 
-    /// Calls `visit` with every action that is possible, in a fixed order. Some may change nothing:
-    /// [`AnyWorld::apply`] then gives nothing.
+    /// Calls `visit` with every action that is possible in `last`, in a fixed order. Some actions
+    /// may change nothing, in which case [`AnyWorld::apply`] returns `None`.
     pub fn each_action(&self, last: &WorldState, mut visit: impl FnMut(Action)) {
         self.offer(last, &mut visit);
     }
@@ -441,7 +448,7 @@ impl AnyWorld {
     }
 }
 
-/// Inserts `new`, of which one may be there twice, into the sorted `old`.
+/// Merges `new`, which may be unsorted and contain duplicates, into the sorted `old`.
 fn merge<T: Ord + Clone>(old: &[T], mut new: Vec<T>) -> Vec<T> {
     new.sort_unstable();
     new.dedup();

@@ -13,8 +13,8 @@ use crate::encoding::{Encoding, encoding, round_trip};
 
 /// The content hash of a value: a pure function of it, equal in every run, thread and build.
 ///
-/// It is as good as the `Hash` of the value is prefix-free. Every search can be repeated by full equality
-/// ([`crate::brute_force`]), which finds a `Hash` that is not.
+/// If the `Hash` of a type is not prefix-free, different values can get the same hash. Every search
+/// can be repeated with full equality ([`crate::brute_force`]) to detect that.
 pub fn fingerprint<T: Hash + ?Sized>(value: &T) -> u64 {
     let mut hasher = hasher();
     value.hash(&mut hasher);
@@ -26,7 +26,7 @@ pub(crate) fn hasher() -> FoldHasher<'static> {
     FixedState::with_seed(0x0071_756f_7261_7465).build_hasher()
 }
 
-/// An immutable value behind a counted reference, with its content hash.
+/// An immutable, reference-counted value with its content hash.
 ///
 /// Hashing it costs one word. Equality compares the pointers, then the hashes, then the content.
 pub struct Shared<T>(Arc<Hashed<T>>);
@@ -108,8 +108,8 @@ impl<T: fmt::Debug> fmt::Debug for Shared<T> {
     }
 }
 
-/// A call, message, timer or event of any machine, behind one type: equal, ordered, hashed and printed as
-/// the value it holds.
+/// A type-erased call, message, timer or event. It is compared, hashed and printed as the value
+/// that it holds.
 #[derive(Clone)]
 pub struct AnyValue(Arc<dyn Erased>);
 
@@ -147,7 +147,7 @@ pub(crate) fn encode(value: &impl serde::Serialize) -> Vec<u8> {
 const ENCODABLE: &str = "the search has tested that the value has an encoding";
 
 impl AnyValue {
-    /// Forgets the type of a value.
+    /// Erases the type of a value.
     pub fn new(value: impl quorate_machine::Value) -> Self {
         Self(Arc::new(value))
     }
@@ -157,7 +157,7 @@ impl AnyValue {
         (&*self.0 as &dyn Any).downcast_ref()
     }
 
-    /// The value, by whoever knows its type.
+    /// Downcasts the value. Panics unless it has the type `T`.
     pub(crate) fn typed<T: 'static>(&self) -> &T {
         self.get().expect("values of one world have one type each")
     }
@@ -171,7 +171,7 @@ impl AnyValue {
         self.0.encoding()
     }
 
-    /// Encodes and decodes the value. The error says how it failed to come back equal.
+    /// Encodes and decodes the value. If the result differs from the original, the error says how.
     pub(crate) fn round_trip(&self) -> Result<(), String> {
         self.0.round_trip()
     }
@@ -212,8 +212,8 @@ impl fmt::Debug for AnyValue {
     }
 }
 
-/// The name of an enum variant and of the variant inside it: `Vote Granted` for `Vote(Granted { .. })`.
-/// Empty for a value without a name, such as a number or a tuple: all those are of one kind.
+/// The name of an enum variant, followed by the names of the variants nested in it: `Vote Granted`
+/// for `Vote(Granted { .. })`. Empty for a value without a name, such as a number or a tuple.
 pub fn variant(value: &dyn fmt::Debug) -> String {
     let text = format!("{value:?}");
     let mut words = Vec::new();

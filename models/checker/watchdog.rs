@@ -1,12 +1,13 @@
-//! Names a handler, or other code of the user, that does not return, and ends the process.
+//! Detects a handler, or other user code, that does not return. Reports the code and ends the
+//! process.
 //!
 //! Each thread publishes the step that it is computing, and one background thread looks at those
 //! steps regularly. A thread cannot be stopped from outside, so the only way out of an endless
 //! handler is to exit, with status 2.
 //!
 //! An endless recursion, or a loop that allocates, fills the memory within seconds. Such a step is
-//! recognised early, by figures that Linux provides. On other systems it may end in the system's own
-//! report of a stack overflow instead.
+//! recognised early, by figures that Linux provides. On other systems it may end in the system's
+//! own report of a stack overflow instead.
 
 use std::fmt::Display;
 use std::fs;
@@ -20,17 +21,20 @@ use quorate_machine::NodeId;
 
 use crate::input::{Cause, NodeInput};
 
-/// The time between two looks at the threads.
+/// The interval at which the watchdog examines the threads.
 const TICK: Duration = Duration::from_millis(50);
 /// A step that lasts this many ticks, ten seconds, is endless. Ticks are counted instead of reading
 /// a clock, so that a suspended process raises no false alarm when it resumes.
 const TICKS_MAX: u32 = 200;
-/// The same for other code, a minute: a property may build a large table when it is first asked.
+/// The limit for user code other than handlers, a minute. It is higher because a property may build
+/// a large table when it is first evaluated.
 const OTHER_TICKS_MAX: u32 = 1_200;
-/// A step is endless, too, if the process grows by this many megabytes during it ...
+/// A step also counts as endless if the process grows by this many megabytes during the step, and
+/// the step has used at least `CENTISECONDS_MIN` of CPU time.
 const MEGABYTES_MAX: u64 = 512;
-/// ... and the step itself has used this many hundredths of a CPU second. The second condition
-/// spares a thread that merely waited for a core while another thread allocated.
+/// The CPU time, in hundredths of a second, that a step must have used before it is blamed for the
+/// growth of memory. This spares a thread that merely waited for a core while another thread
+/// allocated.
 const CENTISECONDS_MIN: u64 = 10;
 
 /// A kind of code that the user has written.
@@ -56,7 +60,7 @@ const SUBJECTS: [(Code, &str); 5] = [
     (Code::Encoding, "The encoding or the decoding of a value"),
 ];
 
-/// The code of the user that one thread is running.
+/// The record in which one thread publishes the user code that it is running.
 struct Slot {
     /// Incremented whenever such code begins or ends.
     sequence: AtomicU64,
@@ -91,9 +95,10 @@ thread_local! {
     static SLOT: Arc<Slot> = register();
 }
 
-/// Marks code of the user as running, until it is dropped.
+/// A guard that marks user code as running on this thread until the guard is dropped.
 pub(crate) struct Running {
-    /// The code that ran before, and goes on afterwards: a property may take steps, for example.
+    /// The enclosing [`Code`], or 0, which is restored on drop. User code can nest: a property may
+    /// run handlers, for example.
     outer: u8,
 }
 
@@ -121,7 +126,8 @@ impl Slot {
     /// Publishes the code that runs from now on, and returns the previous one.
     #[inline]
     fn switch_to(&self, code: u8) -> u8 {
-        // Only the slot's own thread writes, so a load and a store do, and cost no locked instruction.
+        // Only the slot's own thread writes, so a plain load and store suffice, and avoid an atomic
+        // read-modify-write.
         let previous = self.code.load(Relaxed);
         self.code.store(code, Relaxed);
         self.sequence
@@ -143,7 +149,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 fn register() -> Arc<Slot> {
     static WATCHDOG: Once = Once::new();
-    // Without the thread, an endless handler goes unnamed, which is no reason to refuse a check.
+    // If the thread cannot start, an endless handler goes unreported. That is no reason to refuse a
+    // check, so the error is ignored.
     WATCHDOG.call_once(|| drop(std::thread::Builder::new().spawn(watch)));
     let slot = Arc::new(Slot {
         sequence: AtomicU64::new(0),

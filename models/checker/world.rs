@@ -1,4 +1,5 @@
-//! Worlds: nodes of any machine, scripted clients, an adversary with a stated budget of faults, and properties.
+//! Worlds: nodes of any machine, scripted clients, an adversary with a stated budget of faults, and
+//! properties.
 //!
 //! | fault | the adversary may |
 //! |---|---|
@@ -8,12 +9,14 @@
 //! | partition | cut links and heal them: [`Cut`] |
 //! | Byzantine | control some nodes, which send whatever their [`Byzantine`] can forge, to whomever |
 //!
-//! [`World`] is what protocol authors write, with the types of their machine. [`AnyWorld`] is the same without
-//! them: whatever searches, walks, draws or replays takes that, and is compiled once for all protocols.
+//! Protocol authors write a [`World`], which has the types of their machine. [`AnyWorld`] is the
+//! same world with the types erased. The code that searches, walks, draws or replays takes an
+//! `AnyWorld`, and so is compiled once for all protocols.
 //!
-//! stateright's `ActorModel` has no partitions, no disks and no Byzantine actors, keeps the memory of a crashed
-//! actor where properties see it, and hashes its timers so that distinct states collide. So an [`AnyWorld`] is a
-//! [`stateright::Model`] of its own, for stateright's checkers and its Explorer.
+//! stateright's `ActorModel` has no partitions, no disks and no Byzantine actors, keeps the memory
+//! of a crashed actor where properties see it, and hashes its timers so that distinct states
+//! collide. So an [`AnyWorld`] is a [`stateright::Model`] of its own, for stateright's checkers and
+//! its Explorer.
 
 mod validation;
 
@@ -40,18 +43,21 @@ use crate::state::{
 use crate::value::{AnyValue, Shared};
 use crate::watchdog::{Code, Running};
 
-/// Completes the plan of a recovery under one cut, and gives its goal. The list holds the new calls
-/// of all recoveries of the world.
+/// A function that takes a cut, the default plan of a recovery under it, and the world's list of
+/// probe calls. It returns the goal, the completed plan and the updated list.
 type UnderCut<'a> = dyn Fn(Cut, Plan, Vec<AnyValue>) -> (Condition, Plan, Vec<AnyValue>) + 'a;
 
-/// The knowledge of a Byzantine node: the protocol's messages and its signatures.
+/// The messages that a Byzantine node can forge, given the protocol's message types and signatures.
 ///
-/// A Byzantine node sends in its own name only, as in any authenticated network. It may repeat and reassemble what
-/// others signed, never alter it; that is for the implementation.
+/// A Byzantine node sends only in its own name, as in any authenticated network. It may repeat and
+/// recombine what others have signed, but must not alter it. The implementation of this trait has
+/// to respect that; the checker does not enforce it.
 pub trait Byzantine<M: Machine>: Send + Sync {
-    /// Every message that `me` could send next, to anyone, having received `seen`. Must be finite, and must
-    /// depend on nothing else. Messages that change nothing are not offered. Fused steps and the audit of dropped messages
-    /// assume that a node which has received more can still bring about all that it could before.
+    /// Lists every message that `me` could send next, with its receiver, after receiving `seen`.
+    /// The list must depend on nothing else. Messages that change nothing may be left out.
+    ///
+    /// Fused steps and the audit of dropped messages assume that a node which has received more
+    /// messages can still cause every effect that it could cause before.
     fn forge(
         &self,
         me: NodeId,
@@ -105,17 +111,18 @@ pub struct FaultBudget {
     pub byzantine: usize,
 }
 
-/// Whether a message is obsolete at one of its ends.
+/// A function that tells whether a message is obsolete, given the state of its sender or its
+/// receiver.
 pub(crate) type IsObsolete = Arc<dyn Fn(&AnyEnvelope, &AnyNode) -> bool + Send + Sync>;
 
-/// An assumption, in words, and on the ghost: see [`World::assuming`].
+/// An assumption, as a description and as a condition on the ghost: see [`World::assuming`].
 #[derive(Clone)]
 pub(crate) struct Assumption {
     pub(crate) words: &'static str,
     pub(crate) holds: Arc<dyn Fn(&AnyGhost) -> bool + Send + Sync>,
 }
 
-/// The messages that are obsolete: see [`World::drop_obsolete`].
+/// The two conditions that together make a message obsolete: see [`World::drop_obsolete`].
 #[derive(Clone)]
 pub(crate) struct Obsolete {
     pub(crate) sender: IsObsolete,
@@ -129,16 +136,16 @@ pub(crate) enum Steps {
     Single,
     /// One input of one node, with the invisible steps that led to it.
     Fused,
-    /// The same where it is unsound, too.
+    /// As `Fused`, but also while the network may still be cut, where fusion is unsound.
     FusedDespiteCuts,
 }
 
-/// A world of any machine.
+/// A [`World`] with the types of its machine and its ghost erased.
 pub struct AnyWorld {
     pub(crate) name: String,
     pub(crate) summary: String,
     pub(crate) machines: Vec<Arc<dyn AnyMachine>>,
-    /// The nodes that clients call, but for clients that have their own.
+    /// The nodes that a client calls, unless it has its own entry in `own_contacts`.
     contacts: NodeSet,
     own_contacts: Vec<Option<NodeSet>>,
     pub(crate) scripts: Vec<Vec<AnyValue>>,
@@ -149,26 +156,26 @@ pub struct AnyWorld {
     pub(crate) obsolete: Option<Obsolete>,
     pub(crate) steps: Steps,
     late: Option<Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>>,
-    /// Nodes that are symmetric, kind by kind: see [`World::symmetric`].
+    /// The sets of interchangeable nodes: see [`World::symmetric`].
     pub(crate) symmetric: Vec<NodeSet>,
     pub(crate) permute: Option<Arc<dyn Permute>>,
     pub(crate) never: Vec<&'static str>,
-    /// The prefix: see [`World::begins_after`].
+    /// The descriptions of the actions that precede the initial state: see [`World::begins_after`].
     pub(crate) prefix: Vec<&'static str>,
     pub(crate) assumption: Option<Assumption>,
     pub(crate) memo: Memo,
-    /// The new calls of recoveries: see [`Recovery::then_serves`].
+    /// The calls that recoveries make after reaching their goals: see [`Recovery::then_serves`].
     pub(crate) probes: Vec<AnyValue>,
     recovery_machines: Option<Vec<Arc<dyn AnyMachine>>>,
-    /// The world in which recoveries run, once it is needed.
+    /// The copy of this world in which recoveries run, built on first use.
     recovering: OnceLock<Box<Self>>,
-    /// True of such a world.
+    /// True if this world is the copy in which recoveries run.
     pub(crate) is_recovering: bool,
     /// The [`Specification`](crate::calls::Specification), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
     /// True for the world of a seeded bug, whose steps and reductions are not tested against the
-    /// [rules](crate::error::Rule). A bug may break them on purpose, say by erasing the disk, and the
-    /// only result that is accepted from such a world is a counterexample, which is replayed.
+    /// [rules](crate::error::Rule). A bug may break them on purpose, say by erasing the disk, and
+    /// the only result that is accepted from such a world is a counterexample, which is replayed.
     pub(crate) expects_violation: bool,
     /// True after [`World::timers_fire_if`].
     pub(crate) bounds_timers: bool,
@@ -176,7 +183,7 @@ pub struct AnyWorld {
     mistakes: Vec<String>,
 }
 
-/// Everything but the memo tables.
+/// Copies the world. The copy starts with empty caches.
 impl Clone for AnyWorld {
     fn clone(&self) -> Self {
         Self {
@@ -211,19 +218,22 @@ impl Clone for AnyWorld {
     }
 }
 
-/// Nodes, clients, faults, a ghost and the properties asked of them.
+/// A finite model: nodes, scripted clients, a budget of faults, a ghost (history variable), and the
+/// properties to check.
 ///
 /// No method of the builder panics. A mistake, such as two properties with one name, is reported
 /// when the world is checked: see [`AnyWorld::validate`].
 pub struct World<M: Machine, G: Ghost<M>> {
-    /// In a box, since each of thousands of calls of a builder moves it.
+    /// Boxed, because every builder method moves the world, and the models have thousands of such
+    /// calls.
     any: Box<AnyWorld>,
     types: PhantomData<fn(M, G)>,
 }
 
-/// The property of every world: no handler panics, whatever its input.
+/// The name of a property that every world has: no handler panics, whatever its input.
 pub const NO_PANIC: &str = "no machine panics";
-/// The property of every world: [`Machine::holds`], of every state of every node.
+/// The name of a property that every world has: [`Machine::holds`] is true of every state of every
+/// node.
 pub const INVARIANTS: &str = "local invariants hold";
 
 impl<M: Machine, G: Ghost<M>> Deref for World<M, G> {
@@ -241,7 +251,8 @@ impl<M: Machine, G: Ghost<M>> From<World<M, G>> for AnyWorld {
 }
 
 impl<M: Machine, G: Ghost<M>> World<M, G> {
-    /// A world without clients and without faults but those of the network. Node *i* is `NodeId(i)`.
+    /// Creates a world without clients, whose only faults are lost, repeated and reordered
+    /// messages. `machines[i]` runs as `NodeId(i)`.
     pub fn new(name: &str, machines: Vec<M>, ghost: G) -> Self {
         Self {
             any: Box::new(AnyWorld::new(
@@ -282,14 +293,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     // Clients.
 
-    /// Adds a client that makes these calls, each after the one before has returned or was lost in a crash. The
-    /// adversary chooses the node of each.
+    /// Adds a client that makes these calls in order, each after the previous call has returned or
+    /// was lost in a crash. The adversary chooses the node to which each call goes.
     #[must_use]
     pub fn client(self, calls: impl IntoIterator<Item: Into<M::Call>>) -> Self {
         self.script(None, calls.into_iter().map(Into::into).collect())
     }
 
-    /// Adds a client that calls these nodes alone, whatever the contacts of the world are.
+    /// As [`World::client`], but the client calls only the nodes in `contacts`, regardless of
+    /// [`World::contacts`].
     #[must_use]
     pub fn client_at(
         self,
@@ -306,7 +318,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         let before = self.scripts.iter().flatten().count() as CallId;
         for (id, call) in (before + 1..).zip(&mut calls) {
             G::assign_id(call, id);
-            // A world has at most 64 properties.
+            // A world has at most 64 properties, so only the first 32 calls get one.
             if let Some(has_reply) = G::HAS_REPLY.filter(|_| id <= 32) {
                 let name = format!("{call:?} gets a reply").leak();
                 self = self.sometimes_observed(name, move |world| has_reply(world.ghost, id));
@@ -333,7 +345,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         (self.machines.iter()).filter_map(|machine| (&**machine as &dyn Any).downcast_ref())
     }
 
-    /// The nodes that clients call. Default: all.
+    /// Sets the nodes that clients may call. Default: all nodes.
     #[must_use]
     pub fn contacts(self, contacts: NodeSet) -> Self {
         self.with(|world| world.contacts = contacts)
@@ -341,7 +353,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     // Faults.
 
-    /// These nodes, such as `0..3`, may crash, `crashes` times in all, and restart.
+    /// Lets the nodes in `can_crash`, such as `0..3`, crash and restart. A run has at most
+    /// `crashes` crashes in total.
     ///
     /// A world has one budget of each kind of fault. A second call may only enlarge it.
     #[must_use]
@@ -363,13 +376,14 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.faults.crashes = 0)
     }
 
-    /// The kind of disks. Default: [`Disk::Honest`].
+    /// Sets whether disks may lose acknowledged writes in a crash. Default: [`Disk::Honest`].
     #[must_use]
     pub fn disk(self, disk: Disk) -> Self {
         self.with(|world| world.faults.disk = disk)
     }
 
-    /// The network may be cut in these ways, `budget` times in all, one at a time, and healed.
+    /// Lets the adversary partition the network by any of `cuts`, and heal it again. One cut is in
+    /// force at a time, and a run has at most `budget` cuts.
     #[must_use]
     pub fn cuts(self, cuts: Vec<Cut>, budget: u32) -> Self {
         self.with(|world| {
@@ -382,7 +396,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         })
     }
 
-    /// These nodes are Byzantine.
+    /// Makes `nodes` Byzantine. They run no machine, and may send whatever `forger` offers.
     #[must_use]
     pub fn byzantine(self, nodes: NodeSet, forger: impl Byzantine<M> + 'static) -> Self {
         let forge = move |me, seen: &[&AnyEnvelope]| {
@@ -401,8 +415,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// These nodes are Byzantine, and may send any of these messages to any node at any time.
     ///
-    /// That is the whole power of a Byzantine node in a protocol without signatures, if `messages`
-    /// are all that there are. Where it matters what the node has seen, use [`World::byzantine`].
+    /// In a protocol without signatures, this is all that a Byzantine node can do, provided that
+    /// `messages` lists every possible message. If the forged messages depend on what the node has
+    /// received, use [`World::byzantine`].
     #[must_use]
     pub fn byzantine_any_of(
         self,
@@ -419,7 +434,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     // Bounds.
 
-    /// Does not enter states of which this is false. The transitions cut off are counted, and the verdict is BOUNDED.
+    /// Limits the search to states in which `boundary` is true. Transitions to other states are
+    /// counted, and make the verdict BOUNDED.
     #[must_use]
     pub fn within(
         self,
@@ -428,8 +444,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.boundary = Some(Condition::whole(boundary)))
     }
 
-    /// Declares that something which could happen here never does, by its name in the
-    /// [coverage](crate::engine::TransitionCount). Anything else that never happens is a mismatch.
+    /// Declares that a kind of transition never changes the state in this world. `kind` is its name
+    /// in the [coverage](crate::engine::TransitionCount). Any other kind that never happens is
+    /// reported as a mismatch.
     ///
     /// A [search by subsumption](crate::subsumption) may overlook that a step of this kind sends a
     /// message which another step sends, too.
@@ -438,16 +455,21 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.never.push(kind))
     }
 
-    /// Begins after these actions, each named by the start of its [sentence](crate::action::Action::sentence): for properties of
-    /// what holds once something has happened. Other orders of the prefix are not checked, and traces print it.
+    /// Starts the search after a fixed prefix of actions, each identified by the start of its
+    /// [sentence](crate::action::Action::sentence). Use this for properties that hold only once
+    /// something has happened. Other orders of these actions are not checked. Traces print the
+    /// prefix.
     #[must_use]
     pub fn begins_after(self, sentences: &[&'static str]) -> Self {
         self.with(|world| world.prefix = sentences.to_vec())
     }
 
-    /// Assumes something on which properties rest and which no machine can bring about, such as how far clocks
-    /// differ: steps that would violate it do not happen, except in a recovery. The rest is exhausted, so the assumption is
-    /// part of the result: traces print it, and without it some property must be violated.
+    /// Assumes a condition that the properties need but no machine can enforce, such as a bound on
+    /// clock drift. `words` describes the assumption, and `holds` evaluates it on the ghost.
+    ///
+    /// Steps that would violate the assumption are not taken, except in a recovery. The verdict can
+    /// still be EXHAUSTED, so the assumption is part of the result, and traces print it. Assume
+    /// only what is needed: without the assumption, some property should be violated.
     #[must_use]
     pub fn assuming(
         self,
@@ -458,10 +480,11 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.assumption = Some(Assumption { words, holds }))
     }
 
-    /// Lets these timers fire in recoveries only.
+    /// Lets the timers for which `late` is true fire only in recoveries.
     ///
-    /// This takes schedules away from the adversary. It is for timers at which a node only sends again what may
-    /// arrive again anyhow, or asks for that: no state of the nodes is lost.
+    /// This removes schedules from the search. Use it only for timers at which a node resends a
+    /// message, or asks for one to be resent. The network can repeat any message anyway, so no
+    /// state of the nodes is lost.
     #[must_use]
     pub fn fires_only_in_recovery(
         self,
@@ -472,13 +495,16 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     // Reductions.
 
-    /// Drops messages that are obsolete: those whose delivery changes nothing, now and ever after, except that it
-    /// sends others that are obsolete. A message is obsolete when it is so at both ends: `sender` is asked of the
-    /// message and the node that sent it, `receiver` of the message and the node that receives it.
+    /// Drops obsolete messages from the network. A message is obsolete if delivering it changes
+    /// nothing, now or in any later state, except that it may send other obsolete messages.
     ///
-    /// A reduction, as sound as the two conditions. The command `audit` checks them in this world, and
-    /// [`crate::obsolete::obligations`] in every state of the same world without the reduction, if that is small.
-    /// Properties and boundaries see only the messages that are kept.
+    /// A message is dropped when both conditions are true: `sender`, of the message and the node
+    /// that sent it, and `receiver`, of the message and the node to which it is addressed.
+    ///
+    /// This reduction is sound only if the two conditions are right. The command `audit` checks
+    /// them in this world. For a small world, [`crate::obsolete::obligations`] checks them in every
+    /// state of the world without the reduction. Properties and boundaries see only the messages
+    /// that are kept.
     #[must_use]
     pub fn drop_obsolete(
         self,
@@ -493,28 +519,34 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         })
     }
 
-    /// Fuses invisible steps with what comes of them: the votes that make a quorum are one step with its effect.
+    /// Fuses invisible steps, which send and emit nothing, with the visible step that they lead to.
+    /// For example, receiving the votes of a quorum becomes one step.
     ///
-    /// Messages and events are the same as without. Intermediate states of nodes are not, so a world with a
-    /// recovery, or a property of its nodes, is refused: see [`World::only_observed`]. A reduction, which rests on a network and Byzantine nodes that forget nothing:
-    /// [`crate::fusion::obligations`] checks it. stateright's checkers ignore it, and traces show every step.
+    /// The same messages and events occur as without fusion, but intermediate states of nodes are
+    /// skipped. A world with a recovery, or with a property that reads the nodes, is therefore
+    /// refused: see [`World::only_observed`].
+    ///
+    /// This reduction assumes that the network and the Byzantine nodes forget nothing;
+    /// [`crate::fusion::obligations`] checks it. stateright's checkers ignore the reduction, and
+    /// traces show every step.
     #[must_use]
     pub fn fuse_invisible_steps(self) -> Self {
         self.with(|world| world.steps = Steps::Fused)
     }
 
-    /// The same although the network may still be cut, which is unsound: messages that could have arrived before are
-    /// lost. It exists for its obligations to refute it.
+    /// Fuses invisible steps even while the network may still be cut. This is unsound: a deferred
+    /// message may be blocked by a cut, although it could have arrived earlier. The method exists
+    /// so that a test can show that the proof obligations detect this.
     #[must_use]
     pub fn fuse_invisible_steps_despite_cuts(self) -> Self {
         self.with(|world| world.steps = Steps::FusedDespiteCuts)
     }
 
-    /// Declares these nodes symmetric: the engine then visits one of all states that differ only in which of these
-    /// nodes is which. May be called for several sets of nodes.
+    /// Declares `nodes` interchangeable. Among states that differ only by a renaming of these
+    /// nodes, the engine then visits one. Call this once for each set of interchangeable nodes.
     ///
-    /// A reduction, whose obligations [`crate::symmetry::obligations`] checks in every state of the same world without it.
-    /// stateright's checkers ignore it.
+    /// [`crate::symmetry::obligations`] checks this reduction in every state of the world without
+    /// it. stateright's checkers ignore the reduction.
     #[must_use]
     pub fn symmetric(self, nodes: NodeSet) -> Self {
         self.with(|world| world.declare_symmetric(nodes, Arc::new(Typed::<M>::default())))
@@ -522,7 +554,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     // Properties.
 
-    /// Safety: true of every reachable state.
+    /// Adds a safety property: `condition` must be true in every reachable state.
     ///
     /// A condition that reads the messages rules out a [search by subsumption](crate::subsumption).
     #[must_use]
@@ -534,7 +566,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.property(name, Kind::Always, Condition::whole(condition))
     }
 
-    /// Safety of the environment: cheaper than [`World::always`].
+    /// As [`World::always`], for a condition that reads only the ghost, the clients and the
+    /// remaining faults. This is cheaper to check.
     #[must_use]
     pub fn always_observed(
         self,
@@ -544,7 +577,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.property(name, Kind::Always, Condition::observed::<M, G>(condition))
     }
 
-    /// Safety of the nodes, whatever the messages: cheaper than [`World::always`].
+    /// As [`World::always`], for a condition that reads only the nodes. This is cheaper to check.
     #[must_use]
     pub fn always_of_nodes(
         self,
@@ -554,8 +587,10 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.property(name, Kind::Always, Condition::nodes(condition))
     }
 
-    /// Safety: no key has two values on all disks and in all messages together, as "a version names one value".
-    /// Evaluated once for each distinct set of pairs, where [`World::always`] would be for each state.
+    /// Adds the safety property that no key has two different values across all disks and messages,
+    /// such as "a version names one value". `on_disk` and `in_message` extract the key-value pairs.
+    /// The property is evaluated once for each distinct set of pairs, whereas [`World::always`]
+    /// would be evaluated for each state.
     #[must_use]
     pub fn always_one_value<K: Value, V: Value>(
         self,
@@ -578,7 +613,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.property(name, Kind::Always, Condition::OneValue(Arc::new(pairs)))
     }
 
-    /// Safety of a state without its messages: cheaper than [`World::always`].
+    /// As [`World::always`], for a condition that does not read the messages. This is cheaper to
+    /// check.
     #[must_use]
     pub fn always_without_messages(
         self,
@@ -588,7 +624,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.property(name, Kind::Always, Condition::without_messages(condition))
     }
 
-    /// Not vacuous: true of some reachable state.
+    /// Adds a reachability property: `condition` must be true in some reachable state. Use it to
+    /// show that the other properties do not hold vacuously.
     #[must_use]
     pub fn sometimes(
         self,
@@ -598,7 +635,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.property(name, Kind::Sometimes, Condition::whole(condition))
     }
 
-    /// Not vacuous: true of some reachable environment.
+    /// As [`World::sometimes`], for a condition that reads only the ghost, the clients and the
+    /// remaining faults.
     #[must_use]
     pub fn sometimes_observed(
         self,
@@ -612,7 +650,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         )
     }
 
-    /// Not vacuous: true of some reachable state without its messages.
+    /// As [`World::sometimes`], for a condition that does not read the messages.
     #[must_use]
     pub fn sometimes_without_messages(
         self,
@@ -626,8 +664,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         )
     }
 
-    /// From every reachable state, once all faults end, a fair schedule reaches `goal` `within` a number of timers
-    /// or a time: see [`crate::recovery`].
+    /// From every reachable state, once all faults end, a fair schedule reaches `goal` `within` a
+    /// number of timers or a time: see [`crate::recovery`].
     #[must_use]
     pub fn recovers(
         self,
@@ -699,14 +737,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.add_lasting_cuts(name, within, cuts, &case))
     }
 
-    /// Runs recoveries with these machines: for bounds that are settings, or are otherwise not lifted by themselves.
+    /// Runs recoveries with these machines, one for each node, instead of the world's own. Use this
+    /// if a bound is part of the machines' configuration, which a recovery cannot lift by itself.
     #[must_use]
     pub fn recovery_machines(self, machines: Vec<M>) -> Self {
         self.with(|world| world.recovery_machines = Some(erase(machines)))
     }
 
-    /// As [`World::recovers`], for a goal of the clients: much cheaper, since the recovery depends neither on the ghost
-    /// nor on the remaining faults.
+    /// As [`World::recovers`], for a goal of the clients: much cheaper, since the recovery depends
+    /// neither on the ghost nor on the remaining faults.
     #[must_use]
     pub fn recovers_for_clients(
         self,
@@ -723,8 +762,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         )
     }
 
-    /// On every weakly fair run `goal` is reached, again and again: [`Kind::Eventually`]. Timers that
-    /// [fire only in recoveries](World::fires_only_in_recovery) never fire in such a run.
+    /// Adds a liveness property: on every weakly fair run, `goal` is reached, and is reached again
+    /// whenever it stops being true. See [`Kind::Eventually`]. Timers that [fire only in
+    /// recoveries](World::fires_only_in_recovery) never fire in such a run.
     #[must_use]
     pub fn eventually(
         self,
@@ -734,7 +774,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.property(name, Kind::Eventually, Condition::whole(goal))
     }
 
-    /// As [`World::eventually`], for a goal of the clients: cheaper.
+    /// As [`World::eventually`], for a goal that reads only the clients. This is cheaper to check.
     #[must_use]
     pub fn eventually_for_clients(
         self,
@@ -748,7 +788,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.add_property(name, kind, condition))
     }
 
-    /// Keeps these properties alone.
+    /// Keeps only the properties with these names. An unknown name is reported when the world is
+    /// checked.
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
         *self.any = self.any.only(names);
@@ -763,22 +804,23 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self
     }
 
-    /// Drops a property that does not hold here.
+    /// Removes the property with this name, if the world has one.
     #[must_use]
     pub fn except(self, name: &str) -> Self {
         let names = [name, &precondition_of(name)];
         self.with(|world| world.properties.retain(|it| !names.contains(&it.name)))
     }
 
-    /// Evaluates a function of a state of this world, with its types.
+    /// Calls `view` with a typed view of `state`, which must be a state of this world.
     pub fn view<T>(&self, state: &WorldState, view: impl FnOnce(&Snapshot<'_, M, G>) -> T) -> T {
         view(&Snapshot::new(&state.parts()))
     }
 }
 
 impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
-    /// Makes the world finite: a timer fires only where this is true, say while a term is below 3. Unlike
-    /// [`World::within`] it leaves the verdict EXHAUSTED, and it does not hold in recoveries.
+    /// Makes the world finite by letting a timer fire only if `may_fire` is true, for example while
+    /// the term is below 3. Unlike [`World::within`], this bound leaves the verdict EXHAUSTED. The
+    /// bound is lifted in recoveries.
     #[must_use]
     pub fn timers_fire_if(
         self,
@@ -790,7 +832,8 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
 
     /// Seeds a bug into every node. Traces mark the step at which it first matters.
     ///
-    /// [`World::drop_obsolete`] hides a bug that acts on such messages: see [`AnyWorld::with_obsolete`].
+    /// [`World::drop_obsolete`] hides a bug that reacts to obsolete messages. Use
+    /// [`AnyWorld::with_obsolete`] to keep those messages.
     #[must_use]
     pub fn with_bug(self, bug: impl Mutation<M> + Clone) -> Self {
         self.vary(|machine| machine.with_bug(bug.clone()))
@@ -865,7 +908,7 @@ impl AnyWorld {
         world
     }
 
-    /// Forgets what was derived from this world, which is about to change.
+    /// Clears the caches that were derived from this world, before the world is changed.
     fn changing(&mut self) -> &mut Self {
         self.recovering.take();
         self.memo = Memo::default();
@@ -962,7 +1005,7 @@ impl AnyWorld {
         let when = plan.when.clone();
         let property = self.properties.last_mut().expect("a recovery");
         property.plan = plan;
-        // A recovery that no state asks for would hold whatever the protocol does.
+        // If the `when` condition were never true, the property would hold vacuously.
         if let Some(when) = when {
             let name = precondition_of(property.name).leak();
             self.add_property(name, Kind::Sometimes, when);
@@ -991,13 +1034,13 @@ impl AnyWorld {
         self.permute = Some(permute);
     }
 
-    /// True if the ghost satisfies the assumption.
+    /// True if the ghost satisfies the world's assumption, or if the world has none.
     pub(crate) fn is_assumed(&self, ghost: &AnyGhost) -> bool {
         let assumption = self.assumption.as_ref();
         assumption.is_none_or(|assumption| (assumption.holds)(ghost))
     }
 
-    /// The nodes that a client calls: no Byzantine one.
+    /// The nodes that a client may call. Byzantine nodes are excluded.
     pub(crate) fn contacts_of(&self, client: usize) -> NodeSet {
         let own = self.own_contacts.get(client).copied().flatten();
         own.unwrap_or(self.contacts)
@@ -1014,21 +1057,21 @@ impl AnyWorld {
         self.late.as_ref().is_none_or(|late| !late(timer))
     }
 
-    /// The same world, every step for itself.
+    /// Switches off the fusion of invisible steps.
     #[must_use]
     pub fn without_fusion(mut self) -> Self {
         self.steps = Steps::Single;
         self
     }
 
-    /// The same world with every permutation of every state.
+    /// Switches off the symmetry reduction.
     #[must_use]
     pub fn without_symmetry(mut self) -> Self {
         self.symmetric.clear();
         self
     }
 
-    /// The same world with every message kept.
+    /// Switches off the dropping of obsolete messages.
     #[must_use]
     pub fn with_obsolete(mut self) -> Self {
         self.obsolete = None;
@@ -1043,14 +1086,15 @@ impl AnyWorld {
         self.only_observed()
     }
 
-    /// Computes every step anew, so that no result rests on a content hash. Slow: for brute-force checks.
+    /// Computes every step anew, so that no result rests on a content hash. Slow: for brute-force
+    /// checks.
     #[must_use]
     pub fn without_memo(mut self) -> Self {
         self.memo = Memo::disabled();
         self
     }
 
-    /// Keeps these properties alone: see [`World::only`].
+    /// Keeps only the properties with these names: see [`World::only`].
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
         let known: Vec<&str> = self.properties.iter().map(|it| it.name).collect();
@@ -1161,7 +1205,8 @@ impl AnyWorld {
         &self.properties
     }
 
-    /// The call that a client is at, if its script has not ended.
+    /// The current call of the client with index `client`, whose progress is `at`. Returns `None`
+    /// if its script has ended.
     pub fn call(&self, client: usize, at: Client) -> Option<&AnyValue> {
         self.scripts.get(client)?.get(at.next as usize)
     }

@@ -8,21 +8,24 @@ use crate::property::{Kind, Property};
 use crate::symmetry;
 use crate::world::AnyWorld;
 
-/// The sizes of an audit.
+/// Limits on the number of states that an audit examines.
 #[derive(Clone, Copy)]
 pub(super) struct Budget {
-    /// The states in which dropped messages are audited, breadth first.
+    /// The most states, in breadth-first order, in which the dropping of obsolete messages is
+    /// audited.
     pub(super) dropped: usize,
-    /// The states of random walks in which symmetry is audited.
+    /// The number of states, on random walks, in which symmetry is audited.
     pub(super) symmetric: usize,
 }
 
 impl Check {
-    /// Tests the rules that a verdict rests on, further than a check does.
+    /// Tests the rules that a verdict depends on, more thoroughly than an ordinary check does.
     ///
-    /// Dropped messages are audited in up to `states_max` states, and symmetry in a hundredth as
-    /// many. A hundredth as many steps are also [sampled](Options::samples), in a search of a tenth
-    /// as many states. Returns what the verdict of this world rests on, and how far each part was tested.
+    /// The dropping of obsolete messages is audited in up to `states_max` states, and symmetry in
+    /// `states_max / 100` states. In addition, `states_max / 100` steps are
+    /// [sampled](Options::samples) during a search of up to `states_max / 10` states. Returns one
+    /// line for each assumption behind this world's verdict, which says how far the assumption was
+    /// tested.
     ///
     /// # Errors
     ///
@@ -41,7 +44,7 @@ impl Check {
             without_trace: true,
             ..Options::default()
         };
-        // Properties take time, and decide nothing about the steps.
+        // Drop the properties: they are slow to evaluate, and only the steps are tested here.
         let steps_alone = world.clone().only(&[]);
         search_with(
             &steps_alone,
@@ -54,7 +57,7 @@ impl Check {
     }
 }
 
-/// Audits the reductions of a world. Returns each thing that its verdict rests on, in words.
+/// Audits the reductions of a world. Returns a description of each assumption behind its verdict.
 pub(super) fn premises(
     world: &AnyWorld,
     budget: Budget,

@@ -1,4 +1,4 @@
-//! Has stateright's own search verify a check, and compares its result with the engine's.
+//! Repeats a check with stateright's own search, and compares the result with the engine's.
 
 use super::{Check, Engine, Expected, Report, Settings, Size};
 use crate::action::Action;
@@ -25,8 +25,9 @@ fn unreduced(world: AnyWorld) -> AnyWorld {
 }
 
 impl Check {
-    /// An upper bound on the transitions that stateright takes in this world, which it searches
-    /// without symmetry. Nothing unless the pinned counts are those of all states in single steps.
+    /// An upper bound on the number of transitions that stateright takes in this world, which it
+    /// searches without symmetry. Returns `None` if the world fuses steps, or has no pinned counts
+    /// from a search of all states.
     pub fn transitions_for_stateright(&self) -> Option<usize> {
         let Expected::Holds(Size::States { generated, .. }) = self.expected else {
             return None;
@@ -49,10 +50,11 @@ impl Check {
 
     /// Runs the check with stateright's breadth-first search, on the threads of `settings`.
     ///
-    /// The engine searches the same world first, without symmetry, fusion and subsumption. That costs about a
-    /// tenth more, and gives what stateright lacks: the tests of the [rules](crate::error::Rule),
-    /// `eventually` properties, and a trace that is a shortest one. The report has a mismatch unless
-    /// both searches agree on the verdict and, for a world that holds, on the counts.
+    /// The engine searches the same world first, without symmetry, fusion and subsumption. That
+    /// costs about a tenth more time, and provides what stateright lacks: the tests of the
+    /// [rules](crate::error::Rule), `eventually` properties, and a shortest trace. The report has a
+    /// mismatch unless both searches agree on the verdict and, for a world that holds, on the
+    /// counts.
     ///
     /// # Errors
     ///
@@ -99,9 +101,10 @@ impl Check {
         Ok(report)
     }
 
-    /// Has stateright confirm a seeded bug that violates an `always` property: by its own search of
-    /// about `transitions_max` transitions, and failing that by replaying `trace`. Nothing if
-    /// stateright finds no violation.
+    /// Confirms with stateright that a seeded bug violates an `always` property. stateright first
+    /// searches about `transitions_max` transitions; if that does not find the violation, it
+    /// replays `trace`. Returns `None` if neither shows the violation, or if this check does not
+    /// expect one.
     pub fn confirm_by_stateright(
         &self,
         transitions_max: usize,
@@ -125,7 +128,7 @@ fn kind_of(world: &AnyWorld, property: &str) -> Option<Kind> {
     properties.find(|it| it.name == property).map(|it| it.kind)
 }
 
-/// The way in which stateright's result differs from the engine's, if it does.
+/// Describes how stateright's result differs from the engine's. Returns `None` if they agree.
 fn disagreement(ours: &Verdict, report: &Report, theirs: &Found) -> Option<String> {
     if let Verdict::Bounded { waiting: 1.., .. } = theirs.verdict {
         return Some("stateright's search was interrupted".to_owned());

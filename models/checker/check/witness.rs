@@ -1,6 +1,7 @@
-//! Traces on request: to any property of a world, and of a run in which all goes well.
+//! Traces on request: a path to an example or a violation of any property, or a run in which all
+//! calls succeed.
 //!
-//! A green verdict says nothing about whether anything happens in the world. These traces show that.
+//! A passing verdict does not show that anything useful happens in a world. These traces do.
 
 use std::sync::Arc;
 
@@ -20,13 +21,14 @@ const ALL_RETURN: &str = "all calls return";
 const MOST_HOLD: &str = "the most `sometimes` properties hold at once";
 const AT_REST: &str = "nothing more can happen";
 
-/// The states among which the best run is chosen, so that a deep world has a trace quickly.
+/// The most states that are searched to choose a successful run, so that a deep world gets its
+/// trace quickly.
 const STATES_MAX: usize = 1_000_000;
 
 /// A path through a world, for people and for tools.
 #[derive(Clone, Debug)]
 pub struct Trace {
-    /// The page that a person reads.
+    /// The path as text for a person to read.
     pub text: String,
     /// The same path as data.
     pub data: Counterexample,
@@ -48,9 +50,9 @@ impl Trace {
 }
 
 impl Check {
-    /// A shortest counterexample, or, if the world has none, a shortest run in which all calls
-    /// return without a crash. Of those runs, it is one that ends with the most `sometimes`
-    /// properties true. Nothing if the first million states have no such run.
+    /// Finds a shortest counterexample or, if the world has none, a shortest run in which all calls
+    /// return without a crash. Among such runs, it chooses one that ends with the most `sometimes`
+    /// properties true. Returns `None` if the first million states contain no such run.
     ///
     /// A counterexample that is too deep for a breadth-first search is not a shortest one, and says
     /// so. A [deep](Check::deep) world is not searched for a counterexample.
@@ -70,8 +72,9 @@ impl Check {
         guarded(|| good_run(protocol, &world))
     }
 
-    /// A shortest trace to an example of a `sometimes` property, or to a violation of any other
-    /// property. Nothing if the world has none, which takes a whole search to find out.
+    /// Finds a shortest trace to an example of a `sometimes` property, or to a violation of any
+    /// other property. Returns `None` if there is no such trace; establishing that takes a full
+    /// search.
     ///
     /// # Errors
     ///
@@ -109,7 +112,8 @@ fn good_run(protocol: &str, world: &AnyWorld) -> Option<Trace> {
     Trace::new(protocol, &world, name, &path, Source::Search)
 }
 
-/// The reachable goal that all calls have returned and the greatest number of `wishes` are true.
+/// Returns the strongest reachable goal of the form "all calls have returned, and at least *n* of
+/// the `wishes` are true". The `wishes` are the conditions of the `sometimes` properties.
 fn best_goal(world: &AnyWorld, wishes: &[Condition]) -> Option<Condition> {
     let counts = 0..=wishes.len().min(63);
     let mut goals: Vec<Condition> = counts.map(|count| goal(world, wishes, count)).collect();
@@ -135,7 +139,8 @@ fn goal(world: &AnyWorld, wishes: &[Condition], count: usize) -> Condition {
     let wishes = wishes.to_vec();
     let is_reached = move |parts: &Parts<'_>| {
         let mut clients = parts.environment.clients.iter().zip(&lengths);
-        // A client also goes on when its node crashes, and that is no return.
+        // A client also advances when its node crashes. That does not count as a return, so a run
+        // with calls must have no crash.
         (lengths.is_empty() || parts.environment.adversary.crashes == crashes)
             && clients.all(|(client, length)| client.next as usize == *length)
             && wishes.iter().filter(|wish| wish.holds(parts)).count() >= count

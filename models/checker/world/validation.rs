@@ -1,6 +1,7 @@
 //! Finds the mistakes in a world that show before any state is searched.
 //!
-//! Most of them would make the world weaker than its author believes, so that a wrong protocol holds.
+//! Most of them would make the world weaker than its author believes, so that a wrong protocol
+//! holds.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use crate::error::{CheckError, Rule};
 use crate::permutation::Permutation;
 use crate::property::Property;
 
-/// The search keeps a set of properties in one word.
+/// The limit arises because the search stores a set of properties as the bits of one `u64`.
 const PROPERTIES_MAX: usize = 64;
 
 /// Succeeds if `is_right`, and otherwise fails with the description of the mistake.
@@ -56,7 +57,8 @@ impl AnyWorld {
         CheckError::InvalidWorld(format!("in {}, {mistake}", self.name))
     }
 
-    /// Requires a set of nodes to be a part of this world, and not empty. `role` leads the message.
+    /// Requires `nodes` to be a non-empty subset of the world's nodes. The error message begins
+    /// with `role`.
     fn require_nodes(&self, role: &str, nodes: NodeSet) -> Result<(), String> {
         let all = NodeSet::first(self.len());
         require(!nodes.is_empty() && nodes.is_subset(all), || {
