@@ -23,7 +23,7 @@
 //! | `SESSION KEY key` | the same where request ids are per key: assigns one to the next command on this key |
 //! | `RPUSH log item`, `LRANGE log first last` | appends to and reads the log of `log` |
 //! | `CALL Put a`, `CALL {"Put":"a"}` | makes a call of a registered protocol, and returns the reply as JSON |
-//! | `INFO` | the node's status |
+//! | `INFO` | the node's status; `INFO replication` says `role:master` at every member, for libraries |
 //! | `AUTH password` | required first, if clients have a password. `MEMBERS`, `TRANSFER`, `EXPORT` and `CHAOS` require the operators' password |
 //! | `MULTI` | refused, and so is everything until `EXEC` or `DISCARD` |
 //! | `CHAOS CUT id ...`, `CHAOS LOSE percent`, `CHAOS DELAY ms`, `CHAOS HEAL` | drops all datagrams between this node and those, drops or delays some of those it sends, or ends this; only with `--chaos` |
@@ -315,7 +315,8 @@ impl Connection {
                         settled = self.link.received;
                     }
                     let deadline = deadline.filter(|_| self.role == Role::Anonymous);
-                    self.is_closing = deadline.is_some() && LINE_BYTES_MAX < self.link.received
+                    self.is_closing = self.is_closing
+                        || deadline.is_some() && LINE_BYTES_MAX < self.link.received
                         || !self.link.read(deadline).await;
                     continue;
                 }
@@ -396,9 +397,13 @@ impl Connection {
                 ))
             }
             ("CLIENT", [what, rest @ ..]) => self.client(what, rest),
-            ("COMMAND" | "CONFIG", _) => self.describe(name, rest.first().unwrap_or(&"")),
+            ("COMMAND" | "CONFIG", _) => self.describe(name, rest),
             ("SELECT", ["0"]) => done(),
             ("SELECT", [_]) => error("ERR the only database is number 0"),
+            // Libraries ask for this section to find the server that takes writes: any member.
+            ("INFO", [section]) if section.eq_ignore_ascii_case("replication") => {
+                Value::Bulk("# Replication\r\nrole:master\r\nconnected_slaves:0\r\n".into())
+            }
             ("INFO", _) => self.info().await,
             ("SESSION", []) => self.token(None).await,
             ("SESSION", [what, key]) if what.eq_ignore_ascii_case("KEY") => {
@@ -457,18 +462,32 @@ impl Connection {
         match (what.to_ascii_uppercase().as_str(), rest) {
             ("ID", []) => Value::Number(self.link.place.number.cast_signed()),
             ("GETNAME", []) => self.name.clone().map_or(Value::Nil, Value::Bulk),
-            ("SETNAME", [name]) => {
-                self.name = Some((*name).into());
-                done()
-            }
-            ("SETINFO" | "NO-EVICT" | "NO-TOUCH", _) => done(),
-            _ => error("ERR unknown subcommand: CLIENT supports ID, SETNAME, GETNAME and SETINFO"),
+            ("SETNAME", [name]) => self.set_name(name),
+            ("SETINFO", [_, _]) | ("NO-EVICT" | "NO-TOUCH", [_]) => done(),
+            _ => error(
+                "ERR unknown subcommand or wrong number of arguments: use CLIENT ID, GETNAME, \
+                 SETNAME name or SETINFO attribute value",
+            ),
         }
     }
 
+    /// Names the connection. An empty name removes the present one.
+    fn set_name(&mut self, name: &str) -> Value {
+        if !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return error(
+                "ERR Client names cannot contain spaces, newlines or special characters.",
+            );
+        }
+        self.name = (!name.is_empty()).then(|| name.into());
+        done()
+    }
+
     /// `COMMAND` and `CONFIG`, which know names alone.
-    fn describe(&self, name: &str, what: &str) -> Value {
-        match (name, what.to_ascii_uppercase().as_str()) {
+    fn describe(&self, name: &str, words: &[&str]) -> Value {
+        let what = words.first().unwrap_or(&"").to_ascii_uppercase();
+        match (name, what.as_str()) {
+            ("COMMAND", "COUNT") if 1 < words.len() => error("ERR COMMAND COUNT takes no argument"),
+            ("CONFIG", "GET") if words.len() < 2 => error("ERR CONFIG GET needs a parameter"),
             ("COMMAND", "" | "INFO") => Value::Array(Vec::new()),
             ("COMMAND", "DOCS") | ("CONFIG", "GET") => Value::Map(Vec::new()),
             ("COMMAND", "COUNT") => Value::Number(self.names().map(|_| 1).sum()),
@@ -698,6 +717,9 @@ impl Connection {
             None => (self.version, rest),
             Some((&"2", options)) => (Version::Two, options),
             Some((&"3", options)) => (Version::Three, options),
+            Some((version, _)) if version.parse::<i64>().is_err() => {
+                return error("ERR Protocol version is not an integer or out of range");
+            }
             Some(_) => return error("NOPROTO unsupported protocol version"),
         };
         while let [option, more @ ..] = options {
@@ -710,7 +732,10 @@ impl Connection {
                     more
                 }
                 [name, more @ ..] if option.eq_ignore_ascii_case("SETNAME") => {
-                    self.name = Some((*name).into());
+                    let named = self.set_name(name);
+                    if matches!(named, Value::Error(_)) {
+                        return named;
+                    }
                     more
                 }
                 _ => return error("ERR HELLO supports the options AUTH and SETNAME"),

@@ -22,10 +22,11 @@ pub(super) const NAMES: &str = "GET SET SETNX SETEX PSETEX GETSET GETDEL GETEX M
 pub(super) const TOO_LONG: &str = "ERR too long, and not executed: a key has at most 16 KiB, a value 2 MiB, \
     and a command, a transaction or its reply 4 MiB; for many keys use SCAN";
 pub(super) const NOT_A_NUMBER: &str = "ERR value is not an integer or out of range";
+const SCRIPT_ARGUMENTS: &str = "ERR wrong number of keys or arguments for this script";
 const SYNTAX: &str = "ERR syntax error";
 const INVALID_TIME: &str = "ERR invalid expire time";
-const NO_LUA: &str = "ERR there is no Lua: only the scripts of redis-py's locks and the unlock script in the \
-    documentation of SET are recognised; use WATCH and MULTI, or CAS";
+const NO_LUA: &str = "ERR there is no Lua: only the few scripts for locks and counters that CLIENTS.md \
+    lists are recognised; use WATCH and MULTI, or CAS";
 const ONE_CONDITION: &str = "ERR give at most one of NX, XX, GT and LT";
 const KEY_BYTES_MAX: usize = 16 << 10;
 const CURSORS_MAX: usize = 4096;
@@ -37,6 +38,9 @@ pub(super) type Cursors = Rc<RefCell<VecDeque<(i64, Bytes)>>>;
 pub(super) struct Plan {
     pub(super) steps: Transaction,
     pub(super) reply: Box<dyn FnOnce(&[Outcome]) -> Value>,
+    /// True if the library that sends this command takes an error reply for "this server cannot
+    /// do that", and silently repeats the command in steps that are not atomic.
+    pub(super) hides_errors: bool,
 }
 
 impl Plan {
@@ -47,6 +51,7 @@ impl Plan {
         Self {
             steps: steps.into_iter().collect(),
             reply: Box::new(reply),
+            hides_errors: false,
         }
     }
 
@@ -88,6 +93,12 @@ pub(super) fn fits(steps: &[Step]) -> bool {
 /// True if Redis might have executed a command that gets this error. No transaction may go on without it.
 pub(super) fn is_unsupported(name: &str, why: &str) -> bool {
     why == ONE_CONDITION || matches!(name, "EVAL" | "EVALSHA" | "SCRIPT" | "SCAN")
+}
+
+/// The text of Redis's error for a command with too few or too many arguments, without its code.
+pub(super) fn wrong_arity(name: &str) -> String {
+    let name = name.to_lowercase();
+    format!("wrong number of arguments for '{name}' command")
 }
 
 pub(super) fn done() -> Value {
@@ -134,7 +145,7 @@ pub(super) fn plan(
             Value::Array(all.iter().map(plain).collect())
         }),
         ("MSET", [_, _, ..]) if words.len() % 2 == 1 => {
-            return Err("ERR wrong number of arguments for 'MSET'");
+            return Err("ERR wrong number of arguments for 'mset' command");
         }
         ("MSET", [_, _, ..]) => Plan::new(
             words
@@ -179,11 +190,12 @@ pub(super) fn plan(
         {
             Value::Bulk(script_id(text)).into()
         }
-        ("SCRIPT", [what, ids @ ..]) if upper(what) == "EXISTS" => {
+        ("SCRIPT", [what, ids @ ..]) if upper(what) == "EXISTS" && !ids.is_empty() => {
             let known = ids.iter().map(|id| script(id.text()?, &[]));
             Value::Array(known.map(|it| Value::Number(it.is_some().into())).collect()).into()
         }
         ("SCRIPT", _) => return Err(NO_LUA),
+        ("PING", [_, _, ..]) => return Err("ERR wrong number of arguments for 'ping' command"),
         ("PING", []) => Value::Simple("PONG".into()).into(),
         ("PING" | "ECHO", [text]) => Value::Bytes(text.clone()).into(),
         _ => return Ok(None),
@@ -313,21 +325,72 @@ fn script_id(text: &[u8]) -> String {
     hex::encode(&Sha256::digest(text.replace('"', "'").to_lowercase())[..20])
 }
 
-/// The plan of a known script: those of `redis.lock` in redis-py 8 and 5, and the usual one to unlock.
+/// The plan of a known script.
 fn script(id: &str, words: &[Bytes]) -> Option<Result<Plan, &'static str>> {
+    match id {
+        "252a549ec28513c198ba5e92ccb3ff8edc5fb180" => {
+            Some(counter_script(words, increment_existing))
+        }
+        "29ec2d6efa598dbceca215cadaef4f9cecdd74c8" => Some(counter_script(words, |key, by| {
+            Ok(Plan::on(key, [Increment(by)], plain))
+        })),
+        _ => lock_script(id, words),
+    }
+}
+
+/// The plan of one of the two scripts of `incr` in django-redis.
+fn counter_script(
+    words: &[Bytes],
+    increment: fn(&Bytes, i64) -> Result<Plan, &'static str>,
+) -> Result<Plan, &'static str> {
+    match words {
+        [keys, key, by] if keys.number() == Some(1) => Ok(Plan {
+            hides_errors: true,
+            ..increment(key, number(by)?)?
+        }),
+        _ => Err(SCRIPT_ARGUMENTS),
+    }
+}
+
+/// Adds to a key that exists. The reply is nil if the key does not exist.
+fn increment_existing(key: &Bytes, by: i64) -> Result<Plan, &'static str> {
+    // A missing key holds a placeholder for the duration of the transaction, on which the
+    // increment fails. The placeholder is random, so that no existing value is mistaken for it.
+    let random = crate::random().or(Err("ERR no random numbers"))?;
+    let placeholder = Bytes::from(format!("missing {random:x}"));
+    let actions = [
+        Set(placeholder.clone(), Absent, Never),
+        Increment(by),
+        Delete(Equals(placeholder)),
+    ];
+    let steps = actions.map(|action| (key.clone(), action));
+    Ok(Plan::new(steps, |outcomes| {
+        if outcomes[0] == Outcome::Flag(true) {
+            Value::Nil
+        } else {
+            plain(&outcomes[1])
+        }
+    }))
+}
+
+/// The plan of a script of `redis.lock` in redis-py 8 and 5, of `Mutex` in redis-semaphore, or of
+/// the usual one to unlock.
+fn lock_script(id: &str, words: &[Bytes]) -> Option<Result<Plan, &'static str>> {
     let ms = || positive(&words[3]).map(i64::cast_unsigned);
-    let arguments =
-        match id {
-            "10a9d20dc7c03c1800d7637a6477bd252dd5bd8a"
-            | "1986010738640d2d775de3a2ca81029bf73d6f67" => 3, // Release.
-            "9a319f8f50de3a977c85aebe4c7a050f537d8871"
-            | "74aa43c15cb172dfcacc1d38855c83174eaaf5b8" => 4, // Reacquire.
-            "deb052b63f117b9df159f8600320474ebdd4c902"
-            | "042ff844f36774dbf43a330e5746983a509c82e0" => 5, // Extend.
-            _ => return None,
-        };
+    let arguments = match id {
+        "10a9d20dc7c03c1800d7637a6477bd252dd5bd8a"
+        | "f3ddee64525101b43c7b3d05e60d4b4521a6747e"
+        | "1986010738640d2d775de3a2ca81029bf73d6f67" => 3, // Release.
+        "9a319f8f50de3a977c85aebe4c7a050f537d8871"
+        | "57c315f3aa4983f1986ced969f78877c6c979141"
+        | "74aa43c15cb172dfcacc1d38855c83174eaaf5b8" => 4, // Reacquire.
+        "deb052b63f117b9df159f8600320474ebdd4c902" | "042ff844f36774dbf43a330e5746983a509c82e0" => {
+            5
+        } // Extend.
+        _ => return None,
+    };
     if words.len() != arguments || words[0].number() != Some(1) {
-        return Some(Err("ERR wrong number of keys or arguments for this script"));
+        return Some(Err(SCRIPT_ARGUMENTS));
     }
     let owns = Equals(words[2].clone());
     let action = match &words[3..] {

@@ -50,6 +50,8 @@ pub(super) struct Link {
     all_output: Rc<Cell<usize>>,
     stalled_since: Option<Instant>,
     is_broken: bool,
+    /// True if no further answer is queued.
+    has_hung_up: bool,
 }
 
 impl Link {
@@ -71,6 +73,7 @@ impl Link {
             all_output,
             stalled_since: None,
             is_broken: false,
+            has_hung_up: false,
         }
     }
 
@@ -146,8 +149,17 @@ impl Link {
         })
     }
 
+    /// Starts no further command, and sends only the answers that are already queued.
+    pub(super) fn hang_up(&mut self) {
+        self.has_hung_up = true;
+        self.peer.has_left.set(true);
+    }
+
     /// Queues an answer, and waits while too many are unread.
     pub(super) async fn write(&mut self, value: Value, version: Version) {
+        if self.has_hung_up {
+            return;
+        }
         let mut bytes = Vec::with_capacity(64);
         value.write(version, &mut bytes);
         self.all_output.update(|all| all + bytes.len());

@@ -10,7 +10,7 @@ use quorate_protocols::values::transaction::{
 };
 
 use super::Connection;
-use super::commands::{self, NAMES, Plan, TOO_LONG, done, error, fits, integer};
+use super::commands::{self, NAMES, Plan, TOO_LONG, done, error, fits, integer, wrong_arity};
 use super::queue::{Verdicts, fitting};
 use crate::clock;
 use crate::redis::resp::Value;
@@ -101,12 +101,23 @@ impl Connection {
             ("QUIT", ..) => return None,
             ("EXEC" | "DISCARD", [], false) => error(&format!("ERR {name} without MULTI")),
             ("EXEC", [], true) => return Some(pipeline.exec()),
+            // As in Redis, even an invalid EXEC ends the transaction and its watches.
+            ("EXEC", [_, ..], _) => {
+                pipeline.open = Open::default();
+                let why = wrong_arity(name);
+                error(&format!(
+                    "EXECABORT Transaction discarded because of: {why}"
+                ))
+            }
+            ("MULTI" | "DISCARD" | "UNWATCH", [_, ..], _) | ("WATCH", [], _) => {
+                pipeline.refuse(&format!("ERR {}", wrong_arity(name)))
+            }
             ("DISCARD", [], true) | ("UNWATCH", [], false) => {
                 pipeline.open = Open::default();
                 done()
             }
             // Libraries send a whole transaction before they read the answer to MULTI.
-            ("MULTI", _, false) => {
+            ("MULTI", [], false) => {
                 pipeline.open.queued = Some(Vec::new());
                 if has_keyspace {
                     done()
@@ -125,8 +136,8 @@ impl Connection {
                 Ok(Some(plan)) => return Some(pipeline.queue(plan, words)),
                 Err(why) if commands::is_unsupported(name, why) => pipeline.refuse(why),
                 Err(why) => return Some(pipeline.queue(error(why).into(), words)),
-                Ok(None) if name == "WATCH" || NAMES.split(' ').any(|it| it == name) => {
-                    pipeline.refuse(&format!("ERR wrong number of arguments for '{name}'"))
+                Ok(None) if NAMES.split(' ').any(|it| it == name) => {
+                    pipeline.refuse(&format!("ERR {}", wrong_arity(name)))
                 }
                 Ok(None) if is_open => pipeline.refuse(&format!(
                     "ERR unknown command '{name}' in a transaction: use {NAMES}"
@@ -201,6 +212,7 @@ impl Connection {
                 Some(Ok(Ok(_))) => self.value(Reply::Answer(Answer::Forgotten)),
                 Some(Ok(Err(Abort::Changed))) => Value::NilArray,
                 Some(Ok(Err(Abort::TooLarge))) => error(TOO_LONG),
+                Some(Err(failure)) if plan.hides_errors => self.unmistakable_failure(&failure),
                 Some(Err(failure)) => self.failure(&failure, writes(&plan.steps)),
             };
             let code = if let Value::Error(text) = &reply {
@@ -213,6 +225,22 @@ impl Connection {
         }
         // The caller may go on to execute the command that was parsed last.
         self.waits_since = self.link.start_of_wait(self.link.arrived);
+    }
+
+    /// Reports the failure of a command whose library [hides errors](Plan::hides_errors), in the
+    /// two ways that redis-py raises as a `ConnectionError`, which such a library passes on.
+    fn unmistakable_failure(&mut self, reply: &Reply) -> Value {
+        match self.failure(reply, true) {
+            Value::Error(why) if !why.starts_with("UNKNOWN") => {
+                error(&format!("LOADING the command was not executed: {why}"))
+            }
+            // Libraries take LOADING for "not executed". Only a lost connection says "unknown".
+            unknown => {
+                self.is_closing = true;
+                self.link.hang_up();
+                unknown
+            }
+        }
     }
 
     fn failure(&self, reply: &Reply, writes: bool) -> Value {
