@@ -1,10 +1,13 @@
-"""redis-py, node-redis, ioredis and Redis's own tools at real members, and redis-server as the oracle."""
-import os, pickle, random, socket, subprocess, tempfile, time, unittest
+"""Libraries with their default settings and Redis's own tools at real members, and redis-server as the oracle."""
+import asyncio, contextlib, os, pickle, random, select, socket, subprocess, tempfile, threading, time, unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import redis
+import django.conf, flask, flask_caching, glide, limits, redis, redis_lock
+from django.core.cache.backends.redis import RedisCache as DjangoCache
+from django_redis.cache import RedisCache as DjangoRedisCache
 
+django.conf.settings.configure()
 QUORATE, PORT = os.environ["QUORATE"], 6379
 
 
@@ -41,21 +44,32 @@ def reply(file):
     return b"$" + file.read(count + 2) if line[:1] == b"$" else [reply(file) for _ in range(count)]
 
 
-# K is a key, V a value, N a number, G a pattern, O options of SET, C a condition, T a time to live, D a date.
+# S is a script, A a small amount, K a key, V a value, N a number, G a pattern, O options of SET, C a condition, T a time to live, D a date.
 # Times to live are short or long for good, and only dates are compared: the two clocks are read at different moments.
 COMMANDS = """GET K, GET K, SET K V, SET K V O, SET K V O O, SET K V O EXAT D, SET K V PXAT D O, SETNX K V, GETSET K V,
     GETDEL K, GETEX K, GETEX K PERSIST, GETEX K EXAT 7000000000, MGET K K K, MSET K V K V, MSET K V K, DEL K K, UNLINK K, EXISTS K K,
     TYPE K, STRLEN K, APPEND K V, INCR K, DECR K, INCRBY K N, DECRBY K N, EXPIREAT K D, PEXPIREAT K D C, EXPIREAT K D C,
     PERSIST K, EXPIRETIME K, PEXPIRETIME K, SETEX t T V, PSETEX t T V, SET t V EX T, EXPIRE t T, PEXPIRE t T, PERSIST t,
     GET t, TTL none, KEYS G, DBSIZE, PING, ECHO V, GET, NONE, WATCH K, WATCH K K, UNWATCH, MULTI, MULTI, DISCARD,
-    EXEC, EXEC, EXEC, EXEC, EXEC""".split(",")
+    EXEC, EXEC, EXEC, EXEC, EXEC, EVAL S 1 c A, EVAL S 1 c A, GET c, DEL c, SET c x, EXPIREAT c D, EXPIRETIME c, EXEC V""".split(",")
+# The two scripts of `incr` in django-redis. They get a key of their own, as Lua rounds numbers above 2^53.
+SCRIPTS = ["return redis.call('INCRBY', KEYS[1], ARGV[1])", """local exists = redis.call('EXISTS', KEYS[1])
+    if (exists == 1) then return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end"""]
+# Each is sent alone, and the first few also within a transaction.
+EDGES_OF_TRANSACTIONS = """MULTI x, EXEC x, DISCARD x, UNWATCH x, WATCH, MULTI, WATCH a, PING a b, ECHO, ECHO a b, GET,
+    DBSIZE x, MSET a, MSET a b c, EVAL x, SCRIPT, SCRIPT EXISTS, SCAN, SELECT, AUTH, CLIENT, CONFIG""".split(",")
+EDGES = """SELECT 0, SELECT x, SELECT 0 0, AUTH a b c, HELLO x, HELLO 4, HELLO 2 x, HELLO 2 AUTH a, HELLO 2 SETNAME é,
+    CLIENT x, CLIENT ID x, CLIENT SETNAME, CLIENT SETNAME é, CLIENT GETNAME, CLIENT SETNAME a, CLIENT GETNAME,
+    CLIENT SETNAME "", CLIENT GETNAME, CLIENT GETNAME x, CLIENT NO-EVICT, CLIENT NO-EVICT on, CLIENT SETINFO, CONFIG GET,
+    CONFIG GET none, CONFIG x, COMMAND COUNT x, COMMAND x, QUIT x""".split(",")
 NUMBERS = [0, 1, -7, 2**63 - 1, -(2**63), "+1", "01", "-0", " 1"]
-WORDS = dict(K=["a", "ab", "", "*", b"\xff", b"\xff\x05"], V=NUMBERS + ["", b"\r\n\x00\xfe"], N=NUMBERS,
+WORDS = dict(S=SCRIPTS, A=[1, -7, 0],
+             K=["a", "ab", "", "*", b"\xff", b"\xff\x05"], V=NUMBERS + ["", b"\r\n\x00\xfe"], N=NUMBERS,
              G=["*", "a*", "?", "[a-b]?", "[^a]*", "\\*", "*b", "a[bc]"], O=["NX", "xx", "GET", "KEEPTTL"],
              C=["NX", "XX", "GT", "LT"], T=[0, -1, 10**7, 2**63 - 1, "x"], D=[5 * 10**12, 6 * 10**12 + 700, "x"])
 
 
-class Raft(unittest.TestCase):
+class Cluster(unittest.TestCase):
     protocol, size = "raft", 3
 
     def spawn(self, *command):
@@ -73,10 +87,27 @@ class Raft(unittest.TestCase):
         network = f"127.{random.randint(1, 250)}.{random.randint(1, 250)}"
         hosts = [f"{network}.{id + 1}" for id in range(self.size)]
         subprocess.check_output([QUORATE, "init", self.folder / name, "--protocol", self.protocol, *(f"--host={it}" for it in hosts)])
-        self.members = [self.serve(name, id, "--bootstrap") for id in range(self.size)]
-        self.all = [self.enterContext(redis.Redis(host, PORT, socket_timeout=60)) for host in hosts]
+        self.members = [self.serve(name, id, "--bootstrap", "--chaos") for id in range(self.size)]
+        self.all = [self.enterContext(redis.Redis(host, PORT)) for host in hosts]
         self.leader = until(lambda: [id for id, it in enumerate(self.all) if it.info().get("role", "leader") == "leader"])[0]
-        self.host, self.client = hosts[self.leader - 1], self.all[self.leader - 1]
+        self.hosts, self.host, self.client = hosts, hosts[self.leader - 1], self.all[self.leader - 1]
+        self.url = f"redis://{self.host}:{PORT}"
+
+    def chaos(self, *words):
+        """Injects a fault at the member of `self.client`."""
+        password = next((self.folder / "first").rglob("operators.password")).read_text().strip()
+        with redis.Redis(self.host, PORT, password=password) as operator:
+            operator.execute_command("CHAOS", *words)
+
+    def while_cut_off(self, calls):
+        """Makes the calls at once at a member that is cut off for 5.2 s. Returns their results or errors."""
+        self.chaos("CUT", *(id for id, host in enumerate(self.hosts) if host != self.host))
+        with ThreadPoolExecutor(len(calls)) as pool:
+            futures = [pool.submit(call) for call in calls]
+            time.sleep(5.2)
+            self.chaos("HEAL")
+        patiently(self.client.set, "healed", 1)
+        return [it.exception() or it.result() for it in futures]
 
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -88,9 +119,50 @@ class Raft(unittest.TestCase):
         until(lambda: connection.connect_ex(address) == 0)
         return self.enterContext(connection.makefile("rwb"))
 
-    def test_replies_are_those_of_redis(self):
-        path, rng = str(self.folder / "socket"), random.Random(os.environ.get("PROPTEST_RNG_SEED"))
+    def start_redis(self):
+        path = str(self.folder / "socket")
         self.spawn("redis-server", "--port", 0, "--unixsocket", path, "--save", "", "--dir", self.folder)
+        return path
+
+
+class Raft(Cluster):
+    def test_a_member_that_is_cut_off_answers_before_a_library_resends(self):
+        cache = DjangoRedisCache(self.url, {})
+        cache.set("count", 0)
+        keys = [f"counter {it}" for it in range(8)]
+        calls = [lambda key=key: self.client.incr(key) for key in keys]
+        *errors, django_error = self.while_cut_off(calls + [lambda: cache.incr("count")])
+        for key, error in zip(keys, errors):
+            self.assertIsInstance(error, redis.ResponseError)
+            allowed = [None, b"1"] if str(error).startswith("UNKNOWN") else [None]
+            self.assertIn(patiently(self.client.get, key), allowed, error)
+        # After a ResponseError, django-redis would have counted again with GET and SET.
+        self.assertIsInstance(django_error, redis.ConnectionError)
+        self.assertIn(cache.get("count"), [0] if isinstance(django_error, redis.BusyLoadingError) else [0, 1])
+
+    def test_valkey_glide_connects_at_any_member(self):
+        async def connect(*hosts):
+            addresses = [glide.NodeAddress(host, PORT) for host in hosts]
+            return await glide.GlideClient.create(glide.GlideClientConfiguration(addresses))
+
+        async def write(client, value):
+            # A busy machine may miss the default timeout of 250 ms.
+            for _ in range(100):
+                with contextlib.suppress(glide.TimeoutError):
+                    return await client.exec(glide.Batch(True).set("key", value).get("key"), True)
+
+        async def visit():
+            for host in self.hosts:
+                client = await connect(host)
+                self.assertEqual(await write(client, host), ["OK", host.encode()])
+                await client.close()
+            with self.assertRaisesRegex(glide.ClosingError, "(?i)primary"):
+                await connect(*self.hosts)
+
+        asyncio.run(visit())
+
+    def test_replies_are_those_of_redis(self):
+        path, rng = self.start_redis(), random.Random(os.environ.get("PROPTEST_RNG_SEED"))
         pairs = [(self.connect((self.host, PORT)), self.connect(path, socket.AF_UNIX)) for _ in range(2)]
         draw = lambda: encode(*(rng.choice(WORDS.get(it, [it])) for it in rng.choice(COMMANDS).split()))
         inline = [b"""SET "a" 'it\\'s \\n'\r\n""", b"GET a\n", b'ECHO "\\xff\\n\\" \\xz"\r\n', b'echo ""\r\n']
@@ -186,6 +258,103 @@ class Raft(unittest.TestCase):
 
 class Pbft(Raft):
     protocol, size = "pbft", 4
+
+
+class Libraries(Cluster):
+    """Behaviour that does not depend on the protocol."""
+
+    def test_wrong_arguments_get_the_replies_of_redis(self):
+        pair = self.connect((self.host, PORT)), self.connect(self.start_redis(), socket.AF_UNIX)
+        around = lambda it: [it, "DISCARD", "MULTI", "INCR n", it, "INCR n", "EXEC", "GET n"]
+        stale_watch = ["WATCH w", "SET w 1", "EXEC x", "MULTI", "EXEC"]
+        for request in [one for it in EDGES_OF_TRANSACTIONS for one in around(it)] + stale_watch + EDGES:
+            for file in pair:
+                file.write(request.strip().encode() + b"\r\n")
+                file.flush()
+            self.assertEqual(*map(reply, pair), request)
+
+    def test_the_caches_of_django(self):
+        for cache in DjangoCache(self.url, {}), DjangoRedisCache(self.url, {}):
+            self.assertRaises(ValueError, cache.incr, "n")
+            self.assertFalse(cache.has_key("n"))
+            cache.set_many({"n": 0, "object": {"a": [1]}}, 1000)
+            with ThreadPoolExecutor(4) as pool:
+                sums = pool.map(lambda _: cache.incr("n"), range(400))
+            self.assertEqual(sorted(sums), list(range(1, 401)))
+            self.assertEqual([cache.decr("n", 5), cache.add("n", 1), cache.touch("object", 50)], [395, False, True])
+            self.assertGreater(self.client.ttl(cache.make_key("n")), 900)
+            self.assertEqual(cache.get_many(["n", "object", "none"]), {"n": 395, "object": {"a": [1]}})
+            cache.delete_many(["n", "object"])
+        self.assertEqual(cache.incr("new", 2, ignore_key_check=True), 2)
+        with cache.lock("lock"):
+            self.assertEqual(cache.delete_pattern("ne*"), 1)
+
+    def test_flask_caching(self):
+        cache = flask_caching.Cache(flask.Flask(__name__), config={"CACHE_TYPE": "RedisCache", "CACHE_REDIS_URL": self.url})
+        draw = cache.memoize()(lambda _: random.random())
+        self.assertEqual(draw(1), draw(1))
+        cache.set_many({"a": [1], "b": 2})
+        self.assertEqual([cache.add("a", 0), cache.get_many("a", "b"), cache.cache.inc("n")], [False, [[1], 2], 1])
+        cache.clear()
+        self.assertEqual(self.client.dbsize(), 0)
+
+    def test_python_libraries_that_need_lua_raise_an_error(self):
+        limiter = limits.strategies.FixedWindowRateLimiter(limits.storage.storage_from_string(self.url))
+        self.assertRaisesRegex(redis.ResponseError, "no Lua", limiter.hit, limits.parse("1/minute"))
+        lock = redis_lock.Lock(self.client, "lock")
+        self.assertTrue(lock.acquire())
+        self.assertRaisesRegex(redis.ResponseError, "no Lua", lock.release)
+
+    def test_libraries_of_node(self):
+        self.assertEqual(self.spawn("node", Path(__file__).with_name("libraries.js"), self.host, PORT).wait(60), 0)
+
+    def lossy_proxy(self):
+        """Returns the port of a proxy that closes the connection in place of the reply 1, which a first INCR gets."""
+        def relay(client):
+            with client, socket.create_connection((self.host, PORT)) as member, contextlib.suppress(OSError):
+                while data := (source := select.select([client, member], [], [])[0][0]).recv(1 << 16):
+                    if data.endswith(b":1\r\n") and source is member:
+                        return
+                    (member if source is client else client).sendall(data)
+
+        def accept():
+            with contextlib.suppress(OSError):
+                while True:
+                    threading.Thread(target=relay, args=[server.accept()[0]], daemon=True).start()
+
+        server = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        threading.Thread(target=accept, daemon=True).start()
+        return server.getsockname()[1]
+
+    def test_which_libraries_resend_after_a_lost_connection(self):
+        port = self.lossy_proxy()
+        url = f"redis://127.0.0.1:{port}"
+        plain_keys = {"KEY_FUNCTION": lambda key, *_: key}
+        clients = {
+            "Redis": redis.Redis("127.0.0.1", port),
+            "Redis without resending": redis.Redis("127.0.0.1", port, retry=redis.retry.Retry(redis.backoff.NoBackoff(), 0)),
+            "from_url": redis.from_url(url),
+            "django": DjangoCache(url, plain_keys),
+            "django-redis": DjangoRedisCache(url, plain_keys),
+        }
+        for name, client in clients.items():
+            self.client.set(name, 0)
+            # Django's own `incr` begins with EXISTS, whose reply the proxy would lose instead.
+            with contextlib.suppress(redis.ConnectionError):
+                (client._cache.get_client(write=True) if name == "django" else client).incr(name)
+
+        async def with_glide():
+            client = await glide.GlideClient.create(glide.GlideClientConfiguration([glide.NodeAddress("127.0.0.1", port)]))
+            with contextlib.suppress(glide.GlideError):
+                await client.incr("glide")
+            await asyncio.sleep(1)
+            await client.close()
+
+        asyncio.run(with_glide())
+        self.assertEqual(self.spawn("node", Path(__file__).with_name("resends.js"), "127.0.0.1", port).wait(60), 0)
+        names = [*clients, "glide", "node-redis", "ioredis", "ioredis without resending"]
+        counts = {name: int(self.client.get(name)) for name in names}
+        self.assertEqual(counts, dict.fromkeys(names, 1) | {"Redis": 2, "ioredis": 2})
 
 
 unittest.main()
