@@ -143,8 +143,8 @@ enum Command {
 }
 
 /// Arguments that only built-in protocols need.
-const HIDDEN: &str = "protocol protocols spares read_quorum write_quorum reads snapshot_entries lease_drift_ms \
-     clock_tolerance_ms";
+const HIDDEN: &str = "protocol protocols spares read_quorum write_quorum reads \
+     snapshot_entries lease_drift_ms clock_tolerance_ms quota_bytes";
 
 /// Runs the command line on these checks, and on the protocols that were [registered](register).
 pub fn main(checks: &[check::Protocol]) -> ExitCode {

@@ -8,7 +8,7 @@
 //! - the replies to clients are linearizable, or, where writes are ordered without consensus, that no quorum
 //!   read returned an older value than an earlier quorum operation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -349,18 +349,34 @@ impl ServedVisitor for Reader {
 }
 
 fn client_history(events: Vec<ClientEvent>) -> ClientHistory {
-    let (mut history, mut open) = (ClientHistory::default(), BTreeMap::new());
+    let named_key = |event: &ClientEvent| match &event.kind {
+        EventKind::Request(command) => Some(operation(command)?.key().clone()),
+        EventKind::Reply(..) => None,
+    };
+    let keys: BTreeSet<String> = events.iter().filter_map(named_key).collect();
+    let mut history = ClientHistory::default();
+    let mut open = BTreeMap::new();
     for event in events {
         let id = (event.boot, event.call_id);
         match (event.kind, open.remove(&id)) {
             (EventKind::Request(command), _) => {
-                let call = operation(&command).map(|it| history.call(event.boot, it));
-                open.extend(call.map(|call| (id, (call, command))));
+                // Each key is judged by itself, so a flush is a deletion of each.
+                let commands = if matches!(&command, Command::Call(it) if it == recording::FLUSH) {
+                    let keys = keys.iter().cloned();
+                    keys.map(|key| Command::Delete { key }).collect()
+                } else {
+                    vec![command]
+                };
+                let calls = commands.into_iter().filter_map(|command| {
+                    Some((history.call(event.boot, operation(&command)?), command))
+                });
+                open.insert(id, calls.collect::<Vec<_>>());
             }
-            (EventKind::Reply(answer, _), Some((call, command))) => {
-                history.end(call, effect(&command, answer));
+            (EventKind::Reply(answer, _), calls) => {
+                for (call, command) in calls.into_iter().flatten() {
+                    history.end(call, effect(&command, answer.clone()));
+                }
             }
-            (EventKind::Reply(..), None) => {}
         }
     }
     history

@@ -227,6 +227,10 @@ pub struct ClusterArguments {
     /// Number of log entries between raft's snapshots [default: 10000]
     #[arg(global = true, long, value_name = "COUNT")]
     snapshot_entries: Option<u32>,
+    /// Stored bytes beyond which raft and pbft refuse writes; the leader's setting counts
+    /// [default: 2147483648]
+    #[arg(global = true, long, value_name = "BYTES")]
+    quota_bytes: Option<u64>,
     /// Let raft's leader answer reads under a lease, if no clock loses more than this in
     /// `election_ms` [default: contact a majority]
     #[arg(global = true, long, value_name = "MILLISECONDS")]
@@ -257,6 +261,7 @@ impl ClusterArguments {
             operator_password: self.operator_password,
             insecure: self.insecure.then_some(true),
             snapshot_entries: self.snapshot_entries,
+            quota_bytes: self.quota_bytes,
             lease_drift_ms: self.lease_drift_ms,
             clock_tolerance_ms: self.clock_tolerance_ms,
             ..Settings::default()

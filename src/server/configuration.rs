@@ -21,6 +21,7 @@
 //! operator_password = "operators"  # the same for operators, who alone may change the members
 //! # insecure = true          # no keys: anyone who can reach the network can act as any member
 //! snapshot_entries = 10000   # raft: log entries between snapshots
+//! quota_bytes = 2147483648   # raft, pbft: see [`Settings::quota_bytes`]
 //! # lease_drift_ms = 30      # raft: lease reads, see [`Settings::lease_drift_ms`]
 //! clock_tolerance_ms = 1000  # raft, pbft: see [`Settings::clock_tolerance_ms`]
 //! spares = []                # raft, database: nodes that can become members later
@@ -50,6 +51,7 @@ use crate::timeouts::TimeoutError;
 use quorate_machine::{NodeId, NodeSet, QuorumError, Quorums};
 use quorate_protocols::storage::register::Reads;
 use quorate_protocols::values::group::{self, Group};
+use quorate_protocols::values::keyspace::QUOTA_BYTES_DEFAULT;
 use quorate_runtime::net::MEMBERS_MAX;
 use std::fs;
 use std::io;
@@ -75,6 +77,9 @@ const SNAPSHOT_ENTRIES: u32 = 10_000;
 const CLOCK_TOLERANCE_MS: u32 = 1_000;
 /// The least [`Settings::clock_tolerance_ms`]. Clocks are compared in whole milliseconds.
 const CLOCK_TOLERANCE_MS_MIN: u32 = 10;
+
+/// The least [`Settings::quota_bytes`]. A smaller number is most likely meant in another unit.
+const QUOTA_BYTES_MIN: u64 = 1 << 20;
 
 /// The settings in a file or in flags. Each may leave out any of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +121,11 @@ pub struct Settings {
     pub insecure: Option<bool>,
     /// The number of log entries between Raft's snapshots.
     pub snapshot_entries: Option<u32>,
+    /// The bytes of keys, values, deadlines and remembered replies beyond which `raft` and `pbft`
+    /// refuse writes with `OOM`: 2 GiB by default, and at least 1 MiB. The leader puts its own
+    /// setting into the log, and all members obey the log. A member needs several times as much
+    /// memory: see "The quota" in `OPERATIONS.md`.
+    pub quota_bytes: Option<u64>,
     /// Lets Raft's leader answer reads under a lease, without contacting a quorum. This is the maximum time
     /// that a clock loses in `election_ms`, in milliseconds. If a clock loses more, or a process is
     /// paused past its timers, a read may return an older value. Without it, each read contacts a majority
@@ -179,6 +189,8 @@ pub struct Cluster {
     pub network: Network,
     /// The number of log entries between Raft's snapshots; not 0.
     pub snapshot_entries: u32,
+    /// The quota that this member puts into the log while it leads, in bytes.
+    pub quota_bytes: u64,
     /// The clock drift that Raft's leases tolerate, if it uses them.
     pub lease_drift_ms: Option<u32>,
     /// The largest difference between two clocks that agree, in milliseconds.
@@ -363,6 +375,12 @@ pub enum ConfigurationError {
          raise it, or leave it out"
     )]
     ClockTolerance,
+    /// The protocol has no quota.
+    #[error("{0} has no quota: leave out `quota_bytes`, which only raft and pbft support")]
+    NoQuota(&'static str),
+    /// The quota is too small.
+    #[error("`quota_bytes` is {0}: give a number of bytes, at least {QUOTA_BYTES_MIN}")]
+    QuotaTooSmall(u64),
     /// IPv4 and IPv6 addresses are mixed, which one socket cannot serve.
     #[error("some addresses are IPv4 and some IPv6: use one kind for all")]
     MixedFamilies,
@@ -483,6 +501,7 @@ impl Settings {
             operator_password: self.operator_password.or(others.operator_password),
             insecure: self.insecure.or(others.insecure),
             snapshot_entries: self.snapshot_entries.or(others.snapshot_entries),
+            quota_bytes: self.quota_bytes.or(others.quota_bytes),
             lease_drift_ms: self.lease_drift_ms.or(others.lease_drift_ms),
             clock_tolerance_ms: self.clock_tolerance_ms.or(others.clock_tolerance_ms),
             timeouts,
@@ -543,6 +562,7 @@ impl Settings {
                 Some(false) | None => Network::Hostile,
             },
             snapshot_entries: self.snapshot_entries.unwrap_or(SNAPSHOT_ENTRIES).max(1),
+            quota_bytes: self.quota_bytes(protocol)?,
             lease_drift_ms: self.lease_drift_ms(protocol)?,
             clock_tolerance_ms: self.clock_tolerance_ms(protocol)?,
             timeouts: self.timeouts.clone().unwrap_or_default(),
@@ -554,6 +574,17 @@ impl Settings {
             None => Ok(CLOCK_TOLERANCE_MS),
             Some(ms) if protocol.has_keyspace() && CLOCK_TOLERANCE_MS_MIN <= ms => Ok(ms),
             Some(_) => Err(ConfigurationError::ClockTolerance),
+        }
+    }
+
+    fn quota_bytes(&self, protocol: Protocol) -> Result<u64, ConfigurationError> {
+        match self.quota_bytes {
+            None => Ok(QUOTA_BYTES_DEFAULT),
+            Some(_) if !protocol.has_keyspace() => {
+                Err(ConfigurationError::NoQuota(protocol.name()))
+            }
+            Some(bytes @ ..QUOTA_BYTES_MIN) => Err(ConfigurationError::QuotaTooSmall(bytes)),
+            Some(bytes) => Ok(bytes),
         }
     }
 

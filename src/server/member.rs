@@ -514,6 +514,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     fn states(&self) -> Vec<(&'static str, String)> {
         let mut states = M::status(self.state());
         states.extend(self.event_loop.machine().counters());
+        states.extend(M::keyspace(self.state()).into_iter().flat_map(usage));
+        let resident = memory_stats::memory_stats().map(|it| it.physical_mem.to_string());
+        states.extend(resident.map(|bytes| ("used_memory_rss", bytes)));
         states.push(("ready", self.unreadiness().unwrap_or_else(|| "yes".into())));
         if let Some(membership) = M::membership(self.state()) {
             let stage = if membership.is_committed {
@@ -689,13 +692,28 @@ fn uncollected(stored: &[Stored]) -> usize {
     stored.iter().map(Stored::uncollected).sum()
 }
 
+/// The bytes of a keyspace. The two that decide about `OOM` have the names that Redis gives them.
+fn usage(keyspace: &Keyspace) -> [(&'static str, String); 6] {
+    let usage = keyspace.usage();
+    let used = usage.data_bytes.saturating_add(usage.reply_bytes);
+    let numbers = [
+        ("used_memory", used),
+        ("maxmemory", keyspace.quota()),
+        ("data_bytes", usage.data_bytes),
+        ("reply_bytes", usage.reply_bytes),
+        ("watch_bytes", usage.watch_bytes),
+        ("expiry_backlog", keyspace.backlog().keys),
+    ];
+    numbers.map(|(name, number)| (name, number.to_string()))
+}
+
 /// Keys, each followed by its value, or by its value and deadline.
 fn page(keyspace: &Keyspace, after: Option<Bytes>) -> Value {
     let (mut page, mut bytes) = (Vec::new(), 0);
     let first = after.map_or_else(Bytes::default, |key| Bytes::from(&[&*key, &[0]].concat()));
     for (key, value) in keyspace.entries(&first) {
         bytes += key.len() + value.len() + 64;
-        let mut value = Value::Bytes(value.clone());
+        let mut value = Value::Bytes(value);
         if let Some(deadline) = keyspace.deadline(&key) {
             value = Value::Array(vec![
                 value,

@@ -49,6 +49,7 @@ fn command((key, action): &Step) -> Option<Command> {
         },
         Action::Delete(_) => Command::Delete { key },
         Action::Increment(by) => Command::Add { key, by: *by },
+        Action::Flush => Command::Call(crate::recording::FLUSH.into()),
         Action::Length
         | Action::Expire(..)
         | Action::TimeToLive
@@ -56,7 +57,9 @@ fn command((key, action): &Step) -> Option<Command> {
         | Action::Watch
         | Action::Unchanged(_)
         | Action::Scan(..)
-        | Action::Count => return None,
+        | Action::Count
+        | Action::Sweep
+        | Action::SetQuota(_) => return None,
     })
 }
 
@@ -97,6 +100,7 @@ pub(crate) fn replies(
                 .get(transaction)
                 .and_then(|it| it.as_ref().ok()?.get(at)),
         ) {
+            (Command::Call(_), Some(_)) => Answer::Done,
             (_, Some(Outcome::Nil)) => Answer::Value(None),
             (_, Some(Outcome::Value(value))) => Answer::Value(Some(text(value))),
             (Command::CompareAndSwap { .. }, Some(Outcome::Flag(flag))) => Answer::Swapped(*flag),

@@ -19,6 +19,9 @@ use serde::de::DeserializeOwned;
 use crate::configuration::Settings;
 use crate::served::{Answer, Command};
 
+/// The [call](Command::Call) that is recorded for a flush, which deletes every key.
+pub const FLUSH: &str = "FLUSHDB";
+
 /// The longest frame accepted, in bytes, whatever length a damaged one has.
 const FRAME_BYTES_MAX: usize = 1 << 28;
 

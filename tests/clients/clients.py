@@ -44,11 +44,13 @@ def reply(file):
     return b"$" + file.read(count + 2) if line[:1] == b"$" else [reply(file) for _ in range(count)]
 
 
-# S is a script, A a small amount, K a key, V a value, N a number, G a pattern, O options of SET, C a condition, T a time to live, D a date.
+# S is a script, A a small amount, K a key, V a value, N a number, G a pattern, O options of SET, C a condition,
+# F a mode of flushing, T a time to live, D a date.
 # Times to live are short or long for good, and only dates are compared: the two clocks are read at different moments.
 COMMANDS = """GET K, GET K, SET K V, SET K V O, SET K V O O, SET K V O EXAT D, SET K V PXAT D O, SETNX K V, GETSET K V,
     GETDEL K, GETEX K, GETEX K PERSIST, GETEX K EXAT 7000000000, MGET K K K, MSET K V K V, MSET K V K, DEL K K, UNLINK K, EXISTS K K,
     TYPE K, STRLEN K, APPEND K V, INCR K, DECR K, INCRBY K N, DECRBY K N, EXPIREAT K D, PEXPIREAT K D C, EXPIREAT K D C,
+    PEXPIREAT K D C C, EXPIREAT K D XX C, PEXPIREAT K D C C C, EXPIREAT K D O, FLUSHDB F, FLUSHALL F F,
     PERSIST K, EXPIRETIME K, PEXPIRETIME K, SETEX t T V, PSETEX t T V, SET t V EX T, EXPIRE t T, PEXPIRE t T, PERSIST t,
     GET t, TTL none, KEYS G, DBSIZE, PING, ECHO V, GET, NONE, WATCH K, WATCH K K, UNWATCH, MULTI, MULTI, DISCARD,
     EXEC, EXEC, EXEC, EXEC, EXEC, EVAL S 1 c A, EVAL S 1 c A, GET c, DEL c, SET c x, EXPIREAT c D, EXPIRETIME c, EXEC V""".split(",")
@@ -66,7 +68,7 @@ NUMBERS = [0, 1, -7, 2**63 - 1, -(2**63), "+1", "01", "-0", " 1"]
 WORDS = dict(S=SCRIPTS, A=[1, -7, 0],
              K=["a", "ab", "", "*", b"\xff", b"\xff\x05"], V=NUMBERS + ["", b"\r\n\x00\xfe"], N=NUMBERS,
              G=["*", "a*", "?", "[a-b]?", "[^a]*", "\\*", "*b", "a[bc]"], O=["NX", "xx", "GET", "KEEPTTL"],
-             C=["NX", "XX", "GT", "LT"], T=[0, -1, 10**7, 2**63 - 1, "x"], D=[5 * 10**12, 6 * 10**12 + 700, "x"])
+             F=["SYNC", "async", "x"], C=["NX", "XX", "GT", "LT"], T=[0, -1, 10**7, 2**63 - 1, "x"], D=[5 * 10**12, 6 * 10**12 + 700, "x"])
 
 
 class Cluster(unittest.TestCase):

@@ -12,7 +12,7 @@ libraries=$here/../../target/clients/$(cksum <<<"${python[*]} ${node[*]}" | cut 
 export QUORATE=$(realpath "$1") PYTHONPATH=$libraries NODE_PATH=$libraries/node_modules
 if [ ! -e "$libraries/installed" ]; then
     python3 -m pip install -q --upgrade --no-compile --target "$libraries" "${python[@]}"
-    npm install --silent --ignore-scripts --legacy-peer-deps --prefix "$libraries" "${node[@]}"
+    npm install --silent --ignore-scripts --prefix "$libraries" "${node[@]}"
     touch "$libraries/installed"
 fi
 exec timeout 300 python3 -B "$here/clients.py" "${@:2}"

@@ -1,8 +1,12 @@
 //! The bounds of the keyspace, and its encoding. `tests/clients` compares its commands with those of Redis.
 
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
 use quorate_protocols::consensus::raft::KeyValues;
+use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::keyspace::{EXPIRED_MAX, Keyspace, WATCHES_MAX};
-use quorate_protocols::values::kv::{Operation, Reply};
+use quorate_protocols::values::kv::{Operation, Record, Records, Reply};
 use quorate_protocols::values::transaction::{
     Abort, Action, Batch, Condition, Expiry, Outcome, Verdict,
 };
@@ -34,7 +38,7 @@ fn no_command_sees_the_expired_keys_that_wait_for_their_removal() {
     run(
         keyspace,
         0,
-        0..=2 * EXPIRED_MAX + 1,
+        0..4 * EXPIRED_MAX,
         Action::Set("v".into(), Condition::Always, Expiry::In(5)),
     );
     run(keyspace, 5, [0], Action::Watch);
@@ -42,7 +46,10 @@ fn no_command_sees_the_expired_keys_that_wait_for_their_removal() {
         run(keyspace, 6, [999], Action::Get),
         [Ok(vec![Outcome::Nil])]
     );
-    assert_eq!(run(keyspace, 6, [""], Action::Count), []);
+    // The keys stay expired for a batch whose clock is behind.
+    let keys = run(keyspace, 0, [""], Action::Scan(u64::MAX, "*".into()));
+    assert_eq!(keys, [Ok(vec![Outcome::Keys(Vec::new(), None)])]);
+    assert_eq!(keyspace.backlog().keys, 2 * EXPIRED_MAX as u64 - 1);
     assert_eq!(
         run(keyspace, 6, [""], Action::Count),
         [Ok(vec![Outcome::Number(0)])]
@@ -51,7 +58,7 @@ fn no_command_sees_the_expired_keys_that_wait_for_their_removal() {
         run(keyspace, 6, [0], Action::Unchanged(1)),
         [Err(Abort::Changed)]
     );
-    assert_eq!(keyspace.rows.len(), 1, "only the counters stay");
+    assert_eq!(keyspace.rows().len(), 1, "only the last watch stays");
 }
 
 #[test]
@@ -100,7 +107,7 @@ fn a_snapshot_of_strings_is_a_keyspace() {
         new.count() == 3
             && old
                 .keys()
-                .all(|key| new.get(&key.into()) == Some(&key.into()))
+                .all(|key| new.get(&key.into()) == Some(key.into()))
     );
     assert_eq!(postcard::to_stdvec(&new).unwrap(), bytes);
 }
@@ -111,4 +118,78 @@ fn a_pattern_gets_a_bounded_number_of_steps() {
     run(keyspace, 0, ["a".repeat(9000)], Action::Increment(1));
     let scan = Action::Scan(1, format!("*{}b", "a".repeat(900)).into());
     assert_eq!(run(keyspace, 0, [""], scan), [Err(Abort::TooLarge)]);
+}
+
+fn put(value: &str) -> Action {
+    Action::Set(value.into(), Condition::Always, Expiry::Never)
+}
+
+#[test]
+fn long_watched_keys_take_bounded_memory() {
+    let keyspace = &mut Keyspace::default();
+    let keys = (0..1100).map(|key| format!("{key:016000}"));
+    run(keyspace, 0, keys, Action::Watch);
+    assert_eq!(keyspace.watches(), (32 << 20) / (2 * 16_000 + 52));
+}
+
+#[test]
+fn a_flush_keeps_only_the_quota_and_the_watches_of_absent_keys() {
+    let keyspace = &mut Keyspace::default();
+    run(keyspace, 0, [""], Action::SetQuota(1 << 20));
+    run(keyspace, 0, 0..5000, put("v"));
+    run(keyspace, 0, 4000..6000, Action::Watch);
+    run(keyspace, 0, [""], Action::Flush);
+    assert_eq!(keyspace.usage().data_bytes, 0);
+    assert_eq!(keyspace.quota(), 1 << 20);
+    for key in 4000..6000 {
+        let stamp = keyspace.stamp(&key.to_string().into());
+        assert_eq!(stamp, (5000 <= key).then_some(key - 3999));
+    }
+}
+
+#[test]
+fn remembered_replies_count_towards_the_quota_and_stay_within_a_quarter() {
+    let keyspace = &mut Keyspace::default();
+    run(keyspace, 0, [""], Action::SetQuota(4000));
+    let mut sessions = Records::default();
+    for client in 1..=100_u64 {
+        let record = Record {
+            serial: 1,
+            digest: Operation::Get { key: "x".into() }.digest(),
+            reply: Reply::Value(Some("r".repeat(400))),
+            moment: client,
+        };
+        keyspace.remember(&mut sessions, client, record, 1000);
+    }
+    let remembered = sessions.range(..).map(|(_, record)| record.reply.bytes());
+    assert_eq!(remembered.sum::<usize>(), 800);
+    assert_eq!(sessions.len(), 100, "no command can be executed again");
+    let mut write = |bytes| run(keyspace, 0, ["x"], put(&"v".repeat(bytes)));
+    assert_eq!(write(3184), [Err(Abort::OverQuota)]);
+    assert_eq!(write(3183), [Ok(vec![Outcome::Flag(true)])]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    /// The lengths lie on both sides of the longest value that a page takes.
+    #[test]
+    fn packed_rows_behave_as_a_map(
+        writes in prop::collection::vec((0..600_u32, prop::option::of(0..300_usize)), 0..3000),
+    ) {
+        let mut keyspace = Keyspace::default();
+        let mut map = BTreeMap::<Bytes, Bytes>::new();
+        for (key, length) in writes {
+            let name = Bytes::from(key.to_string());
+            prop_assert_eq!(keyspace.get(&name), map.remove(&name));
+            let value = length.map(|length| "v".repeat(length));
+            let action = value.as_deref().map_or(Action::Delete(Condition::Always), put);
+            run(&mut keyspace, 0, [key], action);
+            map.extend(value.map(|value| (name, value.into())));
+        }
+        let bytes = postcard::to_stdvec(&keyspace).unwrap();
+        prop_assert_eq!(&postcard::from_bytes::<Keyspace>(&bytes).unwrap(), &keyspace);
+        prop_assert_eq!(keyspace.count(), map.len() as u64);
+        prop_assert!(keyspace.entries(&Bytes::default()).eq(map));
+    }
 }

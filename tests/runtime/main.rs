@@ -16,6 +16,7 @@ mod demo;
 mod fuzz;
 mod in_process;
 mod journal;
+mod keyspace;
 mod limits;
 mod logs;
 mod maelstrom;

@@ -14,13 +14,13 @@ use super::replica::{
 use crate::prelude::*;
 
 /// The time of most commands.
-const NOW: u64 = 10;
+pub(super) const NOW: u64 = 10;
 /// A key that begins with the byte by which the keyspace marks its own rows. Unless the key is
 /// escaped, it is the row that holds the deadline of `x`.
-const ESCAPED: &[u8] = b"\xff\x01x";
+pub(super) const ESCAPED: &[u8] = b"\xff\x01x";
 
 /// A replica with the deployed limits, which takes so many commands that are no reads.
-fn replica(commands_max: u64) -> Replica {
+pub(super) fn replica(commands_max: u64) -> Replica {
     Replica {
         limits: Limits::DEPLOYED,
         clients_max: CLIENTS_MAX,
@@ -37,18 +37,18 @@ pub(super) fn set(value: impl AsRef<[u8]>, expiry: Expiry) -> Action {
     Action::Set(Bytes::from(&value), Condition::Always, expiry)
 }
 
-fn scan(count: u64, pattern: impl AsRef<[u8]>) -> Action {
+pub(super) fn scan(count: u64, pattern: impl AsRef<[u8]>) -> Action {
     Action::Scan(count, Bytes::from(&pattern))
 }
 
 /// A batch of one transaction, which is logged if it writes.
-fn transaction(now: u64, steps: &[Step]) -> Command {
+pub(super) fn transaction(now: u64, steps: &[Step]) -> Command {
     let transactions = [steps.into()].into();
     Command::Transactions { now, transactions }
 }
 
 /// A batch in which each step is a transaction of its own.
-fn one_by_one(now: u64, steps: &[Step]) -> Command {
+pub(super) fn one_by_one(now: u64, steps: &[Step]) -> Command {
     let transactions = steps.iter().map(|step| [step.clone()].into()).collect();
     Command::Transactions { now, transactions }
 }
@@ -63,7 +63,7 @@ pub(super) fn logged(now: u64, steps: &[Step]) -> Operation {
 }
 
 /// Runs a command before all others.
-fn after(command: Command, world: Model) -> Model {
+pub(super) fn after(command: Command, world: Model) -> Model {
     world
         .client([command])
         .begins_after(&["client 0 calls n0"])
@@ -80,6 +80,7 @@ fn conditions() -> Model {
         Condition::Expiring,
         Condition::Later,
         Condition::Earlier,
+        Condition::ExpiringAndEarlier,
     ];
     let expiries = [
         Expiry::Never,
@@ -263,7 +264,7 @@ fn patterns() -> Model {
     after(transaction(NOW, &writes), world(replica(1), commands))
 }
 
-fn backlog() -> Model {
+pub(super) fn backlog() -> Model {
     let limits = Limits {
         expired_max: 2,
         ..Limits::DEPLOYED
@@ -295,8 +296,8 @@ fn backlog() -> Model {
     after(transaction(NOW, &writes), world).sometimes_observed(
         "a named key is removed before an earlier one",
         |it| {
-            let has = |key: &str| it.ghost.keys.values.contains_key(&key.into());
-            has("c") && !has("a")
+            let has = |key: &str| it.ghost.keys.backlog.contains_key(&key.into());
+            has("c") && !has("a") && !it.ghost.keys.values.contains_key(&"a".into())
         },
     )
 }
@@ -466,17 +467,17 @@ fn transfers() -> Model {
 #[rustfmt::skip]
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(125, 5_536, || conditions().named("replica-conditions").describe(
+        Check::holds(115, 5_674, || conditions().named("replica-conditions").describe(
             "one replica; any three commands on one key, with every condition and expiry")),
         Check::holds(63, 3_415, || transactions().named("replica-transactions").describe(
             "one replica; any two batches of two steps, in one transaction or in two")),
-        Check::holds(278, 2_957, || numbers().named("replica-numbers").describe(
+        Check::holds(257, 2_780, || numbers().named("replica-numbers").describe(
             "one replica; any three operations or increments, on values that are nearly numbers")),
         Check::holds(34, 282, || strings().named("replica-strings").describe(
             "the map of strings of the other stores; any three operations")),
         Check::holds(1, 1_663, || patterns().named("replica-patterns").describe(
             "sixteen keys; scans with every pattern of up to three bytes, also in brackets")),
-        Check::holds(77, 2_131, || backlog().named("replica-backlog").describe(
+        Check::holds(101, 2_791, || backlog().named("replica-backlog").describe(
             "five keys expire, and a batch removes only two; any three batches, at any times")),
         Check::holds(288, 1_413, || watches().named("replica-watches").describe(
             "two stamps are kept; any five watches and writes of three keys")),

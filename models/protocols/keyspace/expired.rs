@@ -27,11 +27,11 @@ fn later_write() -> Call {
     }
 }
 
-/// True if the member holds `y`, and besides it at most the row of the counters.
+/// True if the member holds `y` and nothing else.
 fn has_only_later_write(member: &Node<Member>) -> bool {
     member.up().is_none_or(|state| {
         let keyspace = &state.volatile.raft.store.values;
-        keyspace.get(&"y".into()).is_some() && keyspace.rows.len() <= 2
+        keyspace.get(&"y".into()).is_some() && keyspace.rows().len() == 1
     })
 }
 

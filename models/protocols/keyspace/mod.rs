@@ -11,6 +11,7 @@ mod commands;
 mod expired;
 mod glob;
 mod history;
+mod memory;
 mod mutants;
 mod replica;
 mod scripts;
@@ -390,7 +391,9 @@ pub fn protocol() -> Protocol {
         obligations: Vec::new(),
     };
     protocol.worlds.extend(commands::worlds());
+    protocol.worlds.extend(memory::worlds());
     protocol.mutants.extend(commands::mutants());
+    protocol.mutants.extend(memory::mutants());
     protocol.worlds.extend(clocks::worlds());
     protocol.mutants.extend(clocks::mutants());
     protocol.worlds.extend(agreed_time::worlds());

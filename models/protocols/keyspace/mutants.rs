@@ -28,12 +28,19 @@ pub(super) enum Bug {
     ExpiresOnlyNamedKeys,
 }
 
+/// Brings back the rows that a step has removed.
+fn keep_rows(before: &Keyspace, after: &mut Keyspace) {
+    let mut rows = after.rows().clone();
+    rows.merge_left(before.rows());
+    *after = rows.into();
+}
+
 impl Bug {
     fn change(self, before: &Keyspace, after: &mut Keyspace) {
         if self == Self::HalfApplied {
-            after.rows.remove(&"y".into());
+            after.restore_row(&"y".into(), None);
         } else if self == Self::WatchOutlivesWrite {
-            after.rows.merge_left(&before.rows);
+            keep_rows(before, after);
         }
     }
 }
@@ -206,7 +213,7 @@ impl Mutation<replica::Replica> for ReplicaBug {
             Self::ExpiredSessionAccepted => store.sessions = without_expiry(&store.sessions),
             Self::RowsNeverRemoved => {
                 let old = &before.volatile.store.values;
-                store.values.rows.merge_left(&old.rows);
+                keep_rows(old, &mut store.values);
             }
             Self::RepliesCountAsEmpty => executed.reply_bytes = 0,
         }

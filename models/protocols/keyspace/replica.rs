@@ -11,7 +11,7 @@ use quorate_checker::state::WithoutMessages;
 use quorate_machine::Never;
 use quorate_protocols::consensus::raft::{self, Application, Index, KeyValues, Store};
 use quorate_protocols::values::bytes::Bytes;
-use quorate_protocols::values::keyspace::{Keyspace, Limits};
+use quorate_protocols::values::keyspace::{Keyspace, Limits, Usage};
 use quorate_protocols::values::kv::{Operation, Record, Reply, RequestId};
 use quorate_protocols::values::transaction::{Action, Batch, Outcome, Transaction};
 
@@ -140,6 +140,12 @@ impl Replica {
             reply.expect("an operation has a reply")
         } else if let Command::OnStrings(_) = command {
             operation.execute(&mut memory.strings)
+        } else if operation.is_read() {
+            // As in the protocols, a read works on a copy.
+            store
+                .values
+                .clone()
+                .execute_within(&operation, &self.limits)
         } else {
             store.values.execute_within(&operation, &self.limits)
         };
@@ -292,6 +298,7 @@ impl Twin {
         };
         let clients_max = self.settings.clients_max as usize;
         self.sessions.note(id.client, session, clients_max);
+        self.keys.reply_bytes = self.sessions.trim_replies(moment, self.keys.quota() / 4);
         reply
     }
 
@@ -307,11 +314,20 @@ impl Twin {
         let first = Bytes::default();
         let entries = keyspace.entries(&first);
         let has_deadline = |key| keyspace.deadline(key) == keys.deadlines.get(key).copied();
-        // A deadline or a stamp takes two rows, and one more row may hold counters.
-        let rows = keys.values.len() + 2 * (keys.deadlines.len() + keys.stamps.len());
-        entries.eq(keys.values.iter().map(|(key, value)| (key.clone(), value)))
+        let usage = Usage {
+            data_bytes: keys.data_bytes(),
+            reply_bytes: keys.reply_bytes.min(keys.quota() / 4),
+            watch_bytes: keys.watch_bytes(),
+        };
+        // A restored keyspace counts its rows anew, so a row that is left over shows in the usage.
+        let restored = Keyspace::from(keyspace.rows().clone());
+        entries.eq(keys.values.clone())
             && keys.values.keys().all(has_deadline)
-            && (rows..=rows + 1).contains(&keyspace.rows.len())
+            && keys.backlog.keys().all(|key| keyspace.get(key).is_none())
+            && keyspace.backlog().keys == keys.backlog.len() as u64
+            && keyspace.usage() == usage
+            && keyspace.quota() == keys.quota()
+            && restored == *keyspace
     }
 
     fn has_contents_of(&self, memory: &Memory) -> bool {
@@ -365,6 +381,8 @@ impl Ghost<Variant<Replica>> for Twin {
             self.once(request_id, &operation, executed.moment)
         } else if let Command::OnStrings(_) = executed.command {
             self.on_strings(&operation)
+        } else if operation.is_read() {
+            self.keys.clone().execute(&operation, &self.settings.limits)
         } else {
             self.keys.execute(&operation, &self.settings.limits)
         };

@@ -44,7 +44,7 @@ pub(super) fn lock() -> Model<Server> {
             let mut keyspaces = it
                 .running()
                 .map(|(_, node)| &node.volatile.raft.store.values);
-            keyspaces.any(|keyspace| keyspace.get(&"lock".into()) == Some(&"b".into()))
+            keyspaces.any(|keyspace| keyspace.get(&"lock".into()) == Some("b".into()))
         },
     )
 }

@@ -2,7 +2,7 @@
 //!
 //! Nothing here calls the keyspace's own code, so that a mistake there is not repeated here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_checker::histories::Specification as _;
 use quorate_protocols::values::bytes::Bytes;
@@ -25,6 +25,20 @@ pub(super) struct Keys {
     /// The number of the latest watch of each key that has a stamp.
     latest_watches: BTreeMap<Bytes, u64>,
     last_watch: u64,
+    /// The expired keys that still take memory. They have no value, so no command can see them.
+    pub(super) backlog: BTreeMap<Bytes, Unfreed>,
+    /// The earliest time at which a batch runs while there is a backlog.
+    backlog_time: u64,
+    quota: Option<u64>,
+    /// The size of the long replies that sessions remember.
+    pub(super) reply_bytes: u64,
+}
+
+/// An expired key that waits for its removal.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Unfreed {
+    deadline: u64,
+    bytes: usize,
 }
 
 /// True if the action may change a key, its deadline or its stamp.
@@ -35,7 +49,10 @@ pub(super) fn is_write(action: &Action) -> bool {
         | Action::Expire(..)
         | Action::Increment(_)
         | Action::Append(_)
-        | Action::Watch => true,
+        | Action::Watch
+        | Action::Flush
+        | Action::Sweep
+        | Action::SetQuota(_) => true,
         Action::Get
         | Action::Length
         | Action::TimeToLive
@@ -76,56 +93,126 @@ impl Keys {
             return Reply::Batch(self.run(batch, limits).into());
         }
         let key = Bytes::from(OneStore::key_of(operation));
+        self.free(&key);
         let old = self.values.get(&key);
         let old = old.map(|value| String::from_utf8_lossy(value).into_owned());
         let (new, reply) = OneStore::apply(&old, operation);
         // Putting the value that a key has already is a write, too: it ends a watch.
         if reply == Reply::Done || new != old {
-            self.remove(&key);
-            self.values.extend(new.map(|value| (key, value.into())));
+            let mut after = self.clone();
+            after.remove(&key);
+            after.values.extend(new.map(|value| (key, value.into())));
+            if after.has_outgrown(self) {
+                return Reply::OverQuota;
+            }
+            *self = after;
         }
         reply
     }
 
     fn run(&mut self, batch: &Batch, limits: &Limits) -> Vec<Verdict> {
         let mut verdicts = Vec::new();
-        let expired = self.expired(batch.now);
+        let now = batch.now.max(self.backlog_time);
+        let expired = self.expired(now);
         if !batch.is_logged && !expired.is_empty() {
             return verdicts;
         }
-        for key in expired.iter().take(limits.expired_max) {
-            self.remove(key);
+        if batch.is_logged {
+            self.expire(expired, now, limits.expired_max);
         }
-        let may_have_backlog = limits.expired_max <= expired.len();
         let mut batch_cost = 0;
         for steps in batch.transactions.iter() {
             let needs_log = steps.iter().any(|(_, action)| is_write(action));
             if limits.batch_cost_max <= batch_cost || needs_log && !batch.is_logged {
                 break;
             }
-            // No transaction may see an expired key that still waits for its removal.
-            for (key, action) in steps.iter() {
-                if may_have_backlog && matches!(action, Action::Scan(..) | Action::Count) {
-                    return verdicts;
-                }
-                if self.expired(batch.now).contains(key) {
-                    self.remove(key);
-                }
-            }
+            steps.iter().for_each(|(key, _)| self.free(key));
             let mut transaction = Transaction {
                 keys: self.clone(),
-                now: batch.now,
+                now,
                 limits,
                 cost: 2,
             };
-            let verdict: Verdict = steps.iter().map(|step| transaction.take(step)).collect();
+            let mut verdict: Verdict = steps.iter().map(|step| transaction.take(step)).collect();
             batch_cost += transaction.cost;
+            let stores = steps.iter().any(|(_, action)| {
+                matches!(
+                    action,
+                    Action::Set(..) | Action::Increment(_) | Action::Append(_)
+                )
+            });
+            if verdict.is_ok() && stores && transaction.keys.has_outgrown(self) {
+                verdict = Err(Abort::OverQuota);
+            }
             if verdict.is_ok() {
                 *self = transaction.keys;
             }
             verdicts.push(verdict);
         }
         verdicts
+    }
+
+    /// Deletes all expired keys at once. Only their memory is freed in slices.
+    fn expire(&mut self, expired: Vec<Bytes>, now: u64, slice: usize) {
+        for key in expired {
+            let bytes = self.bytes_of(&key);
+            self.values.remove(&key);
+            let deadline = self.deadlines.remove(&key).unwrap_or_default();
+            self.backlog.insert(key, Unfreed { deadline, bytes });
+        }
+        self.backlog_time = if self.backlog.is_empty() { 0 } else { now };
+        let mut keys: Vec<Bytes> = self.backlog.keys().cloned().collect();
+        keys.sort_by_key(|key| self.backlog[key].deadline);
+        keys.iter().take(slice).for_each(|key| self.free(key));
+    }
+
+    /// Frees a key of the backlog with its stamp. A step frees its key first, so none sees the stamp.
+    fn free(&mut self, key: &Bytes) {
+        if self.backlog.remove(key).is_some() {
+            self.remove(key);
+        }
+        if self.backlog.is_empty() {
+            self.backlog_time = 0;
+        }
+    }
+
+    fn flush(&mut self) {
+        for key in self.values.clone().keys() {
+            self.remove(key);
+        }
+        for key in self.backlog.clone().keys() {
+            self.free(key);
+        }
+    }
+
+    fn bytes_of(&self, key: &Bytes) -> usize {
+        let escape = if key.starts_with(&[0xff]) { 2 } else { 0 };
+        let deadline = self.deadlines.get(key).map_or(0, |_| 2 * key.len() + 52);
+        key.len() + self.values[key].len() + 16 + escape + deadline
+    }
+
+    pub(super) fn data_bytes(&self) -> u64 {
+        let live = self.values.keys().map(|key| self.bytes_of(key));
+        let unfreed = self.backlog.values().map(|key| key.bytes);
+        live.chain(unfreed).sum::<usize>() as u64
+    }
+
+    pub(super) fn watch_bytes(&self) -> u64 {
+        let sizes = self.stamps.iter().map(|(key, stamp)| {
+            let is_renewed = self.latest_watches[key] != *stamp;
+            2 * key.len() as u64 + 52 + if is_renewed { 8 } else { 0 }
+        });
+        sizes.sum()
+    }
+
+    pub(super) fn quota(&self) -> u64 {
+        self.quota.unwrap_or(2 << 30)
+    }
+
+    /// True if the data has grown since `before`, and does not fit the quota beside the replies.
+    fn has_outgrown(&self, before: &Self) -> bool {
+        let used = self.data_bytes() + self.reply_bytes.min(self.quota() / 4);
+        before.data_bytes() < self.data_bytes() && self.quota() < used
     }
 
     /// The keys whose deadline has passed, the earliest first.
@@ -150,7 +237,7 @@ impl Keys {
         self.latest_watches.remove(key);
     }
 
-    fn watch(&mut self, key: &Bytes, watches_max: u64) -> u64 {
+    fn watch(&mut self, key: &Bytes, limits: &Limits) -> u64 {
         if self.latest_watches.get(key) != Some(&self.last_watch) {
             self.last_watch += 1;
         }
@@ -158,9 +245,19 @@ impl Keys {
         self.stamps.entry(key.clone()).or_insert(last);
         let latest = &mut self.latest_watches;
         latest.insert(key.clone(), last);
-        latest.retain(|_, watch| last - *watch < watches_max);
+        latest.retain(|_, watch| last - *watch < limits.watches_max);
         self.stamps.retain(|key, _| latest.contains_key(key));
-        self.stamps[key]
+        let stamp = self.stamps[key];
+        let mut older: Vec<Bytes> = self.stamps.keys().cloned().collect();
+        older.retain(|other| other != key);
+        older.sort_by_key(|key| self.latest_watches[key]);
+        for key in older {
+            if limits.watch_bytes_max < self.watch_bytes() {
+                self.stamps.remove(&key);
+                self.latest_watches.remove(&key);
+            }
+        }
+        stamp
     }
 }
 
@@ -205,7 +302,7 @@ impl Transaction<'_> {
                 self.increment(key, &value.unwrap_or_else(|| "0".into()), *by)
             }
             (Action::Append(more), value) => self.append(key, &value.unwrap_or_default(), more),
-            (Action::Watch, _) => number(self.keys.watch(key, self.limits.watches_max)),
+            (Action::Watch, _) => number(self.keys.watch(key, self.limits)),
             (Action::Unchanged(stamp), _) => {
                 let present = self.keys.stamps.get(key).ok_or(Abort::Changed)?;
                 if i128::from(*present) != i128::from(*stamp) {
@@ -214,6 +311,16 @@ impl Transaction<'_> {
                 Outcome::Nil
             }
             (Action::Scan(count, pattern), _) => self.scan(key, *count, pattern),
+            (Action::Flush, _) => {
+                self.cost += 16 * self.keys.stamps.len();
+                self.keys.flush();
+                Outcome::Nil
+            }
+            (Action::Sweep, _) => number(self.keys.backlog.len()),
+            (Action::SetQuota(bytes), _) => {
+                self.keys.quota = Some(*bytes);
+                Outcome::Nil
+            }
         };
         self.cost += cost_of(&outcome);
         if self.limits.transaction_cost_max < self.cost {
@@ -237,6 +344,7 @@ impl Transaction<'_> {
             // deadline.
             Condition::Later => old.is_some_and(|old| new.is_none_or(|new| old < new)),
             Condition::Earlier => new.is_some_and(|new| old.is_none_or(|old| new < old)),
+            Condition::ExpiringAndEarlier => new.zip(old).is_some_and(|(new, old)| new < old),
         }
     }
 
@@ -293,9 +401,14 @@ impl Transaction<'_> {
     }
 
     fn scan(&mut self, first: &Bytes, count: u64, pattern: &[u8]) -> Outcome {
-        let mut keys = self.keys.values.range(first.clone()..).map(|(key, _)| key);
+        // As in Redis, a page may have fewer keys than were asked for.
+        let Keys {
+            values, backlog, ..
+        } = &self.keys;
+        let keys: BTreeSet<&Bytes> = values.keys().chain(backlog.keys()).collect();
+        let mut keys = keys.into_iter().filter(|key| first <= *key);
         let page = keys.by_ref().take(count.try_into().unwrap_or(usize::MAX));
-        let found = page.filter(|key| glob::matches(pattern, key));
+        let found = page.filter(|key| values.contains_key(*key) && glob::matches(pattern, key));
         let found: Vec<Bytes> = found.cloned().collect();
         // The work of matching depends on the algorithm. This is the least that any needs, so a
         // world may only have scans that are clearly within the limits, or clearly beyond them.
@@ -352,6 +465,22 @@ impl Sessions {
             let oldest = self.of.values().map(|session| session.moment).min();
             self.forget(oldest.unwrap_or_default());
         }
+    }
+
+    /// Forgets the oldest long replies before `now`, until the rest fit `bytes_max`. Returns the
+    /// size of the rest.
+    pub(super) fn trim_replies(&mut self, now: u64, bytes_max: u64) -> u64 {
+        let mut long: Vec<&mut Session> = self.of.values_mut().collect();
+        long.retain(|session| 128 < session.reply.bytes());
+        long.sort_by_key(|session| session.moment);
+        let mut bytes: u64 = long.iter().map(|it| it.reply.bytes() as u64).sum();
+        for session in long {
+            if bytes_max < bytes && session.moment < now {
+                bytes -= session.reply.bytes() as u64;
+                session.reply = Reply::Forgotten;
+            }
+        }
+        bytes
     }
 
     pub(super) fn install(&mut self, client: u64, record: &Record) {

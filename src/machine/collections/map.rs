@@ -134,6 +134,16 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         entry.map(|(key, value)| (key, value))
     }
 
+    /// The entry with the least key that is not below `start`. Cheaper than a [range](Map::range).
+    pub fn first_from(&self, start: &K) -> Option<(&K, &V)> {
+        let Entries::Many(entries) = &self.0 else {
+            return self.range(start..).next();
+        };
+        with_bounds(Bound::Included(start), Bound::Unbounded, |bounds| {
+            entries.range::<_, dyn Probe>(bounds).next().map(typed)
+        })
+    }
+
     /// The entry with the greatest key.
     pub fn last(&self) -> Option<(&K, &V)> {
         let entry = match &self.0 {

@@ -94,6 +94,8 @@ pub enum Reply {
     Forgotten,
     /// The verdicts of a batch.
     Batch(Arc<[Verdict]>),
+    /// The write would take a [keyspace](super::keyspace) beyond its quota. Nothing changed.
+    OverQuota,
 }
 
 impl quorate_machine::Data for Operation {}
@@ -275,9 +277,12 @@ impl Reply {
                 4 * verdicts.len() + outcomes.map(Outcome::bytes).sum::<usize>()
             }
             Self::Value(value) => value.as_ref().map_or(0, String::len),
-            Self::Done | Self::Mismatched | Self::NotANumber | Self::Conflict | Self::Forgotten => {
-                0
-            }
+            Self::Done
+            | Self::Mismatched
+            | Self::NotANumber
+            | Self::Conflict
+            | Self::Forgotten
+            | Self::OverQuota => 0,
         }
     }
 }

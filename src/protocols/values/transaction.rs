@@ -18,7 +18,7 @@ pub const BYTES_MAX: usize = 4 << 20;
 pub struct Batch {
     /// The clock of the member that took the batch from its clients, in milliseconds since 1970.
     pub now: u64,
-    /// True if the batch needs a log entry. Otherwise it can neither write nor remove expired keys.
+    /// True if the batch needs a log entry. Otherwise it can neither write nor let keys expire.
     pub is_logged: bool,
     /// The transactions, in the order of execution.
     pub transactions: Arc<[Transaction]>,
@@ -63,6 +63,13 @@ pub enum Action {
     Scan(u64, Bytes),
     /// Returns the number of keys.
     Count,
+    /// Deletes all keys. Returns nil.
+    Flush,
+    /// Asks for a log entry, which removes a slice of the expired keys as any other does. Returns
+    /// the number of those that are left.
+    Sweep,
+    /// Sets the [quota](super::keyspace::Keyspace::quota), in bytes. Returns nil.
+    SetQuota(u64),
 }
 
 /// A condition of a write.
@@ -84,6 +91,8 @@ pub enum Condition {
     Later,
     /// The new deadline is earlier.
     Earlier,
+    /// The key has a deadline, and the new one is earlier.
+    ExpiringAndEarlier,
 }
 
 /// A new deadline, in milliseconds. One that has been reached deletes the key.
@@ -129,6 +138,8 @@ pub enum Abort {
     Changed,
     /// The outcomes exceed [`BYTES_MAX`], or the steps take too much work.
     TooLarge,
+    /// The steps store a value, and would make the data grow beyond the quota.
+    OverQuota,
 }
 
 impl Batch {

@@ -114,7 +114,7 @@ impl<M: Served> MachineWorkload for Stored<M> {
                 }
                 (_, Some(Ok([Outcome::Nil, _]))) => Answer::Value(None),
                 (_, Some(Ok([_, Outcome::Flag(flag)]))) => Answer::Swapped(*flag),
-                _ => Answer::Refused("the transaction is too large".into()),
+                _ => Answer::Refused("the transaction is too large, or over the quota".into()),
             };
         }
         match (request.kind(), answer) {

@@ -150,7 +150,7 @@ impl Reloader {
                     node = %self.me,
                     event = "reloaded",
                     "the addresses and keys of the other members were read; other changes need a \
-                     restart"
+                     restart, except for `quota_bytes`"
                 );
             }
             Err(why) => tracing::warn!(

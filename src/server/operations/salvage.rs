@@ -129,7 +129,7 @@ impl Salvaged {
         for (key, value) in self.keyspace.entries(&Bytes::default()) {
             let deadline = self.keyspace.deadline(&key);
             let deadline = deadline.map(|it| it.try_into().unwrap_or(i64::MAX));
-            entries.insert(key, (value.clone(), deadline));
+            entries.insert(key, (value, deadline));
         }
         for (key, value) in &self.requests {
             entries.insert(key.into(), (value.into(), None));

@@ -70,6 +70,7 @@ use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::values::bytes::Bytes;
 use quorate_runtime::net::Chaos;
 
+mod chores;
 mod commands;
 mod link;
 mod patience;
@@ -146,6 +147,9 @@ struct Shared {
 /// The event loop's side of the clients' tasks.
 pub(crate) struct Listener {
     shared: Rc<Shared>,
+    occupied: chores::Occupied,
+    /// Wakes the event loop.
+    wake: Arc<Notify>,
 }
 
 impl Listener {
@@ -163,7 +167,11 @@ impl Listener {
             cursors: Rc::default(),
             metrics,
         });
-        Self { shared }
+        Self {
+            shared,
+            occupied: Rc::default(),
+            wake: Arc::clone(wake),
+        }
     }
 
     /// Serves the connections of a port, as tasks of the current `LocalSet`.

@@ -108,6 +108,12 @@ impl<M: Served> Driver<M> {
         self.listener
             .use_keyspace(M::keyspace(member.state()).is_some());
         self.listener.deliver_replies();
+        let leadership = member.event_loop().machine().leadership(member.state());
+        if leadership.is_some_and(|it| it.leader == Some(self.node))
+            && let Some(keyspace) = M::keyspace(member.state())
+        {
+            self.listener.submit_chore(keyspace);
+        }
         self.iterated.notify_waiters();
         Ok(())
     }

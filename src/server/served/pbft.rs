@@ -146,7 +146,7 @@ fn machine<K: MemberKeys>(cluster: &Cluster, node: NodeId, keys: K) -> Pbft<K> {
 
 impl<K: MemberKeys> Served for Pbft<K> {
     const NAME: &'static str = "pbft";
-    const VERSION: &'static str = "pbft/2";
+    const VERSION: &'static str = "pbft/3";
     const REVISION: u32 = 2;
     const UNIQUE_CALL_IDS: bool = true;
     type ClusterParameters = ClusterParameters;

@@ -24,7 +24,7 @@ pub struct LeaseParameters {
 
 impl Served for Server {
     const NAME: &'static str = "raft";
-    const VERSION: &'static str = "raft/4";
+    const VERSION: &'static str = "raft/5";
     const UNIQUE_CALL_IDS: bool = true;
     /// The initial members, the spares, and the settings of leases, if there are any.
     type ClusterParameters = (NodeSet, NodeSet, Option<LeaseParameters>);

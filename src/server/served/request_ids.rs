@@ -120,6 +120,9 @@ impl ClientSession {
             (Reply::Conflict, _) => refused(
                 "this session already used the request id for another command; this one was not executed",
             ),
+            (Reply::OverQuota, _) => refused(
+                "the quota is used up, and nothing was changed: delete keys, or raise `quota_bytes`",
+            ),
             (Reply::Batch(verdicts), _) => Answer::Batch(verdicts),
             (Reply::Forgotten, _) => Answer::Unknown,
         }

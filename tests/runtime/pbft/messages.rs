@@ -49,8 +49,7 @@ fn large_service(count: u64, bytes: usize) -> Service {
         let value = format!("{number:0bytes$}");
         service
             .values
-            .rows
-            .insert(format!("key {number}").into(), value.into());
+            .restore_row(&format!("key {number}").into(), Some(value.into()));
         let record = Record {
             serial: number,
             digest: Operation::Get { key: "x".into() }.digest(),
@@ -161,7 +160,7 @@ fn pages_are_bounded_sorted_and_chained_by_digests() {
             entries.extend(page.entries);
         }
         assert_eq!(rest, None, "the last page has no successor");
-        let count = service.values.rows.len() + service.sessions.len();
+        let count = service.values.rows().len() + service.sessions.len();
         assert_eq!(entries.len(), count);
         assert!(entries.is_sorted_by(|one, next| match (one, next) {
             (Entry::Value(one, _), Entry::Value(next, _)) => one < next,

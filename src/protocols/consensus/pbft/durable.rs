@@ -89,7 +89,8 @@ impl Service {
             moment: self.executed.0,
         };
         let clients_max = clients_max as usize;
-        self.sessions.record(client(request), record, clients_max);
+        self.values
+            .remember(&mut self.sessions, client(request), record, clients_max);
         takes_effect
     }
 }
@@ -131,7 +132,7 @@ impl Service {
     pub fn entries(&self, start: &Start, bytes_max: usize) -> (Vec<Entry>, Option<Start>) {
         let (values, sessions) = match start {
             Start::Value(key) => (
-                Some(self.values.rows.range(key.clone()..)),
+                Some(self.values.rows().range(key.clone()..)),
                 self.sessions.range(..),
             ),
             Start::Session(client) => (None, self.sessions.range(*client..)),
@@ -161,9 +162,7 @@ impl Service {
         self.sessions.forget(page.forgotten);
         for entry in page.entries {
             match entry {
-                Entry::Value(key, value) => {
-                    self.values.rows.insert(key, value);
-                }
+                Entry::Value(key, value) => self.values.restore_row(&key, Some(value)),
                 Entry::Session(client, last) => self.sessions.insert(client, last),
             }
         }
@@ -327,7 +326,7 @@ impl Service {
         if self.executed != old.executed {
             changes.push(Change::Executed(self.executed));
         }
-        let rows = differences(&self.values.rows, &old.values.rows, Change::Value);
+        let rows = differences(self.values.rows(), old.values.rows(), Change::Value);
         changes.extend(rows);
         let sessions = self.sessions.changed_since(&old.sessions);
         changes.extend(sessions.map(|(client, last)| Change::Session(*client, last.clone())));
@@ -394,7 +393,7 @@ impl quorate_machine::Durable for Durable {
                 self.snapshots.insert(self.service.executed, snapshot);
             }
             Change::Executed(sequence) => self.service.executed = sequence,
-            Change::Value(key, value) => set(&mut self.service.values.rows, key, value),
+            Change::Value(key, value) => self.service.values.restore_row(&key, value),
             Change::Session(client, last) => self.service.sessions.insert(client, last),
             Change::Forgotten(sequence) => self.service.sessions.forget(sequence),
         }

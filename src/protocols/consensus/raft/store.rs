@@ -47,6 +47,17 @@ pub trait Application: Value + Default {
     fn operation_bytes(operation: &Self::Operation) -> usize;
     /// An upper bound of the encoded size, in bytes.
     fn piece_bytes(piece: &Piece<Self>) -> usize;
+
+    /// Records an executed command in its client's session. Override it to bound the memory that
+    /// remembered replies take.
+    fn remember(
+        store: &mut Store<Self>,
+        client: u64,
+        record: Record<Self::Reply>,
+        clients_max: usize,
+    ) {
+        store.sessions.record(client, record, clients_max);
+    }
 }
 
 /// An application during a snapshot transfer.
@@ -119,14 +130,17 @@ impl Application for Keyspace {
     }
 
     fn split(store: &Store<Self>) -> Store<Self, Parts<Self>> {
-        let (values, sessions) = (store.values.rows.clone(), store.sessions.clone());
-        Store { values, sessions }
+        Store {
+            values: store.values.rows().clone(),
+            sessions: store.sessions.clone(),
+        }
     }
 
     fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>> {
-        let (rows, sessions) = (parts.values.clone(), parts.sessions.clone());
-        let values = Self { rows };
-        Some(Store { values, sessions })
+        Some(Store {
+            values: parts.values.clone().into(),
+            sessions: parts.sessions.clone(),
+        })
     }
 
     fn digest(operation: &Operation) -> Digest {
@@ -142,6 +156,11 @@ impl Application for Keyspace {
             Piece::Value(key, value) => key.len() + value.len() + 9,
             Piece::Session(_, Record { reply, .. }) => 48 + reply.bytes(),
         }
+    }
+
+    fn remember(store: &mut Store<Self>, client: u64, record: Record, clients_max: usize) {
+        let Store { values, sessions } = store;
+        values.remember(sessions, client, record, clients_max);
     }
 }
 
@@ -206,7 +225,7 @@ impl<A: Application> Store<A> {
                     reply: reply.clone(),
                     moment: index.0,
                 };
-                self.sessions.record(client, record, clients_max as usize);
+                A::remember(self, client, record, clients_max as usize);
                 reply
             }
         }

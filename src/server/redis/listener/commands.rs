@@ -18,7 +18,7 @@ use crate::redis::resp::Value;
 /// The commands that a transaction may contain.
 pub(super) const NAMES: &str = "GET SET SETNX SETEX PSETEX GETSET GETDEL GETEX MGET MSET CAS DEL UNLINK EXISTS \
     TYPE STRLEN APPEND INCR INCRBY DECR DECRBY EXPIRE PEXPIRE EXPIREAT PEXPIREAT PERSIST TTL PTTL EXPIRETIME \
-    PEXPIRETIME SCAN KEYS DBSIZE EVAL EVALSHA SCRIPT PING ECHO";
+    PEXPIRETIME SCAN KEYS DBSIZE FLUSHDB FLUSHALL EVAL EVALSHA SCRIPT PING ECHO";
 pub(super) const TOO_LONG: &str = "ERR too long, and not executed: a key has at most 16 KiB, a value 2 MiB, \
     and a command, a transaction or its reply 4 MiB; for many keys use SCAN";
 pub(super) const NOT_A_NUMBER: &str = "ERR value is not an integer or out of range";
@@ -27,7 +27,8 @@ const SYNTAX: &str = "ERR syntax error";
 const INVALID_TIME: &str = "ERR invalid expire time";
 const NO_LUA: &str = "ERR there is no Lua: only the few scripts for locks and counters that CLIENTS.md \
     lists are recognised; use WATCH and MULTI, or CAS";
-const ONE_CONDITION: &str = "ERR give at most one of NX, XX, GT and LT";
+pub(super) const OVER_QUOTA: &str = "OOM command not allowed when used memory > 'maxmemory'. \
+    Nothing was changed: delete keys, or raise `quota_bytes` in the members' settings";
 const KEY_BYTES_MAX: usize = 16 << 10;
 const CURSORS_MAX: usize = 4096;
 
@@ -91,8 +92,8 @@ pub(super) fn fits(steps: &[Step]) -> bool {
 }
 
 /// True if Redis might have executed a command that gets this error. No transaction may go on without it.
-pub(super) fn is_unsupported(name: &str, why: &str) -> bool {
-    why == ONE_CONDITION || matches!(name, "EVAL" | "EVALSHA" | "SCRIPT" | "SCAN")
+pub(super) fn is_unsupported(name: &str) -> bool {
+    matches!(name, "EVAL" | "EVALSHA" | "SCRIPT" | "SCAN")
 }
 
 /// The text of Redis's error for a command with too few or too many arguments, without its code.
@@ -182,6 +183,7 @@ pub(super) fn plan(
             Plan::on(&Bytes::default(), [Scan(u64::MAX, pattern.clone())], plain)
         }
         ("DBSIZE", []) => Plan::on(&Bytes::default(), [Count], plain),
+        ("FLUSHDB" | "FLUSHALL", options) => flush(options)?,
         ("EVAL", [text, words @ ..]) => script(&script_id(text), words).ok_or(NO_LUA)??,
         ("EVALSHA", [id, words @ ..]) => script(id.text().unwrap_or_default(), words)
             .ok_or("NOSCRIPT No matching script. Please use EVAL.")??,
@@ -265,22 +267,40 @@ fn set(key: &Bytes, value: &Bytes, options: &[Bytes]) -> Result<Plan, &'static s
 }
 
 fn expire(key: &Bytes, unit: &str, time: &Bytes, options: &[Bytes]) -> Result<Plan, &'static str> {
-    let condition = match (
-        options.first().map(|it| upper(it)).as_deref(),
-        options.len(),
-    ) {
-        (None, _) => Always,
-        (Some("NX"), 1) => Condition::Persistent,
-        (Some("XX"), 1) => Expiring,
-        (Some("GT"), 1) => Condition::Later,
-        (Some("LT"), 1) => Condition::Earlier,
-        _ => return Err(ONE_CONDITION),
+    let options: Vec<String> = options.iter().map(|it| upper(it)).collect();
+    let names = ["NX", "XX", "GT", "LT"];
+    if options.iter().any(|it| !names.contains(&it.as_str())) {
+        return Err("ERR Unsupported option: give NX, XX, GT or LT");
+    }
+    let condition = match names.map(|name| options.iter().any(|it| it == name)) {
+        [false, false, false, false] => Always,
+        [true, false, false, false] => Condition::Persistent,
+        [true, ..] => {
+            return Err("ERR NX and XX, GT or LT options at the same time are not compatible");
+        }
+        [.., true, true] => {
+            return Err("ERR GT and LT options at the same time are not compatible");
+        }
+        [_, true, false, false] => Expiring,
+        // No deadline is later than none, so GT implies XX.
+        [.., true, false] => Condition::Later,
+        [_, false, false, true] => Condition::Earlier,
+        [_, true, false, true] => Condition::ExpiringAndEarlier,
     };
     Ok(Plan::on(
         key,
         [Expire(condition, expiry(unit, number(time)?)?)],
         plain,
     ))
+}
+
+/// A flush takes little time, so `ASYNC` and `SYNC` do the same.
+fn flush(options: &[Bytes]) -> Result<Plan, &'static str> {
+    let is_mode = |word: &Bytes| matches!(upper(word).as_str(), "ASYNC" | "SYNC");
+    if 1 < options.len() || !options.iter().all(is_mode) {
+        return Err(SYNTAX);
+    }
+    Ok(Plan::on(&Bytes::default(), [Action::Flush], |_| done()))
 }
 
 fn scan(cursor: &Bytes, options: &[Bytes], cursors: Cursors) -> Result<Plan, &'static str> {

@@ -134,7 +134,7 @@ impl Connection {
             ("WATCH", [_, ..], false) => self.watch(words).await,
             (_, _, is_open) => match commands::plan(name, words, &self.shared.cursors) {
                 Ok(Some(plan)) => return Some(pipeline.queue(plan, words)),
-                Err(why) if commands::is_unsupported(name, why) => pipeline.refuse(why),
+                Err(why) if commands::is_unsupported(name) => pipeline.refuse(why),
                 Err(why) => return Some(pipeline.queue(error(why).into(), words)),
                 Ok(None) if NAMES.split(' ').any(|it| it == name) => {
                     pipeline.refuse(&format!("ERR {}", wrong_arity(name)))
@@ -212,6 +212,10 @@ impl Connection {
                 Some(Ok(Ok(_))) => self.value(Reply::Answer(Answer::Forgotten)),
                 Some(Ok(Err(Abort::Changed))) => Value::NilArray,
                 Some(Ok(Err(Abort::TooLarge))) => error(TOO_LONG),
+                Some(Ok(Err(Abort::OverQuota))) if plan.hides_errors => {
+                    self.unmistakable_failure(&Reply::Value(error(commands::OVER_QUOTA)))
+                }
+                Some(Ok(Err(Abort::OverQuota))) => error(commands::OVER_QUOTA),
                 Some(Err(failure)) if plan.hides_errors => self.unmistakable_failure(&failure),
                 Some(Err(failure)) => self.failure(&failure, writes(&plan.steps)),
             };

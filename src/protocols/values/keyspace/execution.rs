@@ -1,0 +1,402 @@
+//! The execution of operations and batches.
+
+use alloc::collections::BTreeSet;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::glob::{is_match, spend};
+use super::rows::{ROW_BYTES, Rows, Table, split_number};
+use super::{Keyspace, Limits, QUOTA_BYTES_DEFAULT, row};
+use crate::values::bytes::Bytes;
+use crate::values::kv::{Operation, Reply};
+use crate::values::transaction::{
+    Abort, Action, Batch, Condition, Expiry, Outcome, Step, Verdict, writes,
+};
+
+/// The cost of looking at one watched key in a flush.
+const FLUSH_COST_PER_WATCH: usize = 16;
+
+/// A number that some keys have: its table by key, and its index by number and key.
+type Mark = (Table, Table);
+const DEADLINE: Mark = (Table::Deadlines, Table::ByDeadline);
+const STAMP: Mark = (Table::Stamps, Table::ByStamp);
+
+fn number(number: impl TryInto<i64>) -> Outcome {
+    Outcome::Number(number.try_into().unwrap_or(i64::MAX))
+}
+
+fn encode(numbers: &[u64]) -> Bytes {
+    let bytes = numbers.iter().flat_map(|number| number.to_be_bytes());
+    Bytes::from(&bytes.collect::<Vec<u8>>())
+}
+
+/// The key in a row of an index, which follows the table's two bytes and the number.
+fn indexed_key(row: &[u8]) -> Bytes {
+    row.get(10..).unwrap_or_default().into()
+}
+
+/// An upper bound of the bytes that a step adds, if the quota may refuse it. As in Redis, a full
+/// keyspace still takes deadlines, because they are a way to make room.
+fn growth_max((key, action): &Step) -> Option<u64> {
+    let value_bytes = match action {
+        Action::Set(value, ..) | Action::Append(value) => value.len(),
+        Action::Increment(_) => "-9223372036854775808".len(),
+        Action::Get
+        | Action::Length
+        | Action::Delete(_)
+        | Action::Expire(..)
+        | Action::TimeToLive
+        | Action::Deadline
+        | Action::Watch
+        | Action::Unchanged(_)
+        | Action::Scan(..)
+        | Action::Count
+        | Action::Flush
+        | Action::Sweep
+        | Action::SetQuota(_) => return None,
+    };
+    // A key with a deadline has three rows, each with at most a table and a number.
+    Some(3 * (ROW_BYTES + 10 + key.len() as u64) + value_bytes as u64)
+}
+
+/// One operation in progress.
+pub(super) struct Execution<'a> {
+    keyspace: &'a mut Keyspace,
+    limits: &'a Limits,
+    /// The time of the batch, or that of the backlog if it is later.
+    now: u64,
+    /// The cost of the batch so far.
+    cost: usize,
+    /// The bytes that keys and deadlines may take.
+    data_bytes_max: u64,
+}
+
+impl<'a> Execution<'a> {
+    pub(super) fn new(keyspace: &'a mut Keyspace, limits: &'a Limits) -> Self {
+        Self {
+            now: keyspace.backlog().time,
+            data_bytes_max: keyspace.data_bytes_max(),
+            keyspace,
+            limits,
+            cost: 0,
+        }
+    }
+
+    pub(super) fn execute(mut self, operation: &Operation) -> Reply {
+        if let Operation::Batch(batch) = operation {
+            return Reply::Batch(self.run(batch).into());
+        }
+        let key = operation.key().into();
+        self.free_if_expired(&key);
+        let stored = self.keyspace.stored_value(&key);
+        let old = stored.map(|old| String::from_utf8_lossy(&old).into_owned());
+        let (new, reply) = operation.apply(old.as_ref());
+        if new == old && reply != Reply::Done {
+            return reply;
+        }
+        let new = new.map(Bytes::from);
+        let set = |new| Action::Set(new, Condition::Always, Expiry::Never);
+        let action = new.clone().map_or(Action::Delete(Condition::Always), set);
+        let written = self.atomically(&[(key.clone(), action)], |execution| {
+            execution.write(&key, new, None);
+            Ok(())
+        });
+        written.map_or(Reply::OverQuota, |()| reply)
+    }
+
+    fn run(&mut self, batch: &Batch) -> Vec<Verdict> {
+        let mut verdicts = Vec::new();
+        self.now = self.now.max(batch.now);
+        if batch.is_logged {
+            self.expire();
+        } else if self.newly_expired().next().is_some() {
+            return verdicts;
+        }
+        let has_backlog = 0 < self.keyspace.backlog().keys;
+        for steps in batch.transactions.iter() {
+            if self.limits.batch_cost_max <= self.cost || !batch.is_logged && writes(steps) {
+                break;
+            }
+            if has_backlog {
+                steps.iter().for_each(|(key, _)| self.free_if_expired(key));
+            }
+            verdicts.push(self.atomically(steps, |execution| execution.transaction(steps)));
+        }
+        verdicts
+    }
+
+    /// The rows of the index for the keys whose deadline has passed, and which are not yet part of
+    /// the backlog.
+    fn newly_expired(&self) -> impl Iterator<Item = &[u8]> {
+        let since = self.keyspace.backlog().time;
+        self.keyspace.expiring(since..self.now)
+    }
+
+    /// Lets all keys expire whose deadline has passed, and removes a slice of them.
+    fn expire(&mut self) {
+        let newly = self.newly_expired().count() as u64;
+        let expired = self.keyspace.backlog().keys.saturating_add(newly);
+        if expired == 0 {
+            return;
+        }
+        let slice = self.keyspace.expiring(0..self.now);
+        let slice = slice.take(self.limits.expired_max).map(indexed_key);
+        let slice: Vec<Bytes> = slice.collect();
+        for key in &slice {
+            self.write(key, None, None);
+        }
+        self.set_backlog(expired.saturating_sub(slice.len() as u64));
+    }
+
+    /// Removes a key of the backlog ahead of its turn, so that no step finds it.
+    fn free_if_expired(&mut self, key: &Bytes) {
+        let deadline = self.keyspace.stored_deadline(key);
+        if deadline.is_some_and(|deadline| deadline < self.now) {
+            self.write(key, None, None);
+            self.set_backlog(self.keyspace.backlog().keys.saturating_sub(1));
+        }
+    }
+
+    fn set_backlog(&mut self, keys: u64) {
+        let backlog = (0 < keys).then(|| encode(&[self.now, keys]));
+        self.set_row(&Table::Backlog.row(&[]), backlog);
+    }
+
+    /// Runs `work`, which takes these steps. Undoes it if it fails or exceeds the quota.
+    fn atomically<T>(
+        &mut self,
+        steps: &[Step],
+        work: impl FnOnce(&mut Self) -> Result<T, Abort>,
+    ) -> Result<T, Abort> {
+        let bytes = self.keyspace.data_bytes();
+        let growth = steps.iter().find_map(growth_max);
+        let may_exceed = growth.is_some_and(|it| self.data_bytes_max < bytes.saturating_add(it));
+        // A copy makes the next write slow. A single step that has written fails only by the quota.
+        let before = (1 < steps.len() || may_exceed).then(|| self.keyspace.clone());
+        let mut result = work(self);
+        // Data that is over a lowered quota may still be overwritten, unless it grows.
+        let is_over = bytes.max(self.data_bytes_max) < self.keyspace.data_bytes();
+        if result.is_ok() && growth.is_some() && is_over {
+            result = Err(Abort::OverQuota);
+        }
+        if let (Err(_), Some(before)) = (&result, before) {
+            *self.keyspace = before;
+            self.data_bytes_max = self.keyspace.data_bytes_max();
+        }
+        result
+    }
+
+    fn transaction(&mut self, steps: &[Step]) -> Verdict {
+        let limit = self.cost + self.limits.transaction_cost_max;
+        self.cost += 2;
+        let outcomes = steps.iter().map(|step| {
+            let outcome = self.step(step)?;
+            self.cost += outcome.bytes();
+            if self.cost <= limit {
+                Ok(outcome)
+            } else {
+                Err(Abort::TooLarge)
+            }
+        });
+        outcomes.collect()
+    }
+
+    fn step(&mut self, (key, action): &Step) -> Result<Outcome, Abort> {
+        let keyspace = &*self.keyspace;
+        let old = keyspace.stored_value(key);
+        let until = |start| match (&old, keyspace.stored_deadline(key)) {
+            (None, _) => number(-2),
+            (_, None) => number(-1),
+            (_, Some(deadline)) => number(deadline.saturating_sub(start)),
+        };
+        Ok(match action {
+            Action::Get => old.map_or(Outcome::Nil, Outcome::Value),
+            Action::Length => old.map_or(Outcome::Nil, |old| number(old.len())),
+            Action::TimeToLive => until(self.now),
+            Action::Deadline => until(0),
+            Action::Count => number(keyspace.count()),
+            Action::Set(new, ..) if self.limits.value_bytes_max < new.len() => Outcome::TooLong,
+            Action::Set(new, condition, expiry) => {
+                self.write_if(key, [old, Some(new.clone())], condition, *expiry)
+            }
+            Action::Delete(_) | Action::Expire(..) if old.is_none() => Outcome::Flag(false),
+            Action::Delete(condition) => self.write_if(key, [old, None], condition, Expiry::Never),
+            Action::Expire(condition, expiry) => {
+                self.write_if(key, [old.clone(), old], condition, *expiry)
+            }
+            Action::Increment(by) => {
+                let Some(sum) = old.map_or(Some(*by), |old| old.number()?.checked_add(*by)) else {
+                    return Ok(Outcome::NotANumber);
+                };
+                let deadline = keyspace.stored_deadline(key);
+                self.write(key, Some(sum.to_string().into()), deadline);
+                number(sum)
+            }
+            Action::Append(more) => {
+                let new = [&*old.unwrap_or_default(), more].concat();
+                self.cost += new.len() / 64;
+                if self.limits.value_bytes_max < new.len() {
+                    return Ok(Outcome::TooLong);
+                }
+                let deadline = keyspace.stored_deadline(key);
+                self.write(key, Some(Bytes::from(&new)), deadline);
+                number(new.len())
+            }
+            Action::Watch => number(self.watch(key)),
+            Action::Unchanged(stamp) if keyspace.stamp(key) == Some(stamp.cast_unsigned()) => {
+                Outcome::Nil
+            }
+            Action::Unchanged(_) => return Err(Abort::Changed),
+            Action::Scan(count, pattern) => self.scan(key, *count, pattern)?,
+            Action::Flush => {
+                self.flush();
+                Outcome::Nil
+            }
+            Action::Sweep => number(keyspace.backlog().keys),
+            Action::SetQuota(bytes) => {
+                let quota = (*bytes != QUOTA_BYTES_DEFAULT).then(|| encode(&[*bytes]));
+                self.set_row(&Table::Quota.row(&[]), quota);
+                self.data_bytes_max = self.keyspace.data_bytes_max();
+                Outcome::Nil
+            }
+        })
+    }
+
+    /// Expired keys count among those that are looked at, so that the work of a scan is bounded.
+    fn scan(&mut self, first: &Bytes, count: u64, pattern: &[u8]) -> Result<Outcome, Abort> {
+        let mut stored = self.keyspace.stored_from(first);
+        let mut found = Vec::new();
+        for (_, entry) in (0..count).zip(&mut stored) {
+            if entry.is_expired {
+                spend(1, &mut self.cost, self.limits)?;
+            } else if is_match(pattern, entry.key, &mut self.cost, self.limits)? {
+                found.push(entry.key.into());
+            }
+        }
+        let next = stored.next().map(|entry| entry.key.into());
+        Ok(Outcome::Keys(found, next))
+    }
+
+    /// Copies the few rows that outlast a flush, instead of removing the others one by one.
+    fn flush(&mut self) {
+        let rows = &self.keyspace.rows;
+        self.cost += FLUSH_COST_PER_WATCH * self.keyspace.watches();
+        // As in Redis, the watch of an absent key goes on, because the flush does not change it.
+        let stamps = rows.range(Table::Stamps.rows_from(&[]));
+        let ended = stamps.filter(|(stamp, _)| rows.get(&row(&stamp[2..].into())).is_some());
+        let ended: BTreeSet<&[u8]> = ended.map(|(stamp, _)| &stamp[2..]).collect();
+        let is_ended = |row: &[u8]| {
+            Table::Stamps.has(row) && ended.contains(&row[2..])
+                || Table::ByStamp.has(row) && row.get(10..).is_some_and(|key| ended.contains(key))
+        };
+        let kept = rows.range(Table::Stamps.row(&[])..Table::Backlog.row(&[]));
+        let kept = kept.filter(|(row, _)| !is_ended(row));
+        self.keyspace.rows = Rows::from_sorted(kept, self.limits.packing);
+    }
+
+    fn write_if(
+        &mut self,
+        key: &Bytes,
+        [old, new]: [Option<Bytes>; 2],
+        condition: &Condition,
+        expiry: Expiry,
+    ) -> Outcome {
+        let before = self.keyspace.stored_deadline(key);
+        let after = match (expiry, before) {
+            (Expiry::Never, _) => None,
+            (Expiry::Keep, _) => before,
+            (Expiry::In(time), _) | (Expiry::Renew(time), Some(_)) => {
+                Some(self.now.saturating_add(time))
+            }
+            (Expiry::At(time), _) => Some(time),
+            (Expiry::Extend(time), Some(before)) => Some(before.saturating_add(time)),
+            (Expiry::Extend(_) | Expiry::Renew(_), None) => return Outcome::Flag(false),
+        };
+        let is_earlier = after.unwrap_or(u64::MAX) < before.unwrap_or(u64::MAX);
+        let holds = match condition {
+            Condition::Always => true,
+            Condition::Absent => old.is_none(),
+            Condition::Present => old.is_some(),
+            Condition::Equals(value) => old.as_ref() == Some(value),
+            Condition::Persistent => before.is_none(),
+            Condition::Expiring => before.is_some(),
+            Condition::Later => before.unwrap_or(u64::MAX) < after.unwrap_or(u64::MAX),
+            Condition::Earlier => is_earlier,
+            Condition::ExpiringAndEarlier => before.is_some() && is_earlier,
+        };
+        if holds {
+            let lives = expiry == Expiry::Keep || after.is_none_or(|deadline| self.now < deadline);
+            self.write(key, new.filter(|_| lives), after.filter(|_| lives));
+        }
+        Outcome::Flag(holds)
+    }
+
+    fn write(&mut self, key: &Bytes, value: Option<Bytes>, deadline: Option<u64>) {
+        self.set_row(&row(key), value);
+        let old = self.keyspace.stored_deadline(key);
+        self.change_mark(DEADLINE, key, old, deadline);
+        self.end_watch(key);
+    }
+
+    /// Makes this the newest watch, and returns the key's stamp. A key that has a stamp keeps it,
+    /// because earlier watchers still rely on it.
+    fn watch(&mut self, key: &Bytes) -> u64 {
+        let last_row = Table::LastWatch.row(&[]);
+        let last = self.keyspace.rows.number(&last_row).unwrap_or_default();
+        let kept = self.keyspace.stamp(key);
+        let old = self.latest_watch(key);
+        if let Some(stamp) = kept
+            && old == Some(last)
+        {
+            return stamp;
+        }
+        let latest = last.wrapping_add(1);
+        self.set_row(&last_row, Some(encode(&[latest])));
+        self.change_mark(STAMP, key, old, Some(latest));
+        if let Some(stamp) = kept {
+            self.set_row(&Table::Stamps.row(key), Some(encode(&[latest, stamp])));
+        }
+        let older = Table::ByStamp.row(&[])..Table::ByStamp.row(&latest.to_be_bytes());
+        while let Some(oldest) = self.keyspace.first_row(older.clone())
+            && let Some((watch, key)) = split_number(&oldest[2..])
+            && (self.limits.watches_max <= latest - watch
+                || self.limits.watch_bytes_max < self.keyspace.rows.totals().watch_bytes)
+        {
+            self.change_mark(STAMP, key, Some(watch), None);
+        }
+        kept.unwrap_or(latest)
+    }
+
+    fn latest_watch(&self, key: &[u8]) -> Option<u64> {
+        let has_any = 0 < self.keyspace.watches();
+        has_any.then(|| self.keyspace.rows.number(&Table::Stamps.row(key)))?
+    }
+
+    fn end_watch(&mut self, key: &[u8]) {
+        self.change_mark(STAMP, key, self.latest_watch(key), None);
+    }
+
+    fn change_mark(
+        &mut self,
+        (table, index): Mark,
+        key: &[u8],
+        old: Option<u64>,
+        new: Option<u64>,
+    ) {
+        if old == new {
+            return;
+        }
+        let indexed = |mark: u64| index.row(&[&mark.to_be_bytes(), key].concat());
+        if let Some(old) = old {
+            self.set_row(&indexed(old), None);
+        }
+        if let Some(new) = new {
+            self.set_row(&indexed(new), Some(Bytes::default()));
+        }
+        self.set_row(&table.row(key), new.map(|new| encode(&[new])));
+    }
+
+    fn set_row(&mut self, row: &Bytes, value: Option<Bytes>) {
+        self.keyspace.rows.set(row, value, self.limits.packing);
+    }
+}
