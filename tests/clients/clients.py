@@ -286,7 +286,9 @@ class Libraries(Cluster):
             self.assertEqual([cache.decr("n", 5), cache.add("n", 1), cache.touch("object", 50)], [395, False, True])
             self.assertGreater(self.client.ttl(cache.make_key("n")), 900)
             self.assertEqual(cache.get_many(["n", "object", "none"]), {"n": 395, "object": {"a": [1]}})
-            cache.delete_many(["n", "object"])
+            cache.delete_many(["n"])
+            cache.clear()
+            self.assertEqual(self.client.dbsize(), 0)
         self.assertEqual(cache.incr("new", 2, ignore_key_check=True), 2)
         with cache.lock("lock"):
             self.assertEqual(cache.delete_pattern("ne*"), 1)

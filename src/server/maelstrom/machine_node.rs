@@ -77,14 +77,14 @@ enum NodeDisk {
     /// No storage, for a node that is never restarted.
     Nothing,
     /// A journal.
-    Journal(Journal),
+    Journal(Box<Journal>),
 }
 
 impl<D: Durable> Disk<D> for NodeDisk {
     fn commit(&mut self, changes: &[D::Change]) -> Result<(), JournalError> {
         match self {
             Self::Nothing => Disk::<D>::commit(&mut NoDisk, changes),
-            Self::Journal(journal) => Disk::<D>::commit(journal, changes),
+            Self::Journal(journal) => Disk::<D>::commit(journal.as_mut(), changes),
         }
     }
 
@@ -102,10 +102,10 @@ fn open<D: Durable>(directory: &Path, identity: &Identity) -> Result<(NodeDisk, 
         let Recovered {
             journal, durable, ..
         } = Journal::open(directory, identity)?;
-        Ok((NodeDisk::Journal(journal), durable))
+        Ok((NodeDisk::Journal(Box::new(journal)), durable))
     } else {
         let journal = Journal::create(directory, identity)?;
-        Ok((NodeDisk::Journal(journal), D::default()))
+        Ok((NodeDisk::Journal(Box::new(journal)), D::default()))
     }
 }
 

@@ -234,17 +234,16 @@ impl Connection {
     /// Reports the failure of a command whose library [hides errors](Plan::hides_errors), in the
     /// two ways that redis-py raises as a `ConnectionError`, which such a library passes on.
     fn unmistakable_failure(&mut self, reply: &Reply) -> Value {
-        match self.failure(reply, true) {
-            Value::Error(why) if !why.starts_with("UNKNOWN") => {
-                error(&format!("LOADING the command was not executed: {why}"))
-            }
-            // Libraries take LOADING for "not executed". Only a lost connection says "unknown".
-            unknown => {
-                self.is_closing = true;
-                self.link.hang_up();
-                unknown
-            }
+        let failure = self.failure(reply, true);
+        if let Value::Error(why) = &failure
+            && !why.starts_with("UNKNOWN")
+        {
+            return error(&format!("LOADING the command was not executed: {why}"));
         }
+        // Libraries take LOADING for "not executed". Only a lost connection says "unknown".
+        self.is_closing = true;
+        self.link.hang_up();
+        failure
     }
 
     fn failure(&self, reply: &Reply, writes: bool) -> Value {
