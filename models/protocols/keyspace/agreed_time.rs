@@ -143,10 +143,12 @@ fn world(faulty: NodeId, others: Host) -> Model {
             |it| {
                 let is_reply = |event: &Event| matches!(event, Event::Replied { call_id: 3, .. });
                 it.then_serves(correct, write(3, REAL_TIME), is_reply)
+                    .despite(1, faulty.into())
                     .without_history()
                     .without_messages()
             },
         )
+        .never("deliver Answer")
         .never("fire Resend")
         .never("fire Retry")
         .never("fire Suspect")
@@ -154,12 +156,12 @@ fn world(faulty: NodeId, others: Host) -> Model {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds_by_subsumption(1, 1, || {
+        Check::holds_by_subsumption(364, 364, || {
             world(NodeId(2), Host::Correct)
                 .named("pbft-backup-from-future")
                 .describe("four replicas of PBFT; a backup signs a request from the future")
         }),
-        Check::holds_by_subsumption(1, 1, || {
+        Check::holds_by_subsumption(363, 363, || {
             world(NodeId(0), Host::Correct)
                 .named("pbft-primary-from-future")
                 .describe("four replicas of PBFT; the primary orders a request from the future")
@@ -169,12 +171,12 @@ pub(super) fn worlds() -> Vec<Check> {
 
 pub(super) fn mutants() -> Vec<Check> {
     vec![
-        Check::violates(NO_FUTURE, 9, || {
+        Check::violates(NO_FUTURE, 10, || {
             world(NodeId(2), Host::ChecksNothing)
                 .named("pbft-takes-any-time")
                 .describe("replicas rely on each member to check its own clock")
         }),
-        Check::violates(NO_FUTURE, 8, || {
+        Check::violates(NO_FUTURE, 9, || {
             world(NodeId(0), Host::TrustsThePrimary)
                 .named("pbft-trusts-time-of-primary")
                 .describe("replicas check the times of requests, but not those of orders")

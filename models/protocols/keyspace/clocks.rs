@@ -139,6 +139,9 @@ impl Mutation<Member> for Bug {
 type Model = World<Variant<Member>, NoGhost>;
 
 /// Members of Raft, of which n0 sends so many rounds of probes before the recovery.
+///
+/// In the recovery n1 may be down, which leaves most of the running clocks right in every world.
+/// The failure of a right clock beside a wrong one can leave a tie, which no comparison decides.
 fn members(count: usize, rounds: u64) -> Model {
     let all = NodeSet::first(count);
     let member = |me: NodeId| {
@@ -148,10 +151,15 @@ fn members(count: usize, rounds: u64) -> Model {
     };
     World::new("", all.iter().map(member).collect(), NoGhost)
         .timers_fire_if(move |state, _| state.volatile.uptime < rounds)
-        .recovers(SERVE, Duration::from_secs(4), |it| {
-            let mut judges = it.running().filter(|(node, _)| *node == JUDGE);
-            judges.all(|(_, it)| it.volatile.serves == (it.volatile.clock == REAL_TIME))
-        })
+        .recovers_with(
+            SERVE,
+            Duration::from_secs(4),
+            |it| {
+                let mut judges = it.running().filter(|(node, _)| *node == JUDGE);
+                judges.all(|(_, it)| it.volatile.serves == (it.volatile.clock == REAL_TIME))
+            },
+            |it| it.despite(1, NodeId(1).into()),
+        )
 }
 
 /// Of three members, one has a clock that steps ahead, back to the real time, and behind.
@@ -177,17 +185,17 @@ fn two_wrong() -> Model {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(1, 1, || {
+        Check::holds(440, 1_459, || {
             one_wrong(JUDGE)
                 .named("clocks-own-steps")
                 .describe("three members; the clock of the one that asks steps ahead and behind")
         }),
-        Check::holds(1, 1, || {
+        Check::holds(4_741, 17_364, || {
             one_wrong(NodeId(1))
                 .named("clocks-other-steps")
                 .describe("three members; the clock of one that answers steps ahead and behind")
         }),
-        Check::holds(1, 1, || {
+        Check::holds(598, 2_142, || {
             two_wrong()
                 .named("clocks-two-wrong")
                 .describe("five members, of which two have clocks that step ahead alike")
@@ -212,7 +220,7 @@ pub(super) fn mutants() -> Vec<Check> {
             let summary = "a member needs all clocks to agree, so one wrong clock stops everybody";
             seeded(one_wrong(NodeId(1)), Bug::NeedsEveryClock, summary)
         }),
-        Check::violates(SERVE, 0, move || {
+        Check::violates(SERVE, 2, move || {
             let summary = "one clock that agrees is enough, although three others object";
             seeded(two_wrong(), Bug::OneWitnessOutvotesAll, summary)
         }),
