@@ -12,7 +12,7 @@
 //! after a crash, the last level that any process has committed is committed or prepared at every other.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -86,9 +86,24 @@ pub(super) struct Checkpoint {
 pub(super) fn build() -> Result<u64, String> {
     // Read once: the file may be built again during a long run.
     static PROGRAM: LazyLock<io::Result<u64>> =
-        LazyLock::new(|| Ok(fingerprint(&fs::read(std::env::current_exe()?)?)));
+        LazyLock::new(|| hash_file(&std::env::current_exe()?));
     let program = PROGRAM.as_ref().copied();
     program.map_err(|error| format!("cannot read this program's own file: {error}"))
+}
+
+/// Hashes a file block by block. A program can be larger than its share of a search, so reading it
+/// whole would set the peak memory of the process.
+fn hash_file(path: &Path) -> io::Result<u64> {
+    const BLOCK_BYTES: u64 = 1 << 16;
+    let file = File::open(path)?;
+    let mut hash = 0;
+    let mut block = Vec::new();
+    // A single read may be short, and the hash must not depend on the file system.
+    while (&file).take(BLOCK_BYTES).read_to_end(&mut block)? > 0 {
+        hash = fingerprint(&(hash, &block));
+        block.clear();
+    }
+    Ok(hash)
 }
 
 /// A hash of all that can be seen of a world.
