@@ -21,9 +21,9 @@
 //! operator_password = "operators"  # the same for operators, who alone may change the members
 //! # insecure = true          # no keys: anyone who can reach the network can act as any member
 //! snapshot_entries = 10000   # raft: log entries between snapshots
-//! quota_bytes = 2147483648   # raft, pbft: see [`Settings::quota_bytes`]
+//! # quota_bytes = 2147483648 # raft, pbft: see [`Settings::quota_bytes`]
 //! # lease_drift_ms = 30      # raft: lease reads, see [`Settings::lease_drift_ms`]
-//! clock_tolerance_ms = 1000  # raft, pbft: see [`Settings::clock_tolerance_ms`]
+//! # clock_tolerance_ms = 500 # raft, pbft: see [`Settings::clock_tolerance_ms`]
 //! spares = []                # raft, database: nodes that can become members later
 //! added = []                 # raft: members that were not listed at the first start
 //! members = [
