@@ -283,6 +283,10 @@ impl Change {
 }
 
 fn main() -> ExitCode {
+    // The allocator asks for transparent huge pages, with which large values take up to two fifths
+    // more memory. If the kernel refuses this call, the member works all the same.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     cli::begin("quorate");
     let command = match Cli::try_parse() {
         Ok(cli) => cli.command,
