@@ -23,12 +23,14 @@ fn small() -> Protocol {
     protocol
 }
 
-/// A world whose memory is nearly all visited states. It has 6^9 + 4^9 + 2^9 of them.
+/// A world whose memory is nearly all visited states. It has 6^10 + 4^10 + 2^10 of them.
+/// With one resource manager less, the memory that every process needs whatever it searches would
+/// be a quarter of the whole, and three processes could not stay below half.
 fn large() -> Protocol {
     Protocol {
         name: "large",
-        summary: "two-phase commit with nine resource managers",
-        worlds: vec![Check::holds(10_340_352, 77_616_642, || two_phase(9))],
+        summary: "two-phase commit with ten resource managers",
+        worlds: vec![Check::holds(61_515_776, 512_802_818, || two_phase(10))],
         mutants: Vec::new(),
         obligations: Vec::new(),
     }
