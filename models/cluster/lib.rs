@@ -4,7 +4,7 @@
 //! routes the batches, and by tracking progress provides the barrier: an epoch ends when every
 //! process has contributed to it and every earlier batch has arrived. timely has no keepalive, and
 //! panics when a connection ends; `connection.rs` and the heartbeats of `courier.rs` turn both into
-//! errors that name the process. The README of this crate says how to run a search.
+//! errors that name the process. "Long searches" in the book says how to run a search.
 
 mod connection;
 mod courier;

@@ -1,5 +1,6 @@
 //! Reliable broadcast of one bit from n0, while one node is Byzantine (Bracha, *Asynchronous
-//! Byzantine Agreement Protocols*, Information and Computation 75(2), 1987). See BYZANTINE.md.
+//! Byzantine Agreement Protocols*, Information and Computation 75(2), 1987).
+//! See "Byzantine nodes" in the book.
 
 use quorate::prelude::*;
 
@@ -8,7 +9,7 @@ const F: usize = 1;
 const SENDER: NodeId = NodeId(0);
 
 state! {
-    /// With `forgets`, a node discards the votes that it no longer needs: see SMALLER.md.
+    /// With `forgets`, a node discards the votes that it no longer needs, which saves states.
     struct Bracha { forgets: bool }
     enum Message { Initial(bool), Echo(bool), Ready(bool) }
     #[derive(Default)]
@@ -182,7 +183,7 @@ fn main() -> ExitCode {
         Check::violates(AGREEMENT, None, || {
             byzantine_sender("three-nodes", 3, BRACHA)
         }),
-        // The first world again, in the other sizes that SMALLER.md compares.
+        // The first world again, in the other sizes that the book compares.
         Check::unpinned(|| byzantine_sender("keeps-votes", 4, Bracha { forgets: false })).deep(),
         Check::unpinned(move || byzantine_sender("symmetric", 4, BRACHA).symmetric(receivers)),
     ])

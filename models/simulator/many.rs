@@ -1,4 +1,5 @@
-//! Measures the deployed machines of gossip and SWIM with up to 1,000 members. `many/README.md` has results.
+//! Measures the deployed machines of gossip and SWIM with up to 1,000 members.
+//! `models/book/internals/large-groups.md` has the results.
 
 use std::ops::Range;
 use std::path::PathBuf;

@@ -10,7 +10,7 @@ use quorate_runtime::net::KeyError;
 
 /// The advice for a journal that is missing, incomplete or damaged.
 const REPLACE: &str = "put the original back, or replace the member (\"A lost disk\" in \
-    OPERATIONS.md); with less than it acknowledged it must not take part";
+    quorate's book); with less than it acknowledged it must not take part";
 
 /// The advice for a journal that is not this member's.
 const OWN_DIRECTORY: &str = "set `data` to this node's own directory";

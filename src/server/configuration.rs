@@ -124,7 +124,7 @@ pub struct Settings {
     /// The bytes of keys, values, deadlines and remembered replies beyond which `raft` and `pbft`
     /// refuse writes with `OOM`: 2 GiB by default, and at least 1 MiB. The leader puts its own
     /// setting into the log, and all members obey the log. A member needs several times as much
-    /// memory: see "The quota" in `OPERATIONS.md`.
+    /// memory: see "Capacity" in quorate's book.
     pub quota_bytes: Option<u64>,
     /// Lets Raft's leader answer reads under a lease, without contacting a quorum. This is the maximum time
     /// that a clock loses in `election_ms`, in milliseconds. If a clock loses more, or a process is

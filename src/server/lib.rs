@@ -1,7 +1,7 @@
 //! Serves quorate's protocols as processes: the Redis front, the glue for each protocol, the
 //! operator's procedures and the command line.
 //!
-//! The members run on `quorate-runtime`. `README.md` beside this file has the reading order.
+//! The members run on `quorate-runtime`. `models/book/internals/server.md` has the reading order.
 
 #![cfg_attr(
     not(feature = "built-in"),

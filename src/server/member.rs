@@ -412,7 +412,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         Value::Error(match M::membership(self.state()) {
             Some(_) => format!("BUSY the removal of {node} is not committed here"),
             None => format!(
-                "ERR {} cannot take {node} back with an empty disk: see \"A lost disk\" in OPERATIONS.md",
+                "ERR {} cannot take {node} back with an empty disk: see \"A lost disk\" in \
+                 quorate's book",
                 M::NAME
             ),
         })

@@ -107,7 +107,7 @@ fn the_schema_in_the_repository_is_the_generated_one() {
 #[test]
 fn the_commands_of_the_guide_print_what_the_schema_says() {
     let commands: Vec<_> = between(
-        include_str!("../../models/SKILL.md"),
+        include_str!("../../models/book/reference/json.md"),
         "| `cargo model ",
         '`',
     )

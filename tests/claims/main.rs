@@ -8,8 +8,8 @@
 //! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
 //! - The search by subsumption must agree with the search of every state: see [`subsumption`].
 //! - Each pair of features of served Raft must share a world, and random walks must pass: see [`served`].
-//! - A world must recover, also after one more failure, or `models/README.md` must say why not.
-//! - The tables of the READMEs must be those of the registry; `BLESS=1` writes them, too.
+//! - A world must recover, also after one more failure, or the book must say why not.
+//! - The tables of the documents must be those of the registry; `BLESS=1` writes them, too.
 //!
 //! `DEEP=1` adds the worlds that take minutes each.
 
@@ -160,7 +160,7 @@ fn documents(registry: &Arc<Vec<Protocol>>) -> Vec<Trial> {
     let shared = Arc::clone(registry);
     trials.push(Trial::test(
         "documents::every protocol tolerates lasting cuts, or says why not",
-        move || between(&root().join("models/CUTS.md"), &cuts::table(&shared)?),
+        move || between(&root().join(CUTS_PAGE), &cuts::table(&shared)?),
     ));
     let shared = Arc::clone(registry);
     trials.push(Trial::test("documents::README.md", move || {
@@ -207,7 +207,7 @@ fn every_trace_has_a_mutant(registry: &[Protocol]) -> Result<(), Failed> {
 
 /// Compares the recoveries that worlds lack with the table of exceptions, in both directions.
 fn every_world_recovers(registry: &[Protocol]) -> Result<(), Failed> {
-    let text = fs::read_to_string(root().join("models/README.md"))?;
+    let text = fs::read_to_string(root().join(PROGRESS_PAGE))?;
     let table = text
         .lines()
         .skip_while(|line| *line != "| worlds | ask for no | because |");
@@ -251,13 +251,13 @@ fn every_world_recovers(registry: &[Protocol]) -> Result<(), Failed> {
             if lack != excused {
                 let _ = writeln!(
                     wrong,
-                    "{name} lacks {lack:?}, and models/README.md says {excused:?}"
+                    "{name} lacks {lack:?}, and {PROGRESS_PAGE} says {excused:?}"
                 );
             }
         }
     }
     for (pattern, _) in unused {
-        let _ = writeln!(wrong, "{pattern} in models/README.md is no world");
+        let _ = writeln!(wrong, "{pattern} in {PROGRESS_PAGE} is no world");
     }
     if wrong.is_empty() {
         Ok(())
@@ -265,6 +265,9 @@ fn every_world_recovers(registry: &[Protocol]) -> Result<(), Failed> {
         Err(wrong.into())
     }
 }
+
+const CUTS_PAGE: &str = "models/book/concepts/cuts.md";
+const PROGRESS_PAGE: &str = "models/book/concepts/progress.md";
 
 const BEGIN: &str = "<!-- the registry: BLESS=1 cargo test documents -->\n";
 const END: &str = "<!-- end -->";

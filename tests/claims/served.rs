@@ -17,8 +17,8 @@ use super::{between, is_set, root};
 
 pub(super) fn trials() -> Vec<Trial> {
     vec![
-        Trial::test("documents::models/README.md", || {
-            between(&root().join("models/README.md"), &pairs()?)
+        Trial::test("documents::models/book/concepts/served.md", || {
+            between(&root().join("models/book/concepts/served.md"), &pairs()?)
         }),
         Trial::test("raft::served-five-members walked", random_walks),
     ]

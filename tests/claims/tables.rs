@@ -179,8 +179,8 @@ fn worlds(protocol: &Protocol) -> String {
     }
     text += "\n## Worlds\n\n`cargo test` exhausts these with quorate's own engine, unless a world is \
         deep: it visits every state, or the maximal states of a \
-        [search by subsumption](../../../models/README.md#subsumption). `cargo test stateright` \
-        verifies the safety properties of the marked ones again.\n\n\
+        [search by subsumption](../../../models/book/concepts/reductions.md#subsumption). \
+        `cargo test stateright` verifies the safety properties of the marked ones again.\n\n\
         | world | bounds | properties | searched | stateright |\n|---|---|---:|---:|---|\n";
     for check in &protocol.worlds {
         if let Expected::Holds(size) = check.expected {

@@ -1,4 +1,5 @@
-// Libraries on top of node-redis and ioredis, with their default settings: see CLIENTS.md.
+// Libraries on top of node-redis and ioredis, with their default settings.
+// See models/book/reference/client-libraries.md.
 const assert = require("assert/strict");
 const { createClient } = require("redis");
 const Redis = require("ioredis");

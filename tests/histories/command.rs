@@ -437,8 +437,8 @@ fn json_has_the_conflict_and_the_longest_order() {
 }
 
 #[test]
-fn the_example_of_the_readme_is_true() {
-    let blocks: Vec<_> = include_str!("../../models/histories/README.md")
+fn the_example_of_the_book_is_true() {
+    let blocks: Vec<_> = include_str!("../../models/book/reference/histories.md")
         .split("```")
         .collect();
     let output = run(blocks[1].trim_start_matches("json\n"), "").1;

@@ -12,6 +12,11 @@ fn root() -> PathBuf {
 
 /// Every Rust file under `folder`, with its text.
 fn sources(folder: &str) -> Vec<(PathBuf, String)> {
+    files(folder, "rs")
+}
+
+/// Every file with this extension under `folder`, with its text.
+fn files(folder: &str, extension: &str) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     let mut folders = vec![root().join(folder)];
     while let Some(folder) = folders.pop() {
@@ -19,7 +24,7 @@ fn sources(folder: &str) -> Vec<(PathBuf, String)> {
             let path = entry.expect("an entry can be read").path();
             if path.is_dir() && !path.ends_with("target") {
                 folders.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
+            } else if path.extension().is_some_and(|it| it == extension) {
                 let text = fs::read_to_string(&path).expect("a source can be read");
                 found.push((path, text));
             }
@@ -213,7 +218,7 @@ const RETIRED: &str =
 
 #[test]
 fn retired_words_stay_out() {
-    assert_no_line("use the terms of models/README.md", |lines, at| {
+    assert_no_line("use the terms of the book's glossary", |lines, at| {
         let line = lines[at].to_lowercase();
         let mut words = line.split(|letter: char| !letter.is_alphabetic());
         let is_retired = |word: &str| {
@@ -228,9 +233,10 @@ fn retired_words_stay_out() {
 #[test]
 fn cited_worlds_and_mutants_exist() {
     let mut texts = all_sources();
-    for page in ["README.md", "models/README.md"].map(|page| root().join(page)) {
-        texts.push((page.clone(), fs::read_to_string(page).expect("a README")));
-    }
+    texts.extend(files("models/book", "md"));
+    let readme = root().join("README.md");
+    let text = fs::read_to_string(&readme).expect("the README can be read");
+    texts.push((readme, text));
     for protocol in quorate_models::registry() {
         let names: Vec<String> = protocol.checks().map(Check::name).collect();
         for (path, text) in &texts {
@@ -248,7 +254,8 @@ fn cited_worlds_and_mutants_exist() {
 
 #[test]
 fn every_counter_names_tests_that_exist() {
-    let list = fs::read_to_string(root().join("src/protocols/COUNTERS.md")).expect("the list");
+    let list =
+        fs::read_to_string(root().join("models/book/internals/counters.md")).expect("the list");
     let code = [sources("tests"), sources("models/simulator")].concat();
     let code: String = code.iter().map(|(_, text)| text.to_lowercase()).collect();
     let registry = quorate_models::registry();
@@ -259,7 +266,7 @@ fn every_counter_names_tests_that_exist() {
                     .any(|it| it.name == protocol && it.checks().any(|it| it.name() == world)),
                 None => code.contains(&name.replace('-', "")),
             };
-            assert!(exists, "COUNTERS.md names {name}");
+            assert!(exists, "counters.md names {name}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The counters of the deployed machines at the ends of their ranges: see `src/protocols/COUNTERS.md`.
+//! The counters of the deployed machines at the ends of their ranges: see
+//! `models/book/internals/counters.md`.
 
 use std::collections::VecDeque;
 

@@ -18,7 +18,17 @@ use crate::members::{Members, ask, eventually, http, quorate, run};
 fn the_commands_of_the_guide_work() {
     // Members end with the script, and clients are patient on a busy machine.
     let mut script = String::from("trap 'kill $(jobs -p) 2> /dev/null || true' EXIT\n");
-    let guide = include_str!("../../src/server/OPERATIONS.md")
+    // Each page continues with the cluster that the page before it has left.
+    let pages = [
+        include_str!("../../models/book/operations/README.md"),
+        include_str!("../../models/book/operations/members.md"),
+        include_str!("../../models/book/operations/lost-disk.md"),
+        include_str!("../../models/book/operations/restarts.md"),
+        include_str!("../../models/book/operations/backups.md"),
+        include_str!("../../models/book/operations/lost-majority.md"),
+    ];
+    let guide = pages
+        .concat()
         .replace("quorate client", "quorate client --timeout=60");
     let blocks = guide.split("```bash\n").skip(1);
     for line in blocks.flat_map(|block| block.lines().take_while(|line| *line != "```")) {

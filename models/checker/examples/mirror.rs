@@ -1,4 +1,4 @@
-//! The README's protocol, which is wrong: a node replies before the others have its value.
+//! A tiny protocol that is wrong: a node replies before the others have its value.
 
 use quorate_checker::prelude::*;
 

@@ -87,7 +87,7 @@ pub fn export(
     if needed == Needed::AnyMember && !answers_alone(operator.cluster.protocol) {
         return Err(Invalid(
             "only cap-ap, gossip and causal answer without a quorum: leave out --minority, and \
-             see \"A lost majority\" in OPERATIONS.md"
+             see \"A lost majority\" in quorate's book"
                 .into(),
         ));
     }

@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The advice for a procedure that finds no quorum.
 pub(crate) const NO_QUORUM: &str =
-    "start the members that are down, or see \"A lost majority\" in OPERATIONS.md";
+    "start the members that are down, or see \"A lost majority\" in quorate's book";
 
 /// The reason why a procedure did not finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -246,7 +246,7 @@ impl<'a> Operator<'a> {
         if faulty_max < lost.len() {
             return Err(Invalid(format!(
                 "{lost} have lost their disks, pbft tolerates {faulty_max}, and nothing was \
-                 changed: see \"A lost majority\" in OPERATIONS.md"
+                 changed: see \"A lost majority\" in quorate's book"
             )));
         }
         Ok(())

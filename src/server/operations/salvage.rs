@@ -50,7 +50,7 @@ pub fn salvage(settings: &Settings, path: &Path) -> Result<String, OperatorError
     } else {
         return Err(Invalid(format!(
             "only raft and pbft are salvaged from one disk: for {}, see \"A lost majority\" in \
-             OPERATIONS.md",
+             quorate's book",
             cluster.protocol.name()
         )));
     };

@@ -1,7 +1,7 @@
-//! Serves clients over TCP in RESP, for redis-cli and the Redis libraries that `CLIENTS.md` names.
+//! Serves clients over TCP in RESP, for redis-cli and the Redis libraries that the book names.
 //!
-//! With `raft` and `pbft`, the commands on strings and keys are those of Redis: see `CLIENTS.md`. The other
-//! protocols take text, one key at a time:
+//! With `raft` and `pbft`, the commands on strings and keys are those of Redis: see "Redis
+//! commands" in the book. The other protocols take text, one key at a time:
 //!
 //! | command | |
 //! |---|---|

@@ -25,8 +25,8 @@ pub(super) const NOT_A_NUMBER: &str = "ERR value is not an integer or out of ran
 const SCRIPT_ARGUMENTS: &str = "ERR wrong number of keys or arguments for this script";
 const SYNTAX: &str = "ERR syntax error";
 const INVALID_TIME: &str = "ERR invalid expire time";
-const NO_LUA: &str = "ERR there is no Lua: only the few scripts for locks and counters that CLIENTS.md \
-    lists are recognised; use WATCH and MULTI, or CAS";
+const NO_LUA: &str = "ERR there is no Lua: only the few scripts for locks and counters that \
+    quorate's book lists are recognised; use WATCH and MULTI, or CAS";
 pub(super) const OVER_QUOTA: &str = "OOM command not allowed when used memory > 'maxmemory'. \
     Nothing was changed: delete keys, or raise `quota_bytes` in the members' settings";
 const KEY_BYTES_MAX: usize = 16 << 10;
