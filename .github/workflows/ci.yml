@@ -1,0 +1,31 @@
+# All gates are in .ci/run, so that they can be run without GitHub.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  gates:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container:
+      # The script installs Debian's packages as root.
+      image: rust:1-bookworm
+      # Some tests create network namespaces, and Chromium needs shared memory.
+      options: --init --privileged --shm-size=1g
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      # The checkout belongs to another user than the container's root.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run
