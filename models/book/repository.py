@@ -2,8 +2,8 @@
 
 Pages use ordinary relative links and literal code, so that they can be read without mdBook.
 The build fails if a link has no target, or if a block of Rust is not an excerpt of a source file
-that its page links to. Links that leave the book are redirected to BOOK_SOURCE_URL, or else to
-this checkout.
+that its page links to. Pages that run as doctests may have any Rust. Links that leave the book are
+redirected to BOOK_SOURCE_URL, or else to this checkout.
 """
 
 import json
@@ -36,6 +36,15 @@ def without_spaces(code):
     return "".join(code.split())
 
 
+def is_doctested(page):
+    for folder in ["src", "models", "tests"]:
+        for source in (ROOT / folder).rglob("*.rs"):
+            included = re.findall(r'doc = include_str!\("([^"]*)"\)', read(source))
+            if any((source.parent / path).resolve() == page for path in included):
+                return True
+    return False
+
+
 def problems(page):
     text = read(page)
     sources = []
@@ -51,7 +60,8 @@ def problems(page):
             yield f"{target.name} has no heading {link['anchor']}"
     for language, code in CODE_BLOCK.findall(text):
         if language.startswith("rust") and "{{#include" not in code:
-            if not any(without_spaces(code) in source for source in sources):
+            is_excerpt = any(without_spaces(code) in source for source in sources)
+            if not is_excerpt and not is_doctested(page):
                 yield f"no Rust file that this page links to contains this code:\n{code}"
 
 
