@@ -1,7 +1,7 @@
 //! The key-value store as its clients see it: the specification, and a history with retries.
 //!
-//! This is the one model of "each request id takes effect once". The `request_ids.rs` of a protocol maps its
-//! calls and events to a [`ClientHistory`], and adds its own worlds and mutants.
+//! This is the one model of "each request id takes effect once". The `request_ids.rs` of a protocol
+//! maps its calls and events to a [`ClientHistory`], and adds its own worlds and seeded bugs.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,12 +18,13 @@ pub(crate) const FORGOTTEN: &str = "a client retries in an expired session";
 /// The distance between the call ids of a command and its retry.
 pub(crate) const RETRY: CallId = 64;
 
-/// The id of a command, whichever its attempt.
+/// The operation id of a command, which its first attempt and its retry share.
 pub(crate) fn operation_id(call_id: CallId) -> OperationId {
     OperationId(u32::try_from(call_id % RETRY).unwrap_or(u32::MAX))
 }
 
-/// The bug `expired-session-accepted`: the records without the mark that others have expired.
+/// Copies the records without the marker that older records have expired. The seeded bug
+/// `expired-session-accepted` uses this copy.
 pub(crate) fn without_expiry<C: Value + Copy>(records: &Records<C>) -> Records<C> {
     let mut kept = Records::default();
     for (client, last) in records.range(..) {
@@ -32,7 +33,7 @@ pub(crate) fn without_expiry<C: Value + Copy>(records: &Records<C>) -> Records<C
     kept
 }
 
-/// The bug `id-conflict-ignored`: a recorded reply in place of [`Reply::Conflict`].
+/// Replaces [`Reply::Conflict`] with a recorded reply, for the seeded bug `id-conflict-ignored`.
 pub(crate) fn ignore_conflict(reply: &mut Reply, records: &Records<u64>) {
     if let (Reply::Conflict, Some((_, last))) = (&*reply, records.range(..).next()) {
         *reply = last.reply.clone();
@@ -41,7 +42,8 @@ pub(crate) fn ignore_conflict(reply: &mut Reply, records: &Records<u64>) {
 
 /// The sequential specification: one store without faults.
 ///
-/// It must not call [`Operation::apply`]: the stores do, so a mistake there would go unnoticed.
+/// The specification must not call [`Operation::apply`]. The stores under test call that method, so
+/// a mistake in it would go unnoticed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OneStore;
 
@@ -110,7 +112,8 @@ impl Specification for OneStore {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ClientHistory {
     history: History<Operation, Reply>,
-    /// The retried operations: if one call had no effect, another may have had.
+    /// The operations that were retried. If one attempt had no effect, another attempt may still
+    /// have taken effect.
     retried: BTreeSet<OperationId>,
     /// A client got [`Reply::Forgotten`].
     pub forgotten: bool,
@@ -137,14 +140,14 @@ impl fmt::Debug for ClientHistory {
 }
 
 impl ClientHistory {
-    /// A call, or a retry of an earlier one.
+    /// Records a call, or a retry of an earlier call.
     pub fn asked(&mut self, id: OperationId, operation: Operation) {
         if self.history.called(id, operation).is_err() {
             self.retried.insert(id);
         }
     }
 
-    /// A reply.
+    /// Records a reply, and checks that the history is still linearizable.
     pub fn replied(&mut self, id: OperationId, reply: &Reply) {
         if *reply == Reply::Forgotten {
             // The outcome stays unknown, as if the call had not returned.
@@ -160,7 +163,8 @@ impl ClientHistory {
         self.check();
     }
 
-    /// A reply that the call had no effect and will have none. Unless it was retried, the call is removed.
+    /// Records a refusal, which says that the call has not taken effect and never will. The call is
+    /// removed from the history, unless it was retried: another attempt may take effect.
     pub fn refused(&mut self, id: OperationId) {
         if self.retried.contains(&id) {
             return;

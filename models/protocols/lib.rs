@@ -1,4 +1,5 @@
-//! The claims of quorate: worlds, properties and mutants of each protocol, checked exhaustively.
+//! The claims of quorate: worlds, properties and seeded bugs of each protocol, checked
+//! exhaustively.
 //!
 //! [`registry`] lists all protocols. Each has a folder of its own; [`register`] is the simplest.
 #![allow(missing_docs, reason = "the names say it; this crate is not published")]
@@ -44,11 +45,11 @@ use quorate_checker::export;
 /// The folder of the repository.
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// Writes the JSON of the atlas: the registry, its kept traces, and the comparison of resolvers.
+/// Writes the JSON of the atlas: the registry, its stored traces, and the comparison of resolvers.
 ///
 /// # Errors
 ///
-/// As [`export::export`].
+/// Fails if [`export::export`] fails, or if `resolvers.json` cannot be written.
 pub fn export(registry: &[Protocol], out: &Path) -> Result<(), String> {
     export::export(registry, Some(&Path::new(ROOT).join("tests/traces")), out)?;
     let resolvers = export::json(&split_brain::comparison::rows());

@@ -4,7 +4,7 @@ use std::process::{Command, ExitCode};
 
 use quorate_models::ROOT;
 
-/// A search makes and drops many small values: a tenth of its time.
+/// A fast allocator. A search spends a tenth of its time allocating and freeing small values.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -17,7 +17,8 @@ fn main() -> ExitCode {
     let matches = quorate_checker::cli::parser(&registry).get_matches();
     quorate_checker::cli::execute_with(&registry, &matches, |registry, out| {
         quorate_models::export(registry, out)?;
-        // A program of its own, so that no other command waits for a template library to compile.
+        // The renderer is a separate program, so that no other command waits for a template library
+        // to compile.
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["run", "-q", "--bin", "quorate-atlas", "--manifest-path"]);
         cargo.args([&format!("{ROOT}/Cargo.toml"), "--"]);

@@ -16,7 +16,7 @@ pub(crate) use quorate_machine::{
 };
 pub(crate) use serde::{Deserialize, Serialize};
 
-/// Seeds a bug into every node: a [`Make`].
+/// Returns a [`Make`] that seeds the bug into every node.
 pub(crate) fn with<M: Machine>(bug: impl Mutation<M> + Copy) -> impl Fn(M) -> Variant<M> + Sync {
     move |correct| Variant::mutant(correct, bug)
 }
@@ -27,7 +27,8 @@ pub(crate) fn connected_to(server: NodeId, nodes: NodeSet, cut: &Cut) -> NodeSet
     others.filter(|node| cut.connects(*node, server)).collect()
 }
 
-/// The name of a mutant's world, unless it is [named](World::named) otherwise: `no-retry` for `NoRetry`.
+/// The name of a seeded bug's world, unless it is [named](World::named) otherwise: `no-retry` for
+/// `NoRetry`.
 pub(crate) fn name_of(bug: impl fmt::Debug) -> String {
     let mut name = String::new();
     for letter in format!("{bug:?}").chars() {

@@ -1,13 +1,13 @@
 //! Trials: properties that give an input to a copy of a node, and judge the reaction.
 //!
 //! Correct members never send an invalid message, and no world can afford a thousand pending calls.
-//! So the code that refuses these would never run. A trial runs it in every state that a node
-//! reaches in a world. The reaction does not become part of the world, which stays as small as it
-//! was. The trace of a violation ends in the state in which the trial fails. With `SHOW_STEPS=1` in
-//! the environment, `cargo model check` also prints the last step of that trial.
+//! So the code that refuses such inputs would never run. A trial runs that code in every state that
+//! a node reaches in a world. The reaction does not become part of the world, which stays as small
+//! as it was. The trace of a violation ends in the state in which the trial fails. With
+//! `SHOW_STEPS=1` in the environment, `cargo model check` also prints the last step of that trial.
 //!
 //! A [`Trial`] chooses its own inputs. The rules of [`steps`] are trials of one step each, and are
-//! asked of every input that a node can get.
+//! checked forevery input that a node can get.
 
 pub(crate) mod steps;
 
@@ -23,13 +23,14 @@ use crate::kv::RETRY;
 use crate::prelude::*;
 
 /// A call that breaks a documented limit is refused for that reason and changes nothing. A call
-/// that just keeps the limit is not refused for it.
+/// exactly at the limit is not refused for that reason.
 pub(crate) const REFUSALS: &str = "refusals are exact";
 /// A node takes as many pending calls as documented, and refuses the next one.
 pub(crate) const BUSY: &str = "only a full node is busy";
-/// A message that no correct member sends, or that answers nothing, has no effect and no answer.
+/// A node ignores a message that no correct member would send, and a reply that matches no request.
 pub(crate) const INVALID: &str = "invalid messages are ignored";
-/// Exactly the timers of the pending work are set, and a retry asks exactly those who must answer.
+/// The timers that are set are exactly those that the pending work needs. A retry goes to exactly
+/// the nodes that must still answer.
 pub(crate) const TIMERS: &str = "timers match the pending work";
 /// In a cluster at rest in which nothing is lost, calls are served before any timer fires.
 pub(crate) const PROMPT: &str = "a healthy cluster needs no timer";
@@ -66,7 +67,7 @@ pub(crate) struct Trial<M: Machine> {
 pub(crate) struct Reaction<M: Machine> {
     pub(crate) sent: Vec<(NodeId, M::Message)>,
     pub(crate) events: Vec<M::Event>,
-    /// The timers whose delay has started anew.
+    /// The timers that the step started or restarted.
     pub(crate) started: Vec<M::Timer>,
 }
 
@@ -91,7 +92,7 @@ impl<M: Machine> Trial<M> {
         self.machine.machine()
     }
 
-    /// The same state under other settings.
+    /// A copy of this node with the same state and different settings.
     pub(crate) fn with_machine(&self, machine: M) -> Self {
         Self {
             machine: self.machine.seeded_in(machine),
@@ -191,8 +192,8 @@ impl<M: Machine> Trial<M> {
         self.only_emits(Input::Call(call), &[refusal])
     }
 
-    /// True if the call gets this refusal if it `is_due`, and only then. A call that is taken must
-    /// keep the invariant that the runtime asserts.
+    /// True if the call gets this refusal exactly when `is_due` is set. An accepted call must
+    /// preserve the invariant that the runtime asserts.
     pub(crate) fn refuses_iff(&self, is_due: bool, call: M::Call, refusal: M::Event) -> bool {
         if is_due {
             self.refuses(call, refusal)
@@ -203,8 +204,8 @@ impl<M: Machine> Trial<M> {
         }
     }
 
-    /// True if `count` calls all stay pending, and the next one is refused as `busy`. Each call is
-    /// made from its id.
+    /// True if `count` calls all stay pending, and the next one is refused as `busy`. `call` builds
+    /// each call from its id.
     pub(crate) fn is_full_after(
         &self,
         count: usize,
@@ -224,7 +225,7 @@ pub(crate) fn of_each_node<M: Machine>(
     nodes: usize,
     rule: impl Fn(usize, &State<M>, &[M::Timer]) -> bool + Send + Sync + 'static,
 ) -> impl Fn(&[&Node<M>]) -> bool + Send + Sync + 'static {
-    // One state of a node is part of many states of the world, so its verdict is remembered.
+    // One state of a node is part of many states of the world, so its verdict is cached.
     let verdicts: Vec<RwLock<HashMap<Node<M>, bool>>> =
         (0..nodes).map(|_| RwLock::default()).collect();
     move |nodes| {
@@ -272,7 +273,8 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// The longest entry, and the two that have one byte more.
+    /// Three entries: the longest valid one, one whose key is a byte too long, and one whose value
+    /// is a byte too long.
     pub(crate) fn around(key_max: usize, value_max: usize) -> [Self; 3] {
         let entry = |key: usize, value: usize| Self {
             key: "k".repeat(key),
@@ -296,7 +298,8 @@ impl Entry {
         ]
     }
 
-    /// The writes that contain the key and the value, in each place that a value can have.
+    /// The writes that contain the key and the value, with the value in each field that can hold
+    /// one.
     pub(crate) fn writes_of_value(&self) -> [Operation; 3] {
         let key = || self.key.clone();
         [
@@ -347,7 +350,7 @@ pub(crate) fn every_command<C>(call: impl Fn(CallId, RequestId, Operation) -> C)
         .collect()
 }
 
-/// The completion records of so many clients.
+/// The completion records of the given number of clients.
 pub(crate) fn sessions_of(clients: u32) -> Records<u64> {
     let mut sessions = Records::default();
     for client in 0..u64::from(clients) {

@@ -16,7 +16,7 @@ const DONE_ONCE: &str = "executed at most once";
 const BOUNDED: &str = "waits are bounded";
 /// In a recovery every client is served.
 const SERVED: &str = "everyone is served";
-/// On every fair run every client is served: true of a single client only.
+/// On every fair run every client is served. This holds only if there is a single client.
 const SERVED_IF_FAIR: &str = "everyone is served on every fair run";
 /// In a recovery clients whose requests overlapped are served.
 const OVERLAPS_END: &str = "overlaps end";
@@ -26,7 +26,8 @@ const SERVES: &str = "serves while a cut lasts";
 const SERVER: NodeId = NodeId(0);
 const DOUBLINGS_MAX: u32 = 3;
 
-/// The most timers of a recovery: in each slot one of each client and the server's.
+/// The maximum number of timers that fire in a recovery: in each slot, one for each client and one
+/// for the server.
 const ROUNDS: u32 = 60;
 
 /// The executed requests, and whether any overlapped.
@@ -131,7 +132,8 @@ fn correct(name: &str, clients: usize) -> Model {
         })
 }
 
-/// Adds [`SERVES`] to a world of two clients, under every partial cut that leaves one connected.
+/// Adds [`SERVES`] to a world of two clients, under every partial cut that leaves a client
+/// connected.
 fn under_cuts(world: Model) -> Model {
     let nodes = NodeSet::first(3);
     let connected = move |cut: &Cut| connected_to(SERVER, nodes, cut);
@@ -161,7 +163,7 @@ fn mutant(mutant: Mutant, clients: usize) -> Model {
     world(&name_of(mutant), clients, &with(mutant))
 }
 
-/// Back-off, its worlds and its mutants.
+/// Back-off, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "backoff",
@@ -238,7 +240,7 @@ fn mutants() -> Vec<Check> {
     ]
 }
 
-/// The correct machine without something that it assumes.
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(SERVED_IF_FAIR, 24, || {

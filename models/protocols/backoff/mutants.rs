@@ -1,4 +1,4 @@
-//! Mutants of back-off.
+//! Seeded bugs of back-off.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -18,7 +18,7 @@ pub(super) enum Mutant {
     NeverDoubles,
     /// A client whose request overlapped retries without a delay.
     NoDelay,
-    /// A client waits for an answer without a time-out.
+    /// A client waits for an answer without a timeout.
     NoTimeout,
     /// Delays double without a bound.
     UnboundedDelay,

@@ -187,7 +187,7 @@ impl History {
         }
     }
 
-    /// The place of an item among those that its batcher queued.
+    /// The index of an item among the items that its batcher queued.
     fn place(&self, from: NodeId, value: &str) -> Option<usize> {
         let is_it = |call_id: &u64| self.items.get(call_id).is_some_and(|item| item == value);
         self.queued.get(&from)?.iter().position(is_it)

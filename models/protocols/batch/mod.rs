@@ -18,28 +18,30 @@ const DONE_ONCE: &str = "executed at most once";
 const ORDER: &str = "order is kept";
 /// No call returns twice.
 const ANSWERED_ONCE: &str = "answered once";
-/// The index in a reply is that of the call's own item, and only an item that is too long is refused as such.
+/// The index in a reply is the index of the call's own item. An item is refused as too long only if
+/// it is.
 const ITS_OWN: &str = "each item gets its own outcome";
 /// No batch exceeds its limits of items and bytes.
 const BOUNDS: &str = "bounds are kept";
-/// A page is a part of the log, at its index and without gaps.
+/// A page is a contiguous part of the log that starts at the requested index.
 const READ: &str = "reads return appended items";
 /// A page has as many items as the log, the call and the limits of a page allow.
 const FULL_PAGES: &str = "pages are full";
 /// A call is refused if one of the documented reasons applies, and with that reason.
 const REFUSALS: &str = "refusals have their reason";
-/// A batcher with a full batch has one in flight. Asked only where the server has capacity for all
-/// items.
+/// A batcher that has enough items for a full batch has a batch in flight. This is checked only
+/// where the server has capacity for all items.
 const PROMPT: &str = "full batches do not linger";
-/// A node has exactly the timers that its work needs, each with a delay that can be drawn. The
-/// server keeps the outcomes of one batch for each batcher.
+/// A node has exactly the timers that its work needs, each with a valid range of delays. The server
+/// keeps the outcomes of one batch for each batcher.
 const TIDY: &str = "nothing is left over";
 /// In a recovery every call at a live batcher returns.
 const CALLS_RETURN: &str = "calls return";
 
 const SERVER: NodeId = NodeId(0);
 
-/// The most timers of a recovery: for each item one that sends it, and one that restores the capacity.
+/// The maximum number of timers that fire in a recovery: for each item, one timer that sends it and
+/// one that restores the server's capacity.
 const ROUNDS: u32 = 12;
 
 type Model = World<Variant<Batch>, History>;
@@ -72,7 +74,7 @@ fn world(name: &str, batchers: usize, room: u32, scripts: Scripts, make: Make<'_
     world_of(name, machines.collect(), batchers, scripts)
 }
 
-/// A world of these machines, with all properties. Clients call the first so many batchers.
+/// A world of these machines, with all properties. Clients call the first `batchers` batchers.
 fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts: Scripts) -> Model {
     let settings = machines[0].machine().clone();
     let batchers: NodeSet = settings.batchers.iter().take(batchers).collect();
@@ -159,7 +161,7 @@ fn nothing_is_left_over(world: &WithoutMessages<'_, Variant<Batch>, History>) ->
     })
 }
 
-/// Adds a client that reads at the server, from each of these places on.
+/// Adds a client that reads at the server, starting at each of the given indices.
 fn with_reads(world: Model, places: &[u64]) -> Model {
     let calls = places.iter().zip(100..).map(|(first, call_id)| Call::Read {
         call_id,
@@ -174,7 +176,8 @@ fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
     world.sometimes_observed(name, move |seen| seen.ghost.reached.contains(&what))
 }
 
-/// True if the message belongs to a batch that was answered, or to an earlier incarnation of the batcher.
+/// True if the message belongs to a batch that was answered, or to an earlier incarnation of the
+/// batcher.
 fn is_obsolete(sent: &Envelope<'_, Message>, to: &Node<Variant<Batch>>) -> bool {
     let Some(disk) = to.durable() else {
         return false;
@@ -203,7 +206,7 @@ fn mutant(mutant: Mutant, room: u32, scripts: Scripts) -> Model {
     world(&name_of(mutant), 1, room, scripts, &with(mutant))
 }
 
-/// Batching, its worlds and its mutants.
+/// Batching, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "batch",
@@ -325,7 +328,7 @@ fn mutants() -> Vec<Check> {
     ]
 }
 
-/// The correct machine without something that it assumes.
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(CALLS_RETURN, 6, || {

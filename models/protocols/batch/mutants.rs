@@ -1,4 +1,4 @@
-//! Mutants of batching.
+//! Seeded bugs of batching.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -24,9 +24,9 @@ pub(super) enum Mutant {
     RequeuesAtTheEnd,
     /// A batcher sends the newest item first.
     NewestFirst,
-    /// A batcher takes a partly appended batch for complete.
+    /// A batcher treats a partly appended batch as complete.
     IgnoresPartialAppend,
-    /// A batcher takes the answer to an earlier batch for that to the present one.
+    /// A batcher mistakes the answer to an earlier batch for the answer to the current batch.
     AcceptsStaleReply,
     /// The server refuses a whole batch because one item is too long.
     OneFailsAll,
@@ -44,7 +44,7 @@ pub(super) enum Mutant {
     ShortPages,
     /// A batcher refuses items while a batch is in flight.
     RefusesWhileInFlight,
-    /// A batcher lets a full batch linger as any other.
+    /// A batcher delays a full batch as if it were waiting for more items.
     FullBatchLingers,
     /// A batcher keeps its retry timer after the answer.
     RetryNeverCancelled,
@@ -151,7 +151,8 @@ impl Mutation<Batch> for Mutant {
 }
 
 impl Mutant {
-    /// Mutates the server's handling of a batch. True if nothing is left to do.
+    /// Mutates the server's handling of a batch. Returns true if the message was fully handled
+    /// here.
     fn mutate_items(
         self,
         correct: &Batch,
@@ -188,7 +189,8 @@ impl Mutant {
         false
     }
 
-    /// Mutates a batcher's handling of an answer. True if nothing is left to do.
+    /// Mutates a batcher's handling of an answer. Returns true if the message was fully handled
+    /// here.
     fn mutate_taken(
         self,
         correct: &Batch,
@@ -203,7 +205,7 @@ impl Mutant {
         let is_partial = is_present && (1..sent).contains(&outcomes.len());
         match self {
             Self::RetryWithNewSerials if is_partial => {
-                // All items are still queued. Their serials go on from where the server is.
+                // All items are still queued. Their serials continue from the server's next serial.
                 volatile.first += outcomes.len() as u64;
                 volatile.in_flight = 0;
                 correct.on_timer(state, Timer::Retry, out);

@@ -89,7 +89,8 @@ fn crash() -> Model {
     )
 }
 
-/// The other worlds drop obsolete messages, so they never run the code that must ignore those.
+/// A world that keeps obsolete messages. The other worlds drop them, and so never run the code that
+/// must ignore them.
 fn repeats() -> Model {
     let members = NodeSet::first(2);
     let machines = members.iter().map(|me| machine(me, members, 9));
@@ -98,7 +99,7 @@ fn repeats() -> Model {
 
 /// A batcher that sends malformed batches.
 const FAULTY: NodeId = NodeId(3);
-/// A node that is no member.
+/// A node that is not a member.
 const STRANGER: NodeId = NodeId(4);
 
 /// Sends only messages that their receivers must ignore.
@@ -124,11 +125,12 @@ impl Byzantine<Variant<Batch>> for Misfits {
             outcomes: vec![Outcome::Appended(7)],
         };
         vec![
-            // Empty, too large, and after a gap.
+            // An empty batch, a batch that is too large, and a batch that follows a gap.
             (SERVER, items(1, 0)),
             (SERVER, items(1, 3)),
             (SERVER, items(2, 1)),
-            // To a node that is not the server, and from one that is not.
+            // A batch to a node that is not the server, and an answer from a node that is not the
+            // server.
             (NodeId(1), items(1, 1)),
             (NodeId(1), taken),
         ]
@@ -150,7 +152,8 @@ fn misfits() -> Model {
     )
 }
 
-/// Adds [`SERVES`] to a world of two batchers, under every partial cut that leaves one connected.
+/// Adds [`SERVES`] to a world of two batchers, under every partial cut that leaves a batcher
+/// connected.
 fn under_cuts(world: Model) -> Model {
     let members = NodeSet::first(3);
     let connected = move |cut: &Cut| connected_to(SERVER, members, cut);

@@ -182,7 +182,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     }
 
     fn on_crash(&mut self, node: NodeId) {
-        // Its cached values are gone, so none has an age in these ticks.
+        // A crash empties the cache, so its past ticks no longer determine the age of any value.
         self.ticks.remove(&node);
         self.open.retain(|_, open| open.node != node);
     }

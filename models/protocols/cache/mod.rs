@@ -14,9 +14,10 @@ use mutants::Mutant;
 
 use crate::prelude::*;
 
-/// A value with age `a` was the store's less than `a + 1` ticks ago.
+/// A value with age `a` was the store's current value less than `a + 1` ticks ago.
 const AGE: &str = "reported age is an upper bound";
-/// No get returns a value older than the lifetime, or than the larger bound that its caller allowed.
+/// No get returns a value older than the lifetime, or than the larger bound that its caller
+/// allowed.
 const BOUND: &str = "bounded staleness";
 /// An answer marked current is at least as new as the store's value at the time of the call.
 const CURRENT: &str = "current reads are not stale";
@@ -29,14 +30,14 @@ const WHAT_WAS_PUT: &str = "gets return written values";
 /// No put is executed twice.
 const DONE_ONCE: &str = "puts are executed at most once";
 /// A call gets at most one answer, of its own kind and at its own node. A put succeeds only if it
-/// was stored. A call is refused exactly if its node is no cache, or has too many calls in
+/// was stored. A call is refused exactly if its node is not a cache, or has too many calls in
 /// progress.
 const ANSWERS_FIT: &str = "answers fit their calls";
 /// No get waits for the store while its cache has a value that would serve it.
 const HITS: &str = "hits do not wait";
-/// A cache that holds a value or a fetch counts ticks, or its ages would be false. Each call and
-/// each invalidation in progress has a timer, no other has, and each fetch has a call that waits
-/// for it. Each timer has a delay that can be drawn.
+/// A cache that holds a value or a fetch counts ticks, or its ages would be wrong. Each call and
+/// each invalidation in progress has a timer, finished ones have none, and each fetch has a call
+/// that waits for it. Each timer has a valid range of delays.
 const TIMERS: &str = "timers match the work";
 /// In a recovery every call at a live cache returns.
 const CALLS_RETURN: &str = "calls return";
@@ -44,7 +45,8 @@ const CALLS_RETURN: &str = "calls return";
 const STORE: NodeId = NodeId(0);
 const KEY: &str = "k";
 
-/// The most timers of a recovery: the ticks while a call is in progress, and the time-out of each call.
+/// The maximum number of timers that fire in a recovery: the ticks while a call is in progress, and
+/// the timeout of each call.
 const ROUNDS: u32 = 40;
 
 type Model = World<Variant<Cache>, History>;
@@ -84,8 +86,8 @@ fn value_of(call_id: CallId) -> String {
     format!("put{call_id}")
 }
 
-/// A store and so many caches. Cached values are returned until the next tick, and kept for one
-/// more.
+/// A world of one store and `caches` caches. Cached values are returned until the next tick, and
+/// kept for one more tick.
 fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> Model {
     let members = NodeSet::first(1 + caches);
     let machines = members.iter().map(|me| {
@@ -263,7 +265,7 @@ fn mutant(mutant: Mutant, scripts: Scripts) -> Model {
     world(&name_of(mutant), 1, scripts, &with(mutant))
 }
 
-/// The cache, its worlds and its mutants.
+/// The cache, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "cache",
@@ -383,7 +385,7 @@ fn mutants() -> Vec<Check> {
     ]
 }
 
-/// The correct machine without something that it assumes.
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     vec![Check::violates(WHAT_WAS_PUT, 6, || {
         world("lying-disk", 1, TWO_PUTS, &Variant::correct)

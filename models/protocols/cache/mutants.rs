@@ -1,4 +1,4 @@
-//! Mutants of the cache.
+//! Seeded bugs of the cache.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -18,9 +18,9 @@ pub(super) enum Mutant {
     StaleSet,
     /// The store reports a put to be everywhere before caches have invalidated older values.
     AckBeforeInvalidation,
-    /// The store takes a cache that does not answer in time for one without older values.
+    /// The store assumes that a cache which does not answer in time holds no older values.
     TimeoutCountsAsAck,
-    /// The age counts from the answer.
+    /// A value's age is counted from the arrival of the answer instead of from the request.
     AgeFromAnswer,
     /// Cached values do not age.
     NeverAges,
@@ -38,7 +38,7 @@ pub(super) enum Mutant {
     AcceptsStaleReply,
     /// The store executes repeated puts.
     NoDeduplication,
-    /// A cache waits for the store without a time-out.
+    /// A cache waits for the store without a timeout.
     NoTimeout,
     /// A cache reports a put that has timed out as stored.
     TimeoutCountsAsStored,
@@ -46,11 +46,11 @@ pub(super) enum Mutant {
     NeverHits,
     /// A cache does not set its timer again after a tick.
     TicksOnce,
-    /// Each fetch starts the delay of the next tick anew.
+    /// Each fetch restarts the tick timer.
     FetchPostponesTick,
     /// The store answers a put only when all caches have confirmed the invalidation.
     WaitsForAllCaches,
-    /// A value that is too old for every fallback stays in the cache.
+    /// A value that is too old forevery fallback stays in the cache.
     KeepsExpiredValues,
 }
 
@@ -160,7 +160,7 @@ impl Mutation<Cache> for Mutant {
                 state.volatile.entries = before.entries.clone();
                 state.volatile.fetches = before.fetches.clone();
             }
-            // The cache drops its value, and goes on waiting for the answer to its fetch.
+            // The cache drops its value, and keeps waiting for the answer to its fetch.
             Self::StaleSet if outputs.iter().any(is_invalidated) => {
                 state.volatile.fetches = before.fetches.clone();
                 state.volatile.waiting = before.waiting.clone();

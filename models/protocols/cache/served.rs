@@ -16,9 +16,10 @@ use crate::trials::{self, CALL_ID, Trial};
 
 /// While a cut lasts, all calls end, and each cache that reaches the store can put.
 const SERVES: &str = "serves while a cut lasts";
-/// Without further calls, no value, fetch, call or invalidation stays, even while a cut lasts.
+/// Once calls stop, all cached values, fetches, calls and invalidations are freed, even while a cut
+/// lasts.
 const FREED: &str = "cached values are freed";
-/// A call at a cache that holds a value or a fetch does not start the delay of the tick anew.
+/// A call at a cache that holds a value or a fetch does not restart the tick timer.
 const STEADY_TICKS: &str = "ticks are not postponed";
 
 const KEPT_TICKS: u32 = 2;
@@ -64,7 +65,8 @@ fn fallback() -> Model {
     reaches(world, "a get falls back", Reached::FellBack)
 }
 
-/// The other worlds drop obsolete messages, so they never run the code that must ignore those.
+/// A world that keeps obsolete messages. The other worlds drop them, and so never run the code that
+/// must ignore them.
 fn repeats() -> Model {
     let members = NodeSet::first(2);
     let machines = members.iter().map(|me| machine(me, members));
@@ -82,7 +84,7 @@ fn busy() -> Model {
     reaches(world, "a cache is busy", Reached::Busy)
 }
 
-/// A node that is no member sends requests and answers that would fit the calls of the client.
+/// A node that is not a member sends requests and answers that would fit the calls of the client.
 fn stranger() -> Model {
     let members = NodeSet::first(3);
     let machines = NodeSet::first(4).iter().map(|me| machine(me, members));
@@ -126,7 +128,8 @@ fn keeps_its_tick(node: &Trial<Cache>) -> bool {
         || !node.clone().call(miss).started.contains(&Timer::Tick)
 }
 
-/// Two caches: a client puts at the first, and another gets at the second. Then any cut lasts.
+/// Two caches: a client puts at the first, and another gets at the second. Progress is checked
+/// under each lasting cut.
 fn under_cuts(name: &str, make: Make<'_, Cache>) -> Model {
     let members = NodeSet::first(3);
     let caches = members.difference(STORE.into());

@@ -12,12 +12,13 @@ use quorate_checker::histories::{self, OperationId, Register, RegisterCall, Regi
 
 type Reply = RegisterReply<Option<String>>;
 
-/// The part of the history that the properties of a world need: each distinct history multiplies its states.
+/// The part of the history that the properties of a world need: each distinct history multiplies
+/// its states.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Detail {
     /// Calls and replies, and the latest tag returned.
     Calls,
-    /// The latest tag that each node returned, and that each client wrote and met.
+    /// The latest tag that each node returned, and that each client wrote or read.
     Order,
     /// Calls and replies, and the latest tag that each client wrote.
     Sessions,
@@ -30,7 +31,8 @@ pub(crate) struct History {
     calls: Calls,
     /// The client of each call, by the call's number.
     client_of: Map<u32, u64>,
-    /// The latest tag that each node returned; with [`Detail::Calls`], the latest of all, under n0.
+    /// The latest tag that each node returned. With [`Detail::Calls`], only the latest tag overall
+    /// is kept, under n0.
     pub(super) returned: Map<NodeId, Tag>,
     /// The latest tag that each client wrote.
     wrote: Map<u64, Tag>,
@@ -105,7 +107,8 @@ impl History {
                 self.violations.note(stale, READS_NOT_BACK);
                 self.violations
                     .note(is_write && tag <= before, EFFECTS_LATER);
-                // Nothing is also the answer when the latest version is a tombstone.
+                // A get also returns no value if the latest version is a tombstone, so only replies
+                // with a value are checked.
                 let is_value = matches!(reply, RegisterReply::Value(Some(_)));
                 self.violations.note(is_value && tag < before, NOT_BACK);
                 raise(&mut self.returned, node, tag);
@@ -257,7 +260,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 if *refusal == Refusal::Unavailable {
                     self.unavailable.insert(node);
                 }
-                // A call of unknown outcome stays, and never returns.
+                // A call of unknown outcome stays in the history, and never returns.
                 if *effect == Effect::None {
                     self.remove(*call_id);
                 }

@@ -8,12 +8,12 @@ use super::properties::{LINEARIZABLE, of_ap};
 use super::{KEY, Model, State, call, recovering, world};
 use crate::prelude::*;
 
-/// Under every cut of one node or one link, every operation ends, the epochs come to rest, and a
+/// Under every cut of one node or one link, every operation ends, the epochs stop changing, and a
 /// node that is connected to a majority acknowledges the next put.
 const SERVES: &str = "serves while a cut lasts";
-/// Under every such cut, each version reaches every node to which a path leads.
+/// Under every cut of one node or one link, each version reaches every node to which a path leads.
 const SPREADS: &str = "versions spread while a cut lasts";
-/// Once faults have ended, no operation stays pending, also with a minority down for good.
+/// Once faults have ended, no operation stays pending, even if a minority stays down.
 const FREED: &str = "pending operations are freed";
 
 const BOUND: Duration = Duration::from_secs(5);
@@ -27,9 +27,10 @@ fn epochs(state: &State<'_>) -> Vec<Epoch> {
     state.disks().map(|(_, disk)| disk.epoch).collect()
 }
 
-/// The nodes up to the first one that is connected to a majority. So only that one can serve the
-/// new put, and a deaf n0 has just claimed an epoch. As the cuts vary, the serving node is at
-/// either end of a broken link, and away from it.
+/// The nodes at which the new put is tried: all nodes up to the first one that is connected to a
+/// majority. Only the last of them can serve the put, and if n0 cannot receive, n0 has just claimed
+/// an epoch. Across all cuts, this tests a serving node at either end of a broken link, and one
+/// away from that link.
 fn contacts(all: NodeSet, cut: &Cut) -> NodeSet {
     let first = cut.with_majority(all).iter().next();
     all.iter().filter(|node| Some(*node) <= first).collect()
@@ -60,7 +61,7 @@ fn cp(nodes: usize, make: Make<'_, Cap>) -> Model {
         )
 }
 
-/// n0 leads, and has a put under way. Then n1 is called, and claims an epoch.
+/// n0 leads, and has a put in progress. Then n1 is called, and claims an epoch.
 fn rivals(make: Make<'_, Cap>) -> Model {
     cp(3, make)
         .client_at(NodeId(0), [call('A', 0, KEY)])
@@ -73,7 +74,7 @@ fn rivals(make: Make<'_, Cap>) -> Model {
         ])
 }
 
-/// True if no node has an earlier version than a node that it hears.
+/// True if no node has an earlier version than a node from which it can receive.
 fn has_spread(state: &State<'_>, cut: &Cut) -> bool {
     state.disks().all(|(from, sender)| {
         state.disks().all(|(to, receiver)| {

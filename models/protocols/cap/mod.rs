@@ -1,4 +1,4 @@
-//! Worlds, properties and mutants of [`quorate_protocols::storage::cap`].
+//! Worlds, properties and seeded bugs of [`quorate_protocols::storage::cap`].
 
 use quorate_protocols::storage::cap::{
     Call, Cap, Event, Level, Message, Setting, Tag, Timeouts, Version,
@@ -45,25 +45,26 @@ const FIRST_WRITE_DONE: &[&str] = &[
 
 /// The one key of these worlds.
 const KEY: &str = "x";
-/// CP; a call may claim two epochs.
+/// The CP setting in which a call may claim two epochs.
 const CP: Setting = Setting::Leader {
     claims_max: 2,
     clients_max: 0,
 };
-/// CP; a call may claim one epoch.
+/// The CP setting in which a call may claim one epoch.
 const CP_ONCE: Setting = Setting::Leader {
     claims_max: 1,
     clients_max: 0,
 };
 
-/// The timers that may fire in a recovery: an operation that gets nowhere is retried some ten times before
-/// its node gives up.
+/// The number of timers that may fire in a recovery. An operation that makes no progress is retried
+/// about ten times before its node gives up.
 const ROUNDS: u32 = 24;
 
 type Model = World<Variant<Cap>, History>;
 type State<'a> = Snapshot<'a, Variant<Cap>, History>;
 
-/// The clients of a world, each by its calls: a capital letter puts itself, `-` deletes, `?` gets.
+/// One script for each client. A capital letter puts that letter as the value, `-` deletes, and `?`
+/// gets.
 pub(crate) type Scripts = &'static [&'static str];
 
 fn call(letter: char, call_id: CallId, key: &str) -> Call {
@@ -195,12 +196,12 @@ fn ap(nodes: usize, scripts: Scripts, faults: Faults) -> Model {
     faulty(world, faults).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-/// No leader, and each operation needs a majority.
+/// A leaderless world in which each operation needs a majority.
 fn majorities(scripts: Scripts) -> Model {
     leaderless(Level::Quorum, scripts)
 }
 
-/// No leader; a put needs a majority, and a get at least that.
+/// A leaderless world in which a put needs a majority, and a get needs at least a majority.
 fn leaderless(reads: Level, scripts: Scripts) -> Model {
     let setting = Setting::Leaderless {
         reads,
@@ -210,11 +211,12 @@ fn leaderless(reads: Level, scripts: Scripts) -> Model {
         .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable)
         .always_observed(RETURN_ONCE, |seen| !seen.ghost.violates(RETURN_ONCE))
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        // The network repeats messages anyhow: retries matter in recoveries alone.
+        // The network duplicates messages anyway, so retries matter only in recoveries.
         .never("fire Retry")
 }
 
-/// Adds the property that the required nodes answer while faults persist, and for [`BOTH`] linearizability.
+/// Adds the property that the required nodes answer while faults persist. [`BOTH`] also requires
+/// linearizability.
 fn serving(property: &'static str, required: Required, make: impl Fn() -> Model) -> Model {
     let fair = make();
     make().always(property, move |state| {
@@ -222,7 +224,7 @@ fn serving(property: &'static str, required: Required, make: impl Fn() -> Model)
     })
 }
 
-/// One node is isolated, and all calls are made while it is.
+/// A world in which all calls are made while one node is isolated.
 fn during_a_cut(property: &'static str, setting: Setting, scripts: Scripts) -> Model {
     serving(property, Required::Up, || {
         let isolate = NodeSet::first(3).iter().map(Cut::Isolate);
@@ -241,21 +243,22 @@ pub(crate) fn of_sessions(setting: Setting, scripts: Scripts, make: Make<'_, Cap
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-/// A mutant in CP. No message is dropped: what is obsolete to the correct machine need not be to a mutant.
+/// A CP world with a seeded bug. No message is dropped, because a message that is obsolete for the
+/// correct machine may still affect the buggy one.
 fn cp_mutant(mutant: Mutant, scripts: Scripts, faults: Faults) -> Model {
     let world = world(3, CP_ONCE, scripts, Detail::Calls, &with(mutant));
     faulty(of_cp(world), faults)
 }
 
-/// A mutant in CP, and the property [`MAJORITY_SERVES`].
+/// A CP world with a seeded bug and the property [`MAJORITY_SERVES`].
 fn unavailable_cp_mutant(mutant: Mutant, faults: Faults) -> Model {
     serving(MAJORITY_SERVES, Required::InMajority, || {
         faulty(world(3, CP, &["?"], Detail::Calls, &with(mutant)), faults)
     })
 }
 
-/// [`Mutant::RewritesUnderLaterEpoch`] among two nodes. To it, a [`Message::Behind`] is obsolete only when
-/// its operation has ended.
+/// [`Mutant::RewritesUnderLaterEpoch`] among two nodes. With this bug, a [`Message::Behind`] is
+/// obsolete only when its operation has ended.
 fn rewriting_mutant(scripts: Scripts) -> Model {
     let make = &with(Mutant::RewritesUnderLaterEpoch);
     let world = of_cp(world(2, CP, scripts, Detail::Calls, make));
@@ -269,8 +272,8 @@ fn rewriting_mutant(scripts: Scripts) -> Model {
     })
 }
 
-/// A mutant in AP, among two nodes. [`CONVERGENCE`] is checked once all calls are made, so that traces show
-/// them.
+/// An AP world of two nodes with a seeded bug. [`CONVERGENCE`] is checked once all calls are made,
+/// so that traces show them.
 fn ap_mutant(mutant: Mutant, scripts: Scripts, faults: Faults) -> Model {
     let make = &with(mutant);
     let world = || of_ap(world(2, Setting::AP, scripts, Detail::Order, make));
@@ -502,8 +505,8 @@ fn ap_mutants() -> Vec<Check> {
     ]
 }
 
-/// The correct machine where an assumption is taken away, or with a property that its setting does not
-/// guarantee.
+/// The correct machine where an assumption is taken away, or with a property that its setting does
+/// not guarantee.
 fn weakened() -> Vec<Check> {
     let ap = |scripts, detail| world(2, Setting::AP, scripts, detail, &Variant::correct);
     vec![

@@ -1,4 +1,4 @@
-//! Mutants of the CAP store. The checks in `mod.rs` describe them.
+//! Seeded bugs of the CAP store. The checks in `mod.rs` describe them.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -17,7 +17,7 @@ use quorate_protocols::values::kv::Records;
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mutant {
-    // Of CP.
+    // Bugs of the CP setting.
     CountsOnlyReachable,
     ReadsLocally,
     NoWriteBack,
@@ -32,7 +32,7 @@ pub(super) enum Mutant {
     RewritesUnderLaterEpoch,
     AnswersTwice,
     NoTimers,
-    // Of AP.
+    // Bugs of the AP setting.
     LocalCounter,
     StoresUnconditionally,
     PhysicalClock,
@@ -107,7 +107,7 @@ impl Mutation<Cap> for Mutant {
             if let Output::Event(Event::Refused { effect, .. }) = output {
                 match self {
                     Self::UnknownReportedAsFailed => *effect = Effect::None,
-                    // The mutant does not know what it has sent.
+                    // The buggy node does not know what it has sent.
                     Self::RewritesUnderLaterEpoch => *effect = Effect::Unknown,
                     _ => {}
                 }
@@ -199,7 +199,7 @@ impl Mutant {
                 return None;
             }
             (Self::RewritesUnderLaterEpoch, Message::Behind { operation, .. }) => {
-                // As if no member had stored it.
+                // Begin the operation again, as if no member had stored the version.
                 if let Some(pending) = state.volatile.pending.get_mut(&operation.number) {
                     pending.phase = Phase::Query {
                         answered: NodeSet::EMPTY,
@@ -227,7 +227,7 @@ impl Mutant {
         Some(Input::Message { from, message })
     }
 
-    /// A tag by the mutant's clock.
+    /// Creates a tag from the buggy node's clock.
     fn mint(self, correct: &Cap, state: &mut State<Cap>) -> Tag {
         let ahead = match (self, correct.me) {
             (Self::PhysicalClock, NodeId(1)) => 10,

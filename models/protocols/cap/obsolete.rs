@@ -18,7 +18,8 @@ pub(super) fn pending(
     (state.durable.incarnation == operation.incarnation).then_some((&state.durable, pending))
 }
 
-/// True if an answer of this member counts: it has not answered yet, and the node has joined no later epoch.
+/// True if an answer of this member counts: it has not answered yet, and the node has joined no
+/// later epoch.
 fn awaits_answer(node: &Node<Variant<Cap>>, operation: Operation, member: NodeId) -> bool {
     pending(node, operation).is_some_and(|(disk, pending)| {
         disk.epoch == pending.epoch
@@ -26,8 +27,8 @@ fn awaits_answer(node: &Node<Variant<Cap>>, operation: Operation, member: NodeId
     })
 }
 
-/// True if the sender does not need the message to arrive. Until an operation has ended, even a member that
-/// has answered may report a later epoch.
+/// True if the sender does not need the message to arrive. Until an operation has ended, even a
+/// member that has answered may report a later epoch.
 pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Variant<Cap>>) -> bool {
     match sent.message {
         Message::Query { operation, .. } | Message::Store { operation, .. } => {

@@ -13,7 +13,7 @@ pub(super) const MINORITY: &str = "a minority never acknowledges";
 ///
 /// [`Effect::None`]: quorate_protocols::storage::cap::Effect::None
 pub(super) const REFUSED: &str = "failed calls have no effect";
-/// No two elections are of one epoch.
+/// Each epoch has at most one election.
 pub(super) const EPOCH_ONCE: &str = "an epoch begins once";
 /// A node connected to a live majority answers, though faults persist.
 pub(super) const MAJORITY_SERVES: &str = "a majority serves";
@@ -35,14 +35,16 @@ pub(super) const EFFECTS_LATER: &str = "effects are later";
 pub(super) const CONVERGENCE: &str = "convergence";
 /// Every live node answers, though faults persist. CP does not guarantee it.
 pub(super) const AVAILABLE: &str = "available";
-/// No setting guarantees both during a cut.
+/// The store is both linearizable and available. No setting guarantees this during a cut.
 pub(super) const BOTH: &str = "linearizable and available";
-/// A client reads what it wrote, or something later. AP does not guarantee it to clients that change nodes.
+/// A client reads what it wrote, or something later. AP does not guarantee it to clients that
+/// change nodes.
 pub(super) const RYW: &str = "read your writes";
-/// A client never reads an earlier version than it read or wrote before. Nor does AP guarantee this.
+/// A client never reads an earlier version than it read or wrote before. AP does not guarantee
+/// this.
 pub(super) const READS_NOT_BACK: &str = "reads of a client do not go back";
 
-/// Adds the properties of CP, but for [`MAJORITY_SERVES`].
+/// Adds the properties of CP, except [`MAJORITY_SERVES`].
 pub(super) fn of_cp(world: Model) -> Model {
     recovering(world)
         .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable)

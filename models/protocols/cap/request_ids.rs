@@ -1,5 +1,5 @@
-//! Commands with request ids, in CP: each takes effect once, whoever leads and whatever is written in
-//! between.
+//! Commands with request ids, in CP: each takes effect once, whoever leads and whatever is written
+//! in between.
 
 use quorate_protocols::storage::cap::{Call, Cap, Effect, Event, Message, Setting};
 use quorate_protocols::values::kv::{self, Reply, RequestId};
@@ -58,15 +58,16 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 effect: Effect::None,
                 ..
             } => return self.0.refused(operation_id(*call_id)),
-            // Its outcome is unknown.
+            // The outcome of this refused command is unknown.
             Event::Refused { .. } | Event::Elected { .. } => return,
         };
         self.0.replied(operation_id(*call_id), &reply);
     }
 }
 
-/// The calls of one client: `+` increments under a new request id, `*` retries that, `-` deletes under the
-/// same request id. The others are those of [`super::call`]; a small letter puts itself under another key.
+/// Translates a script into the calls of one client. `+` increments under a new request id, `*`
+/// retries the previous command, and `-` deletes under the previous request id. A lowercase letter
+/// puts a value under another key. Other characters are as in [`super::call`].
 fn script(client: u64, letters: &str, call_ids: &mut CallId) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
     let mut serial = 0;
@@ -103,7 +104,8 @@ fn script(client: u64, letters: &str, call_ids: &mut CallId) -> Vec<Call> {
     calls
 }
 
-/// So many nodes, which keep the records of so many clients for each key.
+/// A world of `nodes` nodes, which keep the completion records of `clients_max` clients for each
+/// key.
 fn world(
     nodes: usize,
     clients_max: u32,

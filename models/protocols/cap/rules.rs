@@ -94,7 +94,7 @@ pub(super) fn refuses_exactly(node: &Trial<Cap>) -> bool {
     checks_lengths && is_deposed_after_its_claims(node)
 }
 
-/// True if a call that is rejected in every epoch is refused after `claims_max` of them.
+/// True if a call that is rejected in every epoch is refused after `claims_max` epochs.
 fn is_deposed_after_its_claims(node: &Trial<Cap>) -> bool {
     let Setting::Leader { claims_max, .. } = node.machine().setting else {
         return true;
@@ -117,7 +117,8 @@ fn is_deposed_after_its_claims(node: &Trial<Cap>) -> bool {
     reaction.events == [refused(CALL_ID, Refusal::Deposed)]
 }
 
-/// Takes a thousand steps, so only nodes that have done nothing yet are tried.
+/// True if a full node refuses the next call as busy. Filling a node takes a thousand steps, so
+/// only nodes that have done nothing yet are tried.
 pub(super) fn is_busy_when_full(node: &Trial<Cap>) -> bool {
     node.state.durable.epoch != Epoch::default()
         || node.is_full_after(PENDING_MAX, get, |call_id| refused(call_id, Refusal::Busy))
@@ -258,8 +259,9 @@ pub(super) fn has_its_timers(node: &Trial<Cap>) -> bool {
         })
 }
 
-/// Adds short and long values to the node's own. Then anti-entropy must reach every key twice
-/// within two rounds, wherever it stood, and each message must be short enough for a datagram.
+/// Adds short and long values to the node's store. Then anti-entropy must reach every key twice
+/// within two rounds, whichever key it starts at, and each message must be short enough for a
+/// datagram.
 pub(super) fn spreads_in_batches(node: &Trial<Cap>) -> bool {
     let Some(peer) = peers(node).iter().next() else {
         return true;

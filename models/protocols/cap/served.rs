@@ -78,7 +78,7 @@ fn commands(nodes: usize) -> Of<request_ids::History> {
     .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
 }
 
-/// An attempt at one and the same command.
+/// One attempt at an increment. All attempts have the same request id.
 fn increment(call_id: CallId) -> Call {
     Call::Command {
         call_id,

@@ -17,7 +17,7 @@ type Dots = BTreeSet<Dot>;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Sent {
     update: Update,
-    /// The updates that happened before it.
+    /// The updates that happened before this update.
     past: Dots,
     /// The earlier puts of its session, and the puts that its session had read.
     puts: Dots,
@@ -84,7 +84,8 @@ impl fmt::Debug for History {
     }
 }
 
-/// An operation in a word: `x=A` is a put, `x=A?` one that did not return, and `x:A` a get.
+/// A short notation for an operation: `x=A` is a put, `x=A?` one that did not return, and `x:A` a
+/// get.
 fn short(operation: &Operation<String, String>) -> String {
     match operation {
         Operation::Put {
@@ -202,8 +203,8 @@ impl History {
         (self.delivered.entry_or_insert_with(node, Dots::new)).insert(dot);
     }
 
-    /// Terry et al.: a server has a write only after the writes that its session made and read before, in
-    /// this order.
+    /// Checks the session guarantees of Terry et al.: a server delivers a write only after the
+    /// writes that its session made or read before, and orders it after them.
     fn check_session_order(&mut self, sent: &Sent, delivered: &Dots) {
         let is_earlier = |dot: &Dot| {
             let earlier = self.sent.get(dot);
@@ -281,7 +282,8 @@ impl History {
         self.sent.keys().all(|dot| delivered.contains(dot))
     }
 
-    /// True if a node delivered an update of a second one with a cause of a third.
+    /// True if a node delivered an update from a second node that depends on an update from a
+    /// third.
     pub(super) fn has_delivered_answer(&self) -> bool {
         self.delivered.iter().any(|(node, dots)| {
             dots.iter().any(|dot| {
@@ -317,7 +319,7 @@ impl History {
         })
     }
 
-    /// True if this holds for the operations of some session.
+    /// True if the predicate holds for the operations of some session.
     pub(super) fn some_session(&self, is: impl Fn(&[Operation<String, String>]) -> bool) -> bool {
         let mut sessions = self.sessions.values();
         sessions.any(|session| is(&session.operations))

@@ -1,8 +1,9 @@
 //! A node of the causal store, with clients that carry their tokens from node to node.
 //!
-//! The scripts of a world are fixed, so their calls cannot carry the tokens of earlier answers. Instead the
-//! token is a message: the node that answers sends it to all nodes, and the next call of the session begins
-//! at its node when the token arrives there. A session whose token is lost ends.
+//! The scripts of a world are fixed, so their calls cannot carry the tokens of earlier answers.
+//! Instead the token is a message: the node that answers sends it to all nodes, and the next call
+//! of the session begins at its node when the token arrives there. A session whose token is lost
+//! ends.
 
 use quorate_protocols::storage::causal::{self, Call, Causal, Durable, Event, Timer};
 use quorate_protocols::values::clock::Vector;
@@ -13,7 +14,8 @@ use crate::prelude::*;
 pub struct Member {
     /// The node itself.
     pub store: Variant<Causal>,
-    /// False if a node that crashes stops for good, once its disk holds anything.
+    /// False if a crash stops the node permanently. A node whose disk is still empty restarts
+    /// anyway.
     pub(super) can_restart: bool,
     /// The calls of each session with a token, in order.
     pub(super) sessions: Vec<Vec<CallId>>,
@@ -37,7 +39,7 @@ impl fmt::Debug for Message {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
-    /// Nothing if the node has stopped for good.
+    /// `None` if the node has stopped permanently.
     pub(super) store: Option<causal::Volatile>,
     /// Calls whose token has not arrived.
     early: Vec<Call>,
@@ -127,7 +129,7 @@ impl Machine for Member {
 }
 
 impl Member {
-    /// The state of the store, unless the node has stopped for good.
+    /// The state of the store, unless the node has stopped permanently.
     pub(super) fn store_state(state: &State<Self>) -> Option<State<Variant<Causal>>> {
         Some(State {
             volatile: state.volatile.store.clone()?,
@@ -141,7 +143,7 @@ impl Member {
         sessions.find_map(|pair| (pair[1] == call_id).then_some(pair[0]))
     }
 
-    /// Sends the token to where the session may make its next call, if it has one.
+    /// Sends the token to every node, if the session has a further call.
     fn send_token(&self, call_id: CallId, token: &Vector, out: &mut Outbox<Self>) {
         let mut sessions = self.sessions.iter().flat_map(|calls| calls.windows(2));
         if sessions.any(|pair| pair[0] == call_id) {

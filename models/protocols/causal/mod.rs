@@ -1,8 +1,8 @@
 //! The model of the causal store, [`quorate_protocols::storage::causal`].
 //!
-//! There are two kinds of worlds. In the first, clients only put, and the broadcast among the nodes is
-//! checked. In the second, clients carry their tokens from node to node, and the guarantees of their sessions
-//! are checked.
+//! There are two kinds of worlds. In the first, clients only put, and the broadcast among the nodes
+//! is checked. In the second, clients carry their tokens from node to node, and the guarantees of
+//! their sessions are checked.
 
 use quorate_protocols::storage::causal::{Call, Causal, Timeouts};
 use quorate_protocols::values::clock::Vector;
@@ -28,9 +28,9 @@ use crate::prelude::*;
 
 /// No node delivers an update twice.
 pub const NO_DUPLICATION: &str = "no duplication";
-/// Delivered updates were sent, and no two have one name.
+/// Every delivered update was sent, and no two updates have the same dot (origin and counter).
 pub const NO_CREATION: &str = "no creation";
-/// A node delivers the updates of another in order, without gaps.
+/// A node delivers the updates of each other node in order, without gaps.
 pub const FIFO: &str = "FIFO order";
 /// No node delivers an update before its causes.
 pub const CAUSAL_DELIVERY: &str = "causal delivery";
@@ -60,7 +60,8 @@ pub const MONOTONIC_WRITES: &str = "monotonic writes";
 pub const WRITES_FOLLOW_READS: &str = "writes follow reads";
 /// The histories of clients are causally consistent, with one order of concurrent puts.
 pub const CONVERGENT: &str = "causal convergence";
-/// While a cut lasts, the members that a path joins deliver the same updates, and a new one.
+/// While a cut lasts, the members that are still connected by a path deliver the same updates, and
+/// also deliver a new update.
 const SERVES: &str = "serves while a cut lasts";
 /// While a cut lasts that leaves a path between any two members, all logs become empty.
 const FREED: &str = "logs are freed";
@@ -99,7 +100,8 @@ impl Cluster {
     }
 }
 
-/// The script of each client: `xA` puts A to x, `x?` gets x. Tokens are added on the way.
+/// The script of each client: `xA` puts A to x, `x?` gets x. Tokens are added when the calls are
+/// made.
 fn scripts(clients: &[&str]) -> Vec<Vec<Call>> {
     let mut call_ids = 0..;
     let mut call = |word: &str| {
@@ -161,13 +163,13 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-/// The same for the properties of sessions.
+/// A world of the correct machine with the session properties. Obsolete messages are dropped.
 fn correct_sessions(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
     sessions(name, cluster, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-/// A world in which a node that crashes stops for good.
+/// A world in which a node that crashes stops permanently.
 fn survivors(name: &str, clients: &[&str], make: Make<'_, Causal>) -> Model {
     let cluster = Cluster {
         can_restart: false,
@@ -196,7 +198,8 @@ pub fn protocol() -> Protocol {
     }
 }
 
-/// Of two nodes each resends only its own updates, and those messages are in the network already.
+/// The step that resends updates. With two nodes it changes nothing: each node resends only its own
+/// updates, and those messages are already in the network.
 const RESENT: &str = "fire Push";
 
 fn broadcast_worlds() -> Vec<Check> {
@@ -293,7 +296,8 @@ fn session_worlds() -> Vec<Check> {
     ]
 }
 
-/// A world of a mutant. It keeps obsolete messages, since the reduction is proven for the correct machine.
+/// A world with a seeded bug. It keeps obsolete messages, since the reduction is proven for the
+/// correct machine.
 fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
     broadcasts(&name_of(mutant), cluster, clients, &with(mutant))
 }
@@ -427,7 +431,7 @@ fn session_mutants() -> Vec<Check> {
     ]
 }
 
-/// Worlds of the correct store without something that it assumes.
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     let no_token = |name: &str, clients: &[&str]| sessions(name, TWO, clients, &Variant::correct);
     vec![

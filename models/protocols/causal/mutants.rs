@@ -1,4 +1,4 @@
-//! Mutants of the causal store.
+//! Seeded bugs of the causal store.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -138,7 +138,7 @@ impl Mutation<Causal> for Mutant {
 }
 
 impl Mutant {
-    /// Changes a call, or handles it and returns nothing.
+    /// Changes a call, or handles it here and returns `None`.
     fn mutate_call(
         self,
         correct: &Causal,
@@ -285,7 +285,7 @@ fn deliver_batch(correct: &Causal, state: &mut State<Causal>, out: &mut Outbox<C
     }
 }
 
-/// Keeps of two versions of a key the one with the larger count of its own node.
+/// Resolves two versions of a key by comparing only the counter of each version's origin.
 fn rank_by_own_count(
     before: &State<Causal>,
     state: &mut State<Causal>,

@@ -6,8 +6,9 @@ use quorate_protocols::values::clock::Vector;
 use super::member::{Member, Message};
 use crate::prelude::*;
 
-/// True if the sender knows that the receiver has all that the update counts. It stays so, as disks keep what
-/// they acknowledge. A token is never obsolete: its client may arrive at any time.
+/// True if the sender knows that the receiver has every update that this update's stamp covers.
+/// This remains true, because disks keep what they acknowledge. A token is never obsolete: its
+/// client may arrive at any time.
 pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Member>) -> bool {
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {
@@ -18,7 +19,8 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Membe
     }
 }
 
-/// True if the receiver has the update, and knows that the sender has what the message counts.
+/// True if the receiver has the update, and knows that the sender has every update that the message
+/// covers.
 pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node<Member>) -> bool {
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {

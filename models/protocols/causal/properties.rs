@@ -13,10 +13,11 @@ use super::{
 };
 use crate::prelude::*;
 
-/// The timers that may fire in a recovery. One at each node resends all that another may lack.
+/// The number of timers that may fire in a recovery. One timer at each node resends everything that
+/// another node may lack.
 const ROUNDS: u32 = 6;
 
-/// Adds the properties of the nodes among themselves.
+/// Adds the properties of the broadcast among the nodes.
 pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model {
     let world = with_observed(
         world,
@@ -86,7 +87,7 @@ fn with_observed<const N: usize>(mut world: Model, properties: [&'static str; N]
     world
 }
 
-/// Adds the recovery of the nodes that have not stopped for good.
+/// Adds the recovery of the nodes that have not stopped permanently.
 pub(super) fn with_survivors(world: Model) -> Model {
     let all = NodeSet::first(world.len());
     world.recovers_with(
@@ -164,14 +165,14 @@ pub(super) fn under_cuts(world: Model) -> Model {
         )
 }
 
-/// Two updates of different nodes are ordered.
+/// Requires that the world reaches two causally ordered updates of different nodes.
 pub(super) fn with_answers(world: Model) -> Model {
     world.sometimes_observed("an answer is delivered where neither was made", |seen| {
         seen.ghost.has_delivered_answer()
     })
 }
 
-/// Two updates of one key are concurrent.
+/// Requires that the world reaches two concurrent updates of one key.
 pub(super) fn with_conflicts(world: Model) -> Model {
     world.sometimes_observed(
         "somebody has two puts that did not know of each other",
@@ -179,14 +180,15 @@ pub(super) fn with_conflicts(world: Model) -> Model {
     )
 }
 
-/// One node makes several updates.
+/// Requires that the world reaches the delivery of two updates of one node at another node.
 pub(super) fn with_series(world: Model) -> Model {
     world.sometimes_observed("two updates of one node are delivered elsewhere", |seen| {
         seen.ghost.has_delivered_series()
     })
 }
 
-/// The two operations of a session to which a guarantee applies.
+/// Requires that some session makes the two operations to which a guarantee applies, so that the
+/// guarantee is not vacuous.
 pub(super) fn with_premise(world: Model, guarantee: &'static str) -> Model {
     type Is = fn(&Operation<String, String>) -> bool;
     let (what, first, second): (_, Is, Is) = match guarantee {
@@ -211,7 +213,7 @@ fn has_got(operation: &Operation<String, String>) -> bool {
     matches!(operation, Operation::Get { value: Some(_), .. })
 }
 
-/// The state of a node that has not stopped for good.
+/// The state of a node that has not stopped permanently.
 fn running(state: &State<Member>) -> Option<(&State<Member>, &causal::Volatile)> {
     Some((state, state.volatile.store.as_ref()?))
 }

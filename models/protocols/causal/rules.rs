@@ -14,12 +14,12 @@ fn others(node: &Trial<Causal>) -> NodeSet {
     causal.members.difference(causal.me.into())
 }
 
-/// The vector that counts so many updates of one node.
+/// The vector that covers `count` updates of one node.
 fn counting(node: NodeId, count: u64) -> Vector {
     [(node, count)].into_iter().collect()
 }
 
-/// The vector that counts so many more updates of `origin` than the node has delivered.
+/// The vector that covers `by` more updates of `origin` than the node has delivered.
 fn ahead(node: &Trial<Causal>, origin: NodeId, by: u64) -> Vector {
     counting(origin, node.state.durable.clock.get(origin) + by)
 }
@@ -91,8 +91,8 @@ fn is_exhausted_after_its_last_count(node: &Trial<Causal>) -> bool {
         && node.refuses(put("x", "more"), refused(CALL_ID, Refusal::Exhausted))
 }
 
-/// True if of two waiting calls only the one whose time is up is refused, and only once. The other
-/// one is answered when the update arrives that it waits for.
+/// True if, of two waiting calls, only the one that times out is refused, and only once. The other
+/// call must be answered when the update that it waits for arrives.
 fn gives_up_one_call(node: &Trial<Causal>) -> bool {
     let Some(peer) = others(node).iter().next() else {
         return true;
@@ -109,7 +109,8 @@ fn gives_up_one_call(node: &Trial<Causal>) -> bool {
         && after.receive(peer, awaited).events.iter().any(is_answer)
 }
 
-/// Takes a thousand steps, so only nodes that have done nothing yet are tried.
+/// True if a full node refuses the next call as busy. Filling a node takes a thousand steps, so
+/// only nodes that have done nothing yet are tried.
 pub(super) fn is_busy_when_full(node: &Trial<Causal>) -> bool {
     let State { durable, volatile } = &node.state;
     let is_fresh =
@@ -154,8 +155,9 @@ pub(super) fn ignores_invalid_messages(node: &Trial<Causal>) -> bool {
         && survives_forged_stamps(node, peer)
 }
 
-/// No check can tell these updates from valid ones: two have one dot, and a later one has a lower
-/// rank than both. The node must deliver one update for each dot, and hold none of them back.
+/// Sends forged updates that no check can tell from valid ones: two have the same dot, and a later
+/// one has a lower rank than both. The node must deliver one update for each dot, and hold none of
+/// them back.
 fn survives_forged_stamps(node: &Trial<Causal>, peer: NodeId) -> bool {
     if !node.state.volatile.held.is_empty() || !node.state.volatile.waiting.is_empty() {
         return true;

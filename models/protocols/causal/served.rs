@@ -1,5 +1,5 @@
 //! The causal store as `quorate serve` runs it: [`Causal::new`]. The clients carry their tokens,
-//! and the properties of the broadcast and those of sessions are asked together.
+//! and the properties of the broadcast and those of sessions are checked together.
 
 use quorate_protocols::storage::causal::{Causal, HELD_MAX, Timer};
 
@@ -36,7 +36,7 @@ fn served(nodes: usize, clients: &[&str], make: Make<'_, Causal>) -> Model {
     };
     let as_served = |it: Causal| make(Causal::new(it.me, it.members));
     let world = with_broadcast_properties(world("", cluster, clients, &as_served), HELD_MAX);
-    // Both sets of properties have this one.
+    // Both sets of properties include convergence, which must be added only once.
     let world = with_session_properties(world.except(CONVERGENCE));
     let world = world.fires_only_in_recovery(|timer| *timer == Timer::Inquire);
     let world = always(world, REFUSALS, refuses_exactly);
@@ -56,7 +56,7 @@ fn correct(nodes: usize, clients: &[&str]) -> Model {
         .crashes(NodeSet::first(nodes), 1)
 }
 
-/// Lets all timers fire before the recovery, and drops the properties that take a second call.
+/// Lets all timers fire before the recovery, and drops the properties that need a second call.
 fn inquiring(world: Model) -> Model {
     of_one_put(world).fires_only_in_recovery(|_| false)
 }

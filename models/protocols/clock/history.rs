@@ -10,17 +10,17 @@ use crate::prelude::*;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History<R: Rules> {
     rules: R,
-    /// Sorted, so that it does not depend on the interleaving.
+    /// The events, sorted so that the history does not depend on the interleaving.
     events: Vec<Stamped<R::Stamp>>,
     pub(super) has_refused: bool,
-    /// Found when an event is added, not at every state.
+    /// Violations are detected once, when an event is added, instead of in every state.
     pub(super) violations: Violations,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Stamped<S> {
     event: EventId,
-    /// All events that happened before it, sorted.
+    /// All events that happened before this event, sorted.
     before: Vec<EventId>,
     stamp: S,
 }
@@ -63,7 +63,7 @@ impl<R: Rules> History<R> {
         })
     }
 
-    /// True if a chain of causes runs through so many nodes.
+    /// True if a chain of causes runs through at least `nodes` nodes.
     pub(super) fn has_chain_through(&self, nodes: usize) -> bool {
         self.events.iter().any(|one| {
             let chain = one.before.iter().chain([&one.event]);

@@ -1,8 +1,8 @@
 //! The model of logical clocks, [`quorate_protocols::values::clock`].
 //!
-//! Clocks are values, so three small machines use them: processes [timestamp](timestamping) their events,
-//! replicas keep [siblings], and the [abstraction](tla_abstraction) of a published specification allows
-//! counts to be compared with TLC.
+//! Clocks are values, so three small machines use them: processes [timestamp](timestamping) their
+//! events, replicas keep [siblings], and the [abstraction](tla_abstraction) of a published
+//! specification allows counts to be compared with TLC.
 
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::world::Byzantine;
@@ -24,15 +24,16 @@ use tla_abstraction::{Abstraction, AreOrdered, ReceiveRule};
 
 use crate::prelude::*;
 
-/// An event has a smaller timestamp than those that it happened before.
+/// If one event happened before another, it has the smaller timestamp.
 pub const CLOCK_CONDITION: &str = "clock condition";
-/// Timestamps are ordered if and only if their events are, and equal if and only if those are.
+/// Two timestamps are ordered if and only if their events are ordered, and equal if and only if
+/// they belong to the same event.
 pub const STRONG_CLOCK_CONDITION: &str = "strong clock condition";
 /// Timestamps are distinct, and so a total order.
 pub const UNIQUE: &str = "no two events share a stamp";
 /// A replica keeps every write that it knows and that no other known write overwrites.
 pub const NOTHING_LOST: &str = "nothing concurrent is lost";
-/// A replica keeps no other write.
+/// A replica keeps no write that another known write overwrites.
 pub const NOTHING_KEPT: &str = "nothing overwritten is kept";
 /// No hybrid clock is ahead of the fastest physical one.
 pub const BOUNDED: &str = "bounded by the physical clocks";
@@ -43,7 +44,8 @@ pub const WITHIN_DRIFT: &str = "within the drift";
 
 type Processes<R> = World<Process<R>, History<R>>;
 
-/// So many nodes with so many events each, and physical clocks that stop at `now_max`.
+/// Bounds for `nodes` nodes with `events_max` events each, and physical clocks that stop at
+/// `now_max`.
 const fn bounds(nodes: usize, events_max: u64, now_max: u64) -> Bounds {
     Bounds {
         nodes,
@@ -54,7 +56,7 @@ const fn bounds(nodes: usize, events_max: u64, now_max: u64) -> Bounds {
     }
 }
 
-/// The same, where the logical clocks do not survive a restart.
+/// Changes the bounds so that the logical clocks do not survive a restart.
 const fn with_volatile_clock(bounds: Bounds) -> Bounds {
     Bounds {
         keeps_clock: false,
@@ -62,7 +64,7 @@ const fn with_volatile_clock(bounds: Bounds) -> Bounds {
     }
 }
 
-/// A world with the property of every clock.
+/// A world with the clock condition, which every kind of clock must satisfy.
 fn processes<R: Rules>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
     let process = |me| Process {
         me,
@@ -131,7 +133,7 @@ const ANY_DRIFT: HybridRules = HybridRules {
     drift_max: u64::MAX,
 };
 
-/// A node whose physical clock may show anything up to this.
+/// A node whose physical clock may show any time up to the given value.
 struct FaultyClock(u64);
 
 impl Byzantine<Process<HybridRules>> for FaultyClock {
@@ -194,7 +196,8 @@ fn abstraction(
                 process.now <= l && l < process.now + skew
             })
         })
-        // Its Boundedc: at most so many events share a physical time, each the cause of the next.
+        // Boundedc of the specification. It limits the length of a causal chain of events that
+        // share one physical time.
         .always_of_nodes(COUNTED, move |nodes| {
             let states = nodes.iter().filter_map(|node| node.up());
             let mut all = states.flat_map(|state| &state.volatile);
@@ -206,7 +209,7 @@ fn abstraction(
         })
 }
 
-/// Replicas of one key that accept so many writes each, and clients.
+/// A world of `count` replicas of one key, which accept `writes_max` writes each from clients.
 fn replicas<V: Versioning>(
     name: &str,
     count: usize,

@@ -1,4 +1,4 @@
-//! Mutants of the rules of clocks.
+//! Seeded bugs of the rules of clocks.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -22,16 +22,16 @@ pub(super) struct Mutant<R> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Bug {
-    // Of Lamport's clocks.
+    // Bugs of Lamport's clocks.
     NoReceiveRule,
     ReceiptNotLater,
     NoTieBreak,
-    // Of vector clocks.
+    // Bugs of vector clocks.
     EqualIsConcurrent,
     LaterMembersDropped,
     ReceiptIsNoEvent,
     OverwritesOnReceipt,
-    // Of hybrid clocks.
+    // Bugs of hybrid clocks.
     Naive,
     PhysicalTime,
     CounterNotReset,
@@ -141,8 +141,8 @@ impl Rules for Mutant<HybridRules> {
     }
 }
 
-/// Mutants of the rules for siblings. Their versions are a plain list, since not all that they keep could be
-/// siblings.
+/// Seeded bugs of the rules for siblings. Their versions are a plain list, because a bug may keep
+/// versions that are not concurrent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum SiblingsMutant {
     NoDots,

@@ -1,10 +1,10 @@
-//! Replicas of one key that keep concurrent versions, and clients that read at one replica and write at
-//! another.
+//! Replicas of one key that keep concurrent versions, and clients that read at one replica and
+//! write at another.
 //!
-//! The network stands for both. A replica sends its versions to the others, which merge them. It also sends
-//! every replica the write that a client would make after reading here. Such a write may arrive late, never
-//! or twice, as two clients may have read the same versions. So every order of reads and writes is among the
-//! runs.
+//! The network models both replication and clients. A replica sends its versions to the others,
+//! which merge them. It also sends every replica the write that a client would make after reading
+//! at this replica. Such a write may arrive late, never or twice, as two clients may have read the
+//! same versions. So every order of reads and writes is among the runs.
 
 use quorate_machine::{Never, Value};
 use quorate_protocols::values::clock::{Dot, Siblings, Vector};
@@ -54,7 +54,8 @@ impl Versioning for Dotted {
     }
 }
 
-/// The `number`-th write that `node` accepted, from 1. Replicas never look at it.
+/// The `number`-th write that `node` accepted, counted from 1. Replicas treat it as an opaque
+/// value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Write {
     node: NodeId,
@@ -67,8 +68,8 @@ impl fmt::Debug for Write {
     }
 }
 
-/// The writes that have reached a replica, each with all writes that it overwrites. The oracle for the
-/// clocks.
+/// The writes that have reached a replica, each with all writes that it overwrites. The clocks are
+/// checked against this oracle.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Known(Vec<(Write, Vec<Write>)>);
 
@@ -200,7 +201,8 @@ impl<V: Versioning> Machine for Replica<V> {
 }
 
 impl<V: Versioning> Replica<V> {
-    /// Sends the versions to the other replicas, and the writes of clients that read them to all.
+    /// Sends the versions to the other replicas. Also sends every replica the write of a client
+    /// that has read these versions.
     fn send(&self, durable: &Durable<V::Versions>, out: &mut Outbox<Self>) {
         let context = self.versioning.context(&durable.versions);
         let Durable { versions, known } = durable.clone();
@@ -220,7 +222,7 @@ pub(super) fn nothing_is_lost<V: Versioning>(durable: &Durable<V::Versions>) -> 
     (durable.known.current()).all(|write| values.contains(&write))
 }
 
-/// True if every version is such a write.
+/// True if every version is a known write that no other write overwrites.
 pub(super) fn nothing_is_kept<V: Versioning>(durable: &Durable<V::Versions>) -> bool {
     let current: Vec<Write> = durable.known.current().collect();
     (V::values(&durable.versions).iter()).all(|write| current.contains(write))

@@ -83,7 +83,8 @@ impl Rules for VectorRules {
 /// The rules of [`Hybrid`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct HybridRules {
-    /// The most by which a message may be ahead of the receiver's physical clock.
+    /// The maximum amount by which a message's timestamp may be ahead of the receiver's physical
+    /// clock.
     pub(super) drift_max: u64,
 }
 
@@ -105,8 +106,8 @@ impl Rules for HybridRules {
         clock.receive(now, *sent, self.drift_max).ok()
     }
 
-    /// Corollary 3 of the paper: if c = k, a chain of k events with the same l led to this one. At time 0 the
-    /// initial value of the clocks, 0.0, counts as one of them.
+    /// Corollary 3 of the paper: if c = k, a chain of k events with the same l led to this one. At
+    /// time 0 the initial value of the clocks, 0.0, counts as one of them.
     fn is_counted(stamp: &HybridTime, causes: &mut dyn Iterator<Item = &HybridTime>) -> bool {
         let initial = usize::from(stamp.physical == 0);
         let sharing = causes.filter(|cause| cause.physical == stamp.physical);
@@ -118,11 +119,11 @@ impl Rules for HybridRules {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Bounds {
     pub(super) nodes: usize,
-    /// Events at each node, receipts among them.
+    /// The maximum number of events at each node, including receipts.
     pub(super) events_max: u64,
     /// The last value of the physical clocks, which start at 0.
     pub(super) now_max: u64,
-    /// A physical clock may be set back to 0 whenever it shows the latest value that it ever did.
+    /// A physical clock may be set back to 0 whenever it shows its highest value so far.
     pub(super) is_set_back: bool,
     /// The logical clock survives a restart.
     pub(super) keeps_clock: bool,
@@ -149,7 +150,7 @@ impl fmt::Debug for EventId {
     }
 }
 
-/// A message: its timestamp, and for the ghost the event of its sending.
+/// A message with its timestamp. It also names its send event, which the history variable needs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Message<S> {
     pub(super) sent: EventId,
@@ -159,7 +160,8 @@ pub(super) struct Message<S> {
 /// The spontaneous steps of a process.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Step {
-    /// An event that sends a message to everyone else. Where all copies are lost, it is a local event.
+    /// An event that sends a message to everyone else. Where all copies are lost, it is a local
+    /// event.
     Send,
     /// The physical clock advances by one.
     Advance,
@@ -179,13 +181,13 @@ pub(super) enum Event<S> {
     Refused(EventId),
 }
 
-/// The disk, and the physical clock: a crash does not stop it.
+/// The state that survives a crash: the disk and the physical clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Durable<C> {
     /// The number of events so far.
     pub(super) events: u64,
     pub(super) clock: C,
-    /// The physical time, and the latest that it ever was.
+    /// The physical time, and its highest value so far.
     pub(super) now: u64,
     pub(super) latest: u64,
 }

@@ -1,9 +1,11 @@
-//! The TLA+ specification that goes with the paper on hybrid clocks (Kulkarni et al.), to compare counts of
-//! states with TLC: they are equal once the receive rule of the specification is the paper's.
+//! The TLA+ specification that goes with the paper on hybrid clocks (Kulkarni et al.), ported so
+//! that state counts can be compared with TLC. The counts are equal once the specification uses the
+//! paper's receive rule.
 //!
-//! All processes are one state there, so they are one machine here. Physical clocks stay within ε of each
-//! other. A process has room for one message, which the next one overwrites. Each step advances the physical
-//! clock of a process; then it sends a message, or receives the one it has, new or not.
+//! The specification keeps all processes in one state, so they are one machine here. Physical
+//! clocks stay within ε of each other. A process has room for one message, which the next one
+//! overwrites. Each step advances the physical clock of a process; then it sends a message, or
+//! receives the one it has, new or not.
 
 use quorate_protocols::values::clock::{Hybrid, HybridTime};
 
@@ -14,8 +16,8 @@ use crate::prelude::*;
 pub(super) enum ReceiveRule {
     /// The rule of [`Hybrid`], and of the paper.
     Paper,
-    /// The rule of the published specification: it compares with `>` where the paper has "equal to the maximum",
-    /// that is `>=`.
+    /// The rule of the published specification: it compares with `>` where the paper has "equal to
+    /// the maximum", that is `>=`.
     Specification,
 }
 
@@ -60,7 +62,7 @@ pub(super) struct Process {
     pub(super) now: u64,
     /// The time of the last event.
     pub(super) time: HybridTime,
-    /// The last message to it.
+    /// The last message sent to this process.
     message: HybridTime,
 }
 

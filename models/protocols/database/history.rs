@@ -31,20 +31,20 @@ pub(crate) struct History {
 /// Newest stamps that clients saw.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Newest {
-    /// Of the writes that returned.
+    /// The newest stamp of the writes that returned.
     written: Option<Stamp>,
-    /// Of the deletes that returned.
+    /// The newest stamp of the deletes that returned.
     deleted: Option<Stamp>,
-    /// Of the results of reads.
+    /// The newest stamp that a read returned.
     read: Option<Stamp>,
 }
 
 /// A call that has not returned.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct OpenCall {
-    /// The newest stamps when it began.
+    /// The newest stamps when the call began.
     newest: Newest,
-    /// The value that it writes to the key, if it does.
+    /// The value that the call writes to the key, if any.
     write: Option<Value>,
 }
 

@@ -1,7 +1,7 @@
 //! Model of [`quorate_protocols::storage::database`].
 //!
-//! Here are the worlds of reads and writes at consistency levels. `repair`, `transactions`, `request_ids` and
-//! `sessions` have those of their subjects.
+//! This file has the worlds of reads and writes at consistency levels. Further worlds are in the
+//! modules `repair`, `transactions`, `request_ids` and `sessions`.
 
 use quorate_protocols::storage::database::{
     Call, Conflicts, Database, Event, Hints, Level, Limits, Placement, Promises, QuorumMode,
@@ -33,17 +33,18 @@ use crate::prelude::*;
 /// The key of most worlds.
 pub(crate) const KEY: &str = "x";
 
-/// The most timers that fire in a recovery: a few for each pair of nodes.
+/// The maximum number of timers that fire in a recovery: a few for each pair of nodes.
 const ROUNDS: u32 = 30;
 
 /// A cluster, and the levels of its clients.
 #[derive(Clone, Copy)]
 struct Cluster {
-    /// Replicas of all keys.
+    /// The number of nodes that replicate all keys.
     replicas: usize,
-    /// Nodes that replicate nothing. If there are any, clients call them alone.
+    /// The number of nodes that replicate nothing. If there are any, clients call only these nodes.
     coordinators: usize,
-    /// The last replicas, in a second data centre. Of two coordinators, the second one is there too.
+    /// The number of replicas, counted from the last, that are in a second data centre. If there
+    /// are two coordinators, the second one is in that data centre too.
     remote: usize,
     read: Level,
     write: Level,
@@ -155,10 +156,13 @@ impl Cluster {
     }
 }
 
-/// The calls of each client. A capital letter writes itself, `-` deletes, `r` reads. A small letter from `a`
-/// to `e` writes itself under the key `y`, too, as a batch. A digit says that so many replicas are suspected,
-/// the first ones. The client's clock shows 10 at its first call, 20 at its second, and so on; `<` sets it
-/// back to 1.
+/// Translates scripts into the calls of each client. A client's clock shows 10 at its first call,
+/// 20 at its second, and so on.
+///
+/// - A capital letter writes that letter as the value, `-` deletes, and `r` reads.
+/// - A lowercase letter from `a` to `e` is a batch that also writes the key `y`.
+/// - A digit n makes the node suspect the first n replicas.
+/// - `<` sets the client's clock back to 1.
 fn scripts(clients: &[&str], cluster: Cluster) -> Vec<Vec<Call>> {
     let mut call_ids = 0;
     let scripts = clients.iter().map(|letters| {
@@ -205,7 +209,7 @@ fn call(letter: char, cluster: Cluster, call_id: CallId, now: u64) -> Call {
     }
 }
 
-/// The id of a call that is answered.
+/// The id of a call, or `None` if the call gets no answer.
 fn call_id(call: &Call) -> Option<CallId> {
     match call {
         Call::Write { call_id, .. }
@@ -228,7 +232,8 @@ fn answered_call(event: &Event) -> CallId {
 
 type Model<G = History> = World<Variant<Database>, G>;
 
-/// The id of the call after a recovery, and its clock reading: beyond those of all scripts.
+/// The id of the call after a recovery, and its clock reading. The value is larger than any that a
+/// script uses.
 const NEW_CALL: u64 = 2_000;
 
 /// A write after a recovery.
@@ -236,7 +241,7 @@ pub(crate) fn new_write() -> Call {
     call('Z', QUORUM, NEW_CALL, NEW_CALL)
 }
 
-/// True of the answer to a call after a recovery, if it succeeded.
+/// True for the answer to a call after a recovery, if it succeeded.
 pub(crate) fn is_served(event: &Event) -> bool {
     answered_call(event) == NEW_CALL
         && matches!(
@@ -250,7 +255,7 @@ pub(crate) fn is_served(event: &Event) -> bool {
         )
 }
 
-/// Adds *new calls are served*: the calls under way return, and then this one succeeds.
+/// Adds *new calls are served*: the calls in progress return, and then `call` succeeds.
 fn serving<G: Ghost<Variant<Database>>>(world: Model<G>, cluster: Cluster, call: Call) -> Model<G> {
     serving_in(world, cluster, call, |volatile| volatile)
 }
@@ -313,7 +318,7 @@ fn world(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database
         .always_of_nodes(PLACEMENT, move |nodes| {
             only_replicas_have_it(nodes, cluster)
         })
-        // Each call under way needs its own retry timer, once.
+        // Each call in progress needs its own retry timer, once.
         .recovers_for_clients(
             CALLS_RETURN,
             letters.len().try_into().unwrap_or(u32::MAX),
@@ -329,7 +334,8 @@ fn world(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database
 fn correct(name: &str, cluster: Cluster, letters: &[&str]) -> Model {
     let world = world(name, cluster, letters, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        // Retries are in the network already: they matter to *calls return* alone.
+        // A retry only repeats messages that are already in the network, so retries matter only to
+        // *calls return*.
         .never("fire Retry");
     match cluster.read_repair {
         ReadRepair::Blocking => world,
@@ -374,12 +380,13 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
         )
 }
 
-/// A world of a mutant. It keeps obsolete messages, since they may matter to the mutant.
+/// A world with a seeded bug. It keeps obsolete messages, since they may matter to the buggy
+/// machine.
 fn mutant(cluster: Cluster, letters: &[&str], bug: Mutant) -> Model {
     world(&name_of(bug), cluster, letters, &with(bug))
 }
 
-/// The database, its worlds and its mutants.
+/// The database, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     let worlds = [
         worlds(),
@@ -594,7 +601,7 @@ fn mutants() -> Vec<Check> {
     ]
 }
 
-/// Worlds of the correct machine that take away something it assumes or has.
+/// Worlds in which the correct machine fails, because an assumption or a feature is removed.
 fn weakened() -> Vec<Check> {
     let weak = |name, cluster, letters: &[&str]| world(name, cluster, letters, &Variant::correct);
     vec![
@@ -649,8 +656,8 @@ fn weakened() -> Vec<Check> {
     ]
 }
 
-/// The obligations of the reductions that the worlds use, in small ones. A stamp names its writer and breaks
-/// ties by it, so nodes that clients call are not symmetric.
+/// The obligations of the reductions that the worlds use, checked in small worlds. A stamp names
+/// its writer and breaks ties by node id, so nodes that clients call are not symmetric.
 fn obligations() -> Vec<Obligation> {
     let two = |cluster: Cluster| Cluster {
         replicas: 2,

@@ -1,4 +1,4 @@
-//! Mutants of the database.
+//! Seeded bugs of the database.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -34,7 +34,7 @@ pub(super) enum Mutant {
     NoRetries,
     /// A write at QUORUM waits for all replicas.
     WritesWaitForAll,
-    /// After a restart, operation numbers begin anew.
+    /// After a restart, operation numbers are reused.
     IncarnationForgotten,
     /// Of two writes with equal times, the one that arrived first stays.
     NoTieBreak,
@@ -44,9 +44,9 @@ pub(super) enum Mutant {
     HintForgottenTooEarly,
     /// A delete removes the key.
     NoTombstones,
-    /// Tombstones go after a while, whichever replicas have them.
+    /// Tombstones are collected after a timeout, even if some replicas lack them.
     CollectedByTime,
-    /// Tombstones go when all replicas are equal, without a fence.
+    /// Tombstones are collected when all replicas are equal, without a fence.
     CollectedWithoutFence,
     /// A replica stores writes that are older than its fence.
     FenceIgnored,
@@ -152,7 +152,8 @@ impl Mutation<Database> for Mutant {
 }
 
 impl Mutant {
-    /// Misinterprets a message between a coordinator and a replica, or handles it and returns nothing.
+    /// Misinterprets a message between a coordinator and a replica, or handles it here and returns
+    /// `None`.
     fn mutate_message(
         self,
         correct: &Database,
@@ -233,7 +234,7 @@ impl Mutant {
         }
     }
 
-    /// Misinterprets a message of a transaction, or handles it and returns nothing.
+    /// Misinterprets a message of a transaction, or handles it here and returns `None`.
     fn mutate_ballot(
         self,
         state: &mut State<Database>,
@@ -283,7 +284,8 @@ impl Mutant {
     }
 }
 
-/// A replica that has not answered, if there is one, in place of one that has.
+/// If `from` was already counted, returns a replica that has not answered, so that the repeated
+/// answer counts again. Otherwise returns `from`.
 fn uncounted(
     correct: &Database,
     state: &State<Database>,
@@ -354,7 +356,7 @@ fn answer_without_proposal(
     outputs.push(Output::Event(Event::Transacted { call_id, outcome }));
 }
 
-/// Answers reads when they begin to repair, and not when they have.
+/// Answers a read when its repair begins instead of when the repair is complete.
 fn answer_before_repair(
     before: &State<Database>,
     state: &State<Database>,
@@ -383,7 +385,8 @@ fn answer_before_repair(
     }
 }
 
-/// A read does not repair the replica that coordinates it: to its own repairs it is as if fenced.
+/// The seeded bug in which a read does not repair the replica that coordinates it. That replica
+/// ignores its own repairs as if it were fenced.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CoordinatorNotRepaired;
 

@@ -65,7 +65,7 @@ impl<'a> Replica<'a> {
             | Message::Entries { .. }
             | Message::Fenced { .. }
             | Message::Swept { .. } => true,
-            // A replica that has swept answers so, which ends the collection of the sender.
+            // A replica that has swept says so in its answer, which ends the sender's collection.
             Message::Fence { group, upto } => self
                 .durable
                 .is_none_or(|disk| has_swept(disk, *group, *upto)),
@@ -146,13 +146,14 @@ impl<'a> Replica<'a> {
         }
     }
 
-    /// True if the coordinator still waits for this replica to store a write, or keeps a hint for it.
+    /// True if the coordinator still waits for this replica to store a write, or keeps a hint for
+    /// it.
     fn awaits_written(self, operation: OperationId, replica: NodeId) -> bool {
         let hint = self.durable.and_then(|disk| disk.hints.get(&operation));
         let is_pending = match self.task(operation) {
             Some(Task::Write { stored, .. }) => !stored.contains(replica),
             Some(Task::Repair { holders, .. }) => !holders.contains(replica),
-            // Its repair will have the same id.
+            // The repair that may follow this read will use the same operation id.
             Some(Task::Read { .. }) => true,
             Some(Task::Transact(_)) | None => false,
         };
@@ -182,13 +183,14 @@ impl<'a> Replica<'a> {
             }
             (Phase::Commit { stored, .. }, Message::Commit { .. }) => !stored.contains(*to),
             (Phase::Commit { stored, .. }, Message::Committed { .. }) => !stored.contains(*from),
-            // These belong to an earlier phase.
+            // These messages belong to an earlier phase.
             (Phase::Propose { .. } | Phase::Commit { .. }, Message::Promised { .. })
             | (
                 Phase::Commit { .. },
                 Message::Prepare { .. } | Message::Propose { .. } | Message::Accepted { .. },
             ) => false,
-            // A replica that has answered may have promised a later ballot since, and reject a repetition.
+            // A replica that has answered may have promised a later ballot since, and reject a
+            // repetition.
             _ => true,
         }
     }

@@ -9,7 +9,7 @@ use crate::prelude::*;
 pub(crate) const REGULAR: &str = "regular";
 /// A read returns nothing older than an earlier read returned.
 pub(crate) const MONOTONIC: &str = "reads do not go back";
-/// Any replicas that suffice for a read include one with the newest write that returned, or a newer one.
+/// Every read quorum includes a replica that has the newest acknowledged write, or a newer write.
 pub(crate) const VISIBLE: &str = "acknowledged writes are visible";
 /// A write has one stamp, on every disk and in every message.
 pub(super) const ONE_VERSION: &str = "a write is one version";
@@ -20,7 +20,7 @@ pub(crate) const RETURN_ONCE: &str = "calls return at most once";
 pub(super) const CALLS_RETURN: &str = "calls return";
 /// On every fair run, every call returns.
 pub(super) const RETURN_ON_FAIR_RUNS: &str = "calls return on every fair run";
-/// Once faults end a new call succeeds, even if a minority of the replicas fails for good.
+/// Once faults end a new call succeeds, even if a minority of the replicas fails permanently.
 pub(crate) const SERVED: &str = "new calls are served";
 /// While a cut lasts, calls end at every node that reaches a majority, and a new one succeeds.
 pub(crate) const SERVES_UNDER_CUTS: &str = "serves while a cut lasts";
@@ -28,23 +28,25 @@ pub(crate) const SERVES_UNDER_CUTS: &str = "serves while a cut lasts";
 pub(crate) const CONVERGE: &str = "replicas converge";
 /// Once faults end, every write that began reaches all replicas.
 pub(crate) const HINTED: &str = "begun writes arrive";
-/// Once faults end, all writes of a batch are at their replicas, or none.
+/// Once faults end, either all writes of a batch are at their replicas, or none of them is.
 pub(super) const WHOLE: &str = "batches are whole in the end";
-/// Concurrent writes both stay.
+/// Both of two concurrent writes are kept.
 pub(super) const CONCURRENT_STAY: &str = "concurrent writes are kept";
 /// A read returns no value that was deleted before the read began.
 pub(crate) const DELETED_STAYS: &str = "deleted keys stay deleted";
 /// A replica stores nothing older than the tombstones that it collected.
 pub(super) const SWEPT_STAYS: &str = "no resurrection at a replica";
-/// A write supersedes every write that returned before it began. Not guaranteed: it needs synchronized
-/// clocks.
+/// A write supersedes every write that returned before it began. The database does not guarantee
+/// this, because it would need synchronized clocks.
 pub(super) const NEWER_WINS: &str = "later writes win";
 
 /// Transactions take effect at one moment between call and return.
 pub(crate) const LINEARIZABLE: &str = "linearizable";
-/// A transaction that timed out is seen by every transaction that begins later, or never takes effect.
+/// A transaction that timed out is seen by every transaction that begins later, or never takes
+/// effect.
 pub(crate) const SETTLED: &str = "strictly linearizable";
-/// Every reply to a command and its retries is the same, unless it is that the command is forgotten.
+/// A command and its retries all get the same reply, except for a reply that the command is
+/// forgotten.
 pub(super) const ONCE: &str = "a command has one result";
 /// The records of all replicas agree on when a command took effect.
 pub(super) const ONE_MOMENT: &str = "a command takes effect at one moment";
@@ -64,7 +66,7 @@ pub(super) const WRITES_FOLLOW_READS: &str = "writes of a session follow its rea
 
 type View<'a, G = History> = Snapshot<'a, Variant<Database>, G>;
 
-/// True if any replicas that suffice for a read include one with the newest write that returned.
+/// True if every read quorum includes a replica that has the newest acknowledged write.
 pub(super) fn is_visible(snapshot: &View<'_>, cluster: Cluster) -> bool {
     let Some(acknowledged) = snapshot.ghost.acknowledged() else {
         return true;
@@ -93,7 +95,7 @@ pub(super) fn stamps_kept(disk: &Durable) -> Vec<(String, Stamp)> {
     stamped(disk.table.cells.values())
 }
 
-/// The same in a message.
+/// The values in a message, and their stamps.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the others carry no write of a client"

@@ -17,26 +17,26 @@ use super::{
 };
 use crate::prelude::*;
 
-/// Anti-entropy alone repairs.
+/// A cluster in which only anti-entropy repairs replicas.
 const ANTI_ENTROPY: Cluster = Cluster {
     anti_entropy: true,
     ..LEVEL_ONE
 };
 
-/// Hints alone repair, until they expire.
+/// A cluster in which only hints repair replicas, until the hints expire.
 const HINTS: Cluster = Cluster {
     hints: Hints::Kept { max: 2 },
     ..LEVEL_ONE
 };
 
-/// Concurrent writes both stay.
+/// A cluster that keeps concurrent writes as siblings.
 const SIBLINGS: Cluster = Cluster {
     coordinators: 0,
     conflicts: Conflicts::Siblings,
     ..ANTI_ENTROPY
 };
 
-/// Two replicas that collect tombstones, called at another node.
+/// Two replicas that collect tombstones. Clients call a third node.
 pub(super) const COLLECTED: Cluster = Cluster {
     replicas: 2,
     coordinators: 1,
@@ -45,7 +45,7 @@ pub(super) const COLLECTED: Cluster = Cluster {
     ..NO_READ_REPAIR
 };
 
-/// Two replicas that collect tombstones without anti-entropy, called at one of them.
+/// Two replicas that collect tombstones without anti-entropy. Clients call one of them.
 const COLLECTED_ALONE: Cluster = Cluster {
     coordinators: 0,
     anti_entropy: false,
@@ -87,7 +87,8 @@ fn hinted(name: &str, letters: &[&str], make: Make<'_, Database>) -> Model {
         })
 }
 
-/// A world of a batch over two keys with one replica each, called at a third node, and one crash.
+/// A world with one batch over two keys, and one crash. Each key has one replica, and the client
+/// calls a third node.
 fn batches(name: &str, make: Make<'_, Database>) -> Model {
     let member = |node, key: &str| {
         let tokens = vec![ring::Token::of(key.as_bytes())];
@@ -125,7 +126,7 @@ fn batches(name: &str, make: Make<'_, Database>) -> Model {
             |snapshot| has_half_a_batch(snapshot) && nobody_waits(snapshot.clients),
         )
         .crashes(cluster.nodes(), 1)
-        // Retries are in the network already.
+        // A retry only repeats messages that are already in the network.
         .never("fire Retry")
         .never("fire Deliver")
 }
@@ -175,7 +176,7 @@ fn deleting(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Datab
         .sometimes("a tombstone is gone", has_collected)
 }
 
-/// A world of replicas that collect tombstones, called at one of them.
+/// A world of replicas that collect tombstones. Clients call one of them.
 fn collecting(name: &str, cluster: Cluster, letters: &[&str]) -> Model {
     deleting(name, cluster, letters, &Variant::correct)
         .contacts(NodeSet::first(1))
@@ -184,7 +185,7 @@ fn collecting(name: &str, cluster: Cluster, letters: &[&str]) -> Model {
 
 pub(super) fn worlds() -> Vec<Check> {
     let tombstones = |name, cluster, letters: &'static str| {
-        // Retries are in the network already.
+        // A retry only repeats messages that are already in the network.
         collecting(name, cluster, &[letters]).never("fire Retry")
     };
     let three = Cluster {
@@ -206,7 +207,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .describe("two writes at level ONE, one crash of any node, and hints alone")
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .crashes(HINTS.nodes(), 1)
-                // Retries are in the network already.
+                // A retry only repeats messages that are already in the network.
                 .never("fire Retry")
                 .never("fire Deliver")
         }),

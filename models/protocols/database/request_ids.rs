@@ -1,5 +1,5 @@
-//! Commands with request ids: they take effect once, at whichever coordinator, between whatever writes, and
-//! after whatever deletes.
+//! Commands with request ids. Each takes effect once, even if it is retried at another coordinator
+//! or after other writes and deletes.
 
 use quorate_checker::histories::OperationId;
 use quorate_protocols::storage::database::{
@@ -26,7 +26,8 @@ use mutants::Mutant;
 
 const GONE: &str = "a tombstone is collected with its request ids";
 
-/// The time after one write by a clock that was an hour ahead, and 65,534 more.
+/// A hybrid time whose counter is almost full. It results from one write by a clock that was an
+/// hour ahead, followed by 65,534 more writes.
 const ALMOST_FULL: HybridTime = HybridTime {
     physical: 3_600_000,
     counter: 65_534,
@@ -38,7 +39,7 @@ struct History {
     calls: ClientHistory,
     /// The first reply to each command.
     replies: BTreeMap<OperationId, Reply>,
-    /// Every command has had one reply.
+    /// True while all replies to each command have been the same.
     is_once: bool,
 }
 
@@ -116,10 +117,15 @@ impl Ghost<Variant<Database>> for History {
     }
 }
 
-/// The calls of one client. `+` increments by a new request id, `*` retries that, and `=` deletes by the same
-/// request id. `!` increments by a request id that is declared fresh, `-` deletes by the request id of
-/// another client, a digit writes itself plainly, and `?` reads. The client's clock shows 10 at its first
-/// call, 20 at its second, and so on; `<` sets it back to 1. `9` is the write after [`ALMOST_FULL`].
+/// Translates a script into the calls of one client. The client's clock shows 10 at its first call,
+/// 20 at its second, and so on.
+///
+/// - `+` increments under a new request id, and `*` retries that increment.
+/// - `!` increments under a request id that is declared fresh.
+/// - `=` deletes under the previous request id, and `-` under the request id of another client.
+/// - A digit is a plain write of that digit. `9` is the write after [`ALMOST_FULL`].
+/// - `?` reads.
+/// - `<` sets the clock back to 1.
 fn script(client: u64, letters: &str, call_ids: &mut CallId) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
     let (mut serial, mut now) = (0, 0_i64);
@@ -215,7 +221,7 @@ fn mutant(cluster: Cluster, clients: &[&str], bug: Mutant) -> Model {
     world(&name_of(bug), cluster, clients, &with(bug))
 }
 
-/// True if a command has one moment in the records of all replicas.
+/// True if the records of all replicas agree on when each command took effect.
 fn commands_have_one_moment(nodes: &[&Node<Variant<Database>>]) -> bool {
     let mut moments: BTreeMap<(u64, u64), u64> = BTreeMap::new();
     let mut disks = nodes.iter().filter_map(|node| node.durable());
@@ -240,13 +246,13 @@ fn nothing_superseded_is_accepted(nodes: &[&Node<Variant<Database>>]) -> bool {
     })
 }
 
-/// True of a version that a collected tombstone superseded here.
+/// True for a version that a collected tombstone superseded here.
 fn is_superseded(disk: &Durable, version: &Version) -> bool {
     let swept = disk.fences.values().filter_map(|fence| fence.swept).max();
     Some(version.stamp) <= swept
 }
 
-/// True of a transaction that waits for another one of its coordinator.
+/// True for a transaction that waits for another transaction at the same coordinator.
 fn is_queued(pending: &Pending) -> bool {
     matches!(&pending.task, Task::Transact(transaction) if transaction.phase == Phase::Wait)
 }
@@ -288,7 +294,8 @@ const RETRYING_AND_FORGETTING: Cluster = Cluster {
     ..RETRYING
 };
 
-/// Two replicas that remember one client, called at one of them; commands are never given up.
+/// Two replicas that remember one client. Clients call the first replica, and commands are retried
+/// without limit.
 fn queued(name: &str, clients: &[&str], make: Make<'_, Database>) -> Model {
     let cluster = Cluster {
         retries_max: None,
@@ -300,12 +307,12 @@ fn queued(name: &str, clients: &[&str], make: Make<'_, Database>) -> Model {
         .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
 }
 
-/// A client that writes plainly by a fast clock, and then increments twice by a slow one.
+/// A client makes a plain write with a fast clock, and then increments twice with a slow clock.
 fn fast_clock(name: &str, make: Make<'_, Database>) -> Model {
     world(name, THREE, &["5<!!"], make)
 }
 
-/// A client whose write fills the counter of the hybrid clock, and that increments then.
+/// A client makes a write that fills the counter of the hybrid clock, and then increments.
 fn full_counter(name: &str, make: Make<'_, Database>) -> Model {
     let patient = Cluster {
         retries_max: None,
@@ -327,7 +334,7 @@ pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(496, 616, || {
             queued("queued", &["!", "!", "!"], &Variant::correct)
-                // Retries are in the network already.
+                // A retry only repeats messages that are already in the network.
                 .never("fire Retry")
                 .sometimes("a client waits for another", |snapshot| {
                     let mut running = snapshot.running();

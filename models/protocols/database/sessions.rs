@@ -17,7 +17,7 @@ use crate::prelude::*;
 /// Newest writes that each client wrote and read.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct History {
-    /// Client of each call under way.
+    /// Client of each call in progress.
     client_of: Map<CallId, usize>,
     written: Map<usize, Stamp>,
     read: Map<usize, Stamp>,
@@ -88,9 +88,9 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
 
 /// A node of a world whose clients carry tokens.
 ///
-/// The scripts of a world are fixed beforehand, so a call cannot contain the token of an earlier answer. Here
-/// the node that answers sends the token to every node that clients call, itself included, and a later call
-/// of the session begins when the token has arrived.
+/// The scripts of a world are fixed beforehand, so a call cannot contain the token of an earlier
+/// answer. Here the node that answers sends the token to every node that clients call, itself
+/// included, and a later call of the session begins when the token has arrived.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct WithTokens {
     database: Database,
@@ -112,7 +112,7 @@ struct Memory {
     database: Volatile,
     /// Calls whose token has not arrived.
     waiting: Vec<Call>,
-    /// Tokens of the calls under way.
+    /// Tokens of the calls in progress.
     tokens: Map<CallId, Token>,
 }
 
@@ -291,7 +291,7 @@ fn with_tokens(name: &str, cluster: Cluster, letters: &[&str]) -> World<WithToke
         |memory| &memory.database,
     ))
     .drop_obsolete(
-        // Nobody waits to know whether a token has arrived.
+        // The sender never waits for a token to arrive.
         |sent, from| {
             as_database(sent, from).is_none_or(|(sent, from)| from.is_obsolete_sent(&sent))
         },
@@ -347,7 +347,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     "two clients carry tokens, and their clocks are set back before they write",
                 )
                 .symmetric(LEVEL_ONE.replicas())
-                // Only calls whose token has arrived.
+                // This covers only the calls whose token has arrived.
                 .recovers(CALLS_RETURN, ROUNDS, |snapshot| {
                     let mut running = snapshot.running();
                     running.all(|(_, state)| state.volatile.database.pending.is_empty())

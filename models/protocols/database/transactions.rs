@@ -29,8 +29,9 @@ pub(super) const ONE_BALLOT: Cluster = Cluster {
 pub(crate) struct History {
     calls: histories::History<Request, Reply>,
     pub(crate) is_linearizable: bool,
-    /// True if the transactions are linearizable even if those that timed out took effect before that, or
-    /// never will: *strict linearizability* (Aguilera and Frølund, 2003).
+    /// True if the transactions are linearizable even under the condition that each timed-out one
+    /// took effect before its timeout or never. This is *strict linearizability* (Aguilera and
+    /// Frølund, 2003).
     pub(crate) is_settled: bool,
     is_once: bool,
 }
@@ -69,13 +70,13 @@ enum Request {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Reply {
-    /// To a transaction.
+    /// The reply to a transaction.
     Outcome(Outcome),
-    /// To a plain write.
+    /// The reply to a plain write.
     Done,
-    /// To a plain read.
+    /// The reply to a plain read.
     Value(Value),
-    /// To a change that timed out: it took effect or did not.
+    /// The reply to a change that timed out. The change may or may not have taken effect.
     TimedOut,
 }
 
@@ -228,8 +229,8 @@ impl History {
         // A change that timed out may take effect at any later time, or never.
         self.is_linearizable = self.is_linearizable_if(|event| !is_timeout(event));
         let is_plain = |id| !matches!(self.request(id), None | Some(Request::Transact(_)));
-        // Each change that timed out took effect before that, or never will: some choice explains the
-        // history.
+        // Each change that timed out either took effect before its timeout or never will. Try every
+        // combination, one bit per change, until one explains the history.
         self.is_settled = (0..1_u32 << timed_out.len()).any(|effects| {
             self.is_linearizable_if(|event| {
                 let place = timed_out.iter().position(|id| *id == event.id());
@@ -281,8 +282,12 @@ impl History {
     }
 }
 
-/// The calls of one client. A capital letter sets itself if there is no value, a small one sets itself as a
-/// capital if the value is A, and `s` reads, each by a transaction. `P` writes itself and `r` reads, plainly.
+/// Translates a script into the calls of one client.
+///
+/// - `P` is a plain write, and `r` a plain read.
+/// - `s` reads in a transaction.
+/// - Any other capital letter is a transaction that sets this letter if the key has no value.
+/// - Any other lowercase letter is a transaction that sets its capital if the value is A.
 pub(crate) fn script(letters: &str, call_ids: &mut CallId) -> Vec<Call> {
     let call = |letter: char| {
         let (call_id, key, now, level) = (*call_ids, KEY.to_owned(), 10, Level::Quorum);
@@ -352,7 +357,7 @@ fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Database
     .sometimes_observed("a change is applied", |seen| seen.ghost.has_applied())
 }
 
-/// A world of the correct machine, called at two of the replicas.
+/// A world of the correct machine. Clients call two of the replicas.
 fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
     world(name, cluster, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
@@ -362,7 +367,7 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
         })
 }
 
-/// A world of a mutant with one ballot for each transaction, called at two of the replicas.
+/// A world with a seeded bug and one ballot for each transaction. Clients call two of the replicas.
 fn mutant(clients: &[&str], mutant: Mutant) -> Model {
     world(&name_of(mutant), ONE_BALLOT, clients, &with(mutant))
         .contacts(NodeSet::first(2))
@@ -371,7 +376,7 @@ fn mutant(clients: &[&str], mutant: Mutant) -> Model {
                 sent.message,
                 Message::Prepare { .. } | Message::Propose { .. }
             );
-            // This mutant breaks its promises, so a ballot is never obsolete.
+            // With this bug a replica breaks its promises, so a ballot is never obsolete.
             (mutant != Mutant::AcceptsLowerBallot || !is_ballot) && obsolete_at_receiver(sent, to)
         })
 }

@@ -87,7 +87,7 @@ impl History {
         live.map(|node| (node, self.suspects.get(&node).copied().unwrap_or_default()))
     }
 
-    /// The nodes that crashed longer ago than it takes to detect that.
+    /// The nodes that crashed more than the detection time ago.
     fn detectable(&self) -> NodeSet {
         let enough = self.setting.detection_ticks();
         let crashed = self.crashed.iter().filter(|(_, ticks)| enough < **ticks);
@@ -110,7 +110,7 @@ impl History {
         self.mistakes.values().all(|mistakes| *mistakes <= most)
     }
 
-    /// True if some node has made every mistake that it may.
+    /// True if some node has made the maximum number of mistakes.
     pub(super) fn is_at_bound(&self) -> bool {
         let most = self.setting.mistakes_max();
         self.mistakes.values().any(|mistakes| *mistakes == most)

@@ -12,14 +12,15 @@ use partially_synchronous::PartiallySynchronous;
 
 use crate::prelude::*;
 
-/// Every live node suspects a crashed one, from the detection time on for ever.
+/// Once the detection time has passed, every live node permanently suspects a crashed node.
 const COMPLETENESS: &str = "strong completeness";
-/// No node suspects a live one more often than it takes for the timeout to be long enough.
+/// A node wrongly suspects a live node only as often as its timeout must grow to become long
+/// enough.
 const BOUNDED: &str = "mistakes are bounded";
 /// In a recovery, every live node comes to trust every live one.
 const REVOKED: &str = "mistakes are revoked";
 
-/// The numbers of a world, in ticks.
+/// The parameters of a world. Times are in ticks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Setting {
     nodes: usize,
@@ -28,7 +29,7 @@ struct Setting {
     timeout: u32,
     step: u32,
     steps_max: u32,
-    /// The most ticks that a message takes. No node knows it.
+    /// The maximum delay of a message, in ticks. No node knows this bound.
     delay_max: u32,
 }
 
@@ -59,10 +60,10 @@ const LONG_TIMEOUT_TWO: Setting = Setting {
     ..LONG_TIMEOUT
 };
 
-/// Chandra and Toueg's model as it is among the TLA+ examples (`detector_chan96`): N = 3, T = 1, d0 = 2, a
-/// heartbeat in two ticks, Δ = Φ = 1. According to its page TLC takes more than two hours; this takes less
-/// than a second. There, a process looks at its timeouts in every third tick; here, each timeout is a timer,
-/// and the timeouts are bounded.
+/// Chandra and Toueg's model as it appears among the TLA+ examples (`detector_chan96`): N = 3, T =
+/// 1, d0 = 2, a heartbeat every two ticks, Δ = Φ = 1. According to the example's page TLC takes
+/// more than two hours; this world takes less than a second. In the example, a process looks at its
+/// timeouts in every third tick; here, each timeout is a timer, and the timeouts are bounded.
 const PUBLISHED: Setting = Setting {
     timeout: 2,
     delay_max: 1,
@@ -70,13 +71,14 @@ const PUBLISHED: Setting = Setting {
 };
 
 impl Setting {
-    /// The nodes from n1 on: n0 is the cluster.
+    /// The members, numbered from n1. The id n0 is taken by the machine that simulates the cluster.
     fn members(self) -> NodeSet {
         (1..=self.nodes as u64).map(NodeId).collect()
     }
 
-    /// The number of mistakes after which the timeout is longer than the longest interval between two
-    /// heartbeats: the first arrives one tick after it was sent, and the next one as late as possible.
+    /// The number of mistakes after which the timeout is longer than the longest interval between
+    /// two heartbeats: the first arrives one tick after it was sent, and the next one as late as
+    /// possible.
     fn mistakes_max(self) -> u32 {
         let interval = self.heartbeat + self.delay_max - 1;
         (interval + 1)
@@ -84,13 +86,14 @@ impl Setting {
             .div_ceil(self.step)
     }
 
-    /// The ticks from a crash until it is detected: the last heartbeat arrives, and the timeout passes.
+    /// The ticks from a crash until it is detected: the last heartbeat arrives, and the timeout
+    /// passes.
     fn detection_ticks(self) -> u64 {
         u64::from(self.delay_max + self.timeout + self.step * self.steps_max)
     }
 }
 
-/// The most steps of a recovery, in which the next heartbeat of each node arrives.
+/// The maximum number of steps in a recovery, in which the next heartbeat of each node arrives.
 const ROUNDS: u32 = 60;
 
 fn world(
@@ -141,7 +144,7 @@ fn mutant(mutant: Mutant, setting: Setting) -> World<PartiallySynchronous, Histo
     world(&name_of(mutant), setting, &with(mutant))
 }
 
-/// Failure detectors, their worlds and their mutants.
+/// Failure detectors, their worlds and their seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "detector",

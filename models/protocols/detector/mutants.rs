@@ -1,4 +1,4 @@
-//! Mutants of the failure detector.
+//! Seeded bugs of the failure detector.
 
 use quorate_checker::mutant::Mutation;
 use quorate_machine::{Input, Machine as _, Outbox, Output, State};

@@ -1,17 +1,18 @@
-//! A cluster with a common clock and a network that delivers in time. The cluster is the only node of its
-//! world, n0; its members are n1 and so on.
+//! A cluster with a common clock and a network that delivers in time. The cluster is the only node
+//! of its world, n0; its members are n1 and so on.
 //!
-//! In a world any timer may fire at any time, and any message may be lost. A bound on mistakes needs more:
-//! Chandra and Toueg's partial synchrony, whose bounds the world knows and the members do not. A timer fires
-//! as many ticks after it was set as [`Machine::delay`] has milliseconds at least. A message arrives once,
-//! one tick to `delay_max` ticks after it was sent. The clock does not tick past either.
+//! In an ordinary world any timer may fire at any time, and any message may be lost. A bound on
+//! mistakes needs a stronger model: Chandra and Toueg's partial synchrony, whose bounds the world
+//! knows and the members do not. One tick is a millisecond, and a timer fires after the shortest
+//! delay that [`Machine::delay`] allows. A message arrives once, between one and `delay_max` ticks
+//! after it was sent. The clock does not tick while a timer or a message is due.
 //!
-//! Within a tick, the steps of one member happen in any order. The order between members does not matter,
-//! because no member sees in a tick what another one does in it. So the members take turns: a partial-order
-//! reduction.
+//! Within a tick, the steps of one member happen in any order. The order between members does not
+//! matter, because no member sees in a tick what another one does in the same tick. So the members
+//! take turns, which is a partial-order reduction.
 //!
-//! The state has no time, but only the ticks until something has to happen. So it is finite, although time
-//! never ends.
+//! The state holds no absolute time, only the ticks that remain until each deadline. So the state
+//! space is finite, although time never ends.
 
 use quorate_checker::timed::TimedNode;
 use quorate_protocols::membership::detector::{Detector, Durable, Event, Message, Timer, Volatile};
@@ -24,16 +25,16 @@ type Member = Variant<Detector>;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct PartiallySynchronous {
     pub(super) members: Vec<Member>,
-    /// The most ticks that a message takes, at least 1.
+    /// The maximum delay of a message in ticks, at least 1.
     pub(super) delay_max: u64,
-    /// The most crashes.
+    /// The maximum number of crashes.
     pub(super) crashes: u32,
 }
 
 /// A possible next step. Each is a timer of the world.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Action {
-    /// A member does no more in this tick. After the last one the clock ticks.
+    /// A member ends its turn in this tick. After the last member's turn, the clock ticks.
     EndTurn(NodeId),
     /// A timer fires.
     Fire(NodeId, Timer),
@@ -62,7 +63,7 @@ pub(super) struct Envelope {
     to: NodeId,
     from: NodeId,
     message: Message,
-    /// The ticks within which it arrives.
+    /// The ticks that remain until the message must arrive.
     ticks: u64,
 }
 
@@ -92,16 +93,16 @@ impl fmt::Debug for ClusterEvent {
 pub(super) struct Cluster {
     /// The states of the running members.
     members: Map<NodeId, TimedNode<Durable, Volatile, Timer>>,
-    /// The messages on their way, sorted.
+    /// The messages in flight, sorted.
     messages: Vec<Envelope>,
-    /// The number of further crashes.
+    /// The number of crashes that may still happen.
     crashes: u32,
     /// The member that acts now.
     turn: NodeId,
 }
 
 impl Cluster {
-    /// Ends the turn of a member. After the last one the clock ticks.
+    /// Ends the turn of a member. After the last member's turn, the clock ticks.
     fn end_turn(&mut self, out: &mut Outbox<PartiallySynchronous>) {
         let members: Vec<NodeId> = self.members.keys().copied().collect();
         if let Some(next) = members.iter().copied().find(|node| self.turn < *node) {
@@ -125,7 +126,7 @@ impl PartiallySynchronous {
     fn actions(&self, cluster: &Cluster) -> BTreeSet<Action> {
         let turn = cluster.turn;
         let Some(member) = cluster.members.get(&turn) else {
-            return BTreeSet::new(); // All have crashed.
+            return BTreeSet::new(); // All members have crashed.
         };
         let due = member.timers.iter().filter(|(_, left)| left.least == 0);
         let mut actions: BTreeSet<Action> = due
@@ -212,7 +213,8 @@ impl Machine for PartiallySynchronous {
             let (state, outputs) = TimedNode::boot(member, Durable::default());
             ((node, state), (node, outputs))
         });
-        // All run before the first one sends, so that no message of a boot is lost.
+        // All members are running before the first message is sent, so that no message sent during
+        // a boot is lost.
         let (members, outputs): (Vec<_>, Vec<_>) = booted.unzip();
         let mut cluster = Cluster {
             members: members.into_iter().collect(),
@@ -258,7 +260,8 @@ impl Machine for PartiallySynchronous {
     }
 
     fn delay(&self, action: &Action) -> Range<Duration> {
-        // In a recovery everything that is due happens before the clock ticks, and no member crashes.
+        // In a recovery everything that is due happens before the clock ticks, and no member
+        // crashes.
         let from = match action {
             Action::Deliver(_) => 0,
             Action::Fire(..) => 1,

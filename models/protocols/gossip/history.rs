@@ -1,5 +1,5 @@
-//! The history variable of gossip: all acknowledged writes, and the latest that each node and each client has
-//! seen.
+//! The history variable of gossip: all acknowledged writes, and the latest that each node and each
+//! client has seen.
 
 use std::fmt;
 
@@ -14,7 +14,8 @@ use super::KEY;
 
 // The properties that are checked as events are folded.
 
-/// A client never gets an older value than before, whichever nodes it calls. Gossip does not guarantee it.
+/// A client never gets an older value than before, whichever nodes it calls. Gossip does not
+/// guarantee it.
 pub(super) const CLIENT_NOT_BACK: &str = "reads of a client do not go back";
 /// A write supersedes whatever its client had read or written at its node.
 pub(super) const EFFECTS_WIN: &str = "effects win";
@@ -38,9 +39,9 @@ pub(super) struct History {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Pending {
     client: u64,
-    /// The value that it writes, if it writes.
+    /// The value that the call writes, if it is a write.
     write: Option<Value>,
-    /// True if it overwrites nothing that its node has.
+    /// True if the write overwrites none of its node's current values.
     is_blind: bool,
 }
 
@@ -92,8 +93,8 @@ impl History {
         values
     }
 
-    /// True if the answer `now` is older than `before`: it has a superseded write, or it lacks a value that
-    /// nothing supersedes.
+    /// True if the answer `now` is older than `before`: it has a superseded write, or it lacks a
+    /// value that nothing supersedes.
     fn is_older(&self, before: &[Dot], now: &[Dot]) -> bool {
         let is_superseded = |dot: &Dot| before.iter().any(|new| self.supersedes(*dot, *new));
         let is_lost = |dot: &Dot| {
@@ -104,8 +105,8 @@ impl History {
         now.iter().any(is_superseded) || before.iter().any(is_lost)
     }
 
-    /// The writes that a node has received: those that it has seen or has, and those that the latter
-    /// supersede.
+    /// The writes that a node has received: the writes that it has seen or stores, and the writes
+    /// that a stored version supersedes.
     pub(super) fn received<'a>(&'a self, disk: &'a Durable) -> impl Iterator<Item = Dot> + 'a {
         let cell = disk.cell(KEY);
         let all = self.writes.iter().map(|write| write.dot);
@@ -120,7 +121,7 @@ impl History {
         self.latest_values(self.received(disk))
     }
 
-    /// The values that remain of all writes.
+    /// The values of the writes that no other write supersedes.
     pub(super) fn remaining(&self) -> Vec<String> {
         self.latest_values(self.writes.iter().map(|write| write.dot))
     }

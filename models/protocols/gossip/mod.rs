@@ -1,4 +1,4 @@
-//! Worlds, properties and mutants of [`quorate_protocols::storage::gossip`].
+//! Worlds, properties and seeded bugs of [`quorate_protocols::storage::gossip`].
 
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::gossip::{
@@ -30,13 +30,14 @@ use properties::{
 /// The key that the history observes.
 const KEY: &str = "x";
 
-/// The timers that may fire in a recovery: a few for each pair of nodes. Four nodes have twice the pairs of three.
-/// Six have partial views: a tour of five visits takes as long as forty exchanges of each node.
+/// The timers that may fire in a recovery: a few for each pair of nodes. Four nodes have twice the
+/// pairs of three. Six nodes have partial views, where a tour of five visits takes as long as forty
+/// exchanges of each node.
 const ROUNDS: u32 = 30;
 
 type Model = World<Variant<Gossip>, History>;
 
-/// The configuration of a world.
+/// The settings of a world.
 #[derive(Clone, Copy, Debug)]
 struct Setting {
     nodes: usize,
@@ -72,8 +73,8 @@ impl Setting {
     }
 }
 
-/// The bound of a node: it loses the digests that begin other exchanges than [`Setting::meets`]. If it meets
-/// no node, it begins none.
+/// The bound of a node. It drops the digests of exchanges that [`Setting::meets`] does not allow. A
+/// node that may meet no other node begins no exchange.
 #[derive(Debug)]
 struct Receiver(Setting, NodeId);
 
@@ -115,7 +116,8 @@ const SMALL_BATCHES: Setting = Setting {
     batch_max: 1,
     ..SIBLINGS
 };
-/// Three nodes that push and pull, before the recovery with the first node alone.
+/// Three nodes that push and pull. Before the recovery, they begin exchanges only with the first
+/// node.
 const STAR: Setting = Setting {
     nodes: 3,
     meets: |_, to| to.0 == 0,
@@ -136,12 +138,13 @@ const TREE: Setting = Setting {
     is_eager: true,
     ..TWO
 };
-/// The same with anti-entropy, once faults have ended.
+/// Like [`TREE`], with anti-entropy once faults have ended.
 const TREE_AND_EXCHANGE: Setting = Setting {
     exchange: Some(Exchange::PushPull),
     ..TREE
 };
-/// Each node has those 1, 2 and 4 ahead in its view, so only visits link opposite nodes.
+/// Six nodes on a ring. Each node's view has the nodes 1, 2 and 4 positions ahead, so only visits
+/// link opposite nodes.
 const PARTIAL: Setting = Setting {
     nodes: 6,
     is_partial: true,
@@ -154,8 +157,12 @@ const THREE_IN_BATCHES: Setting = Setting {
     ..TWO
 };
 
-/// A call: a capital letter puts itself over what the node has, a small one over nothing, `-` deletes what
-/// the node has, `?` gets. A digit puts itself under a key of its own.
+/// Translates one character of a script into a call.
+///
+/// - A capital letter puts that letter, overwriting the node's current values.
+/// - A lowercase letter puts that letter, overwriting nothing.
+/// - A digit puts that digit under a key of its own.
+/// - `-` deletes the node's current values, and `?` gets.
 fn call(letter: char, call_id: CallId) -> Call {
     let key = if letter.is_ascii_digit() {
         letter.into()
@@ -197,7 +204,7 @@ fn world(setting: Setting, scripts: &[&str], make: Make<'_, Gossip>) -> Model {
     properties::all(world, conflicts, scripts)
 }
 
-/// The correct machine.
+/// A world of the correct machine, in which obsolete messages are dropped.
 fn correct(setting: Setting, scripts: &[&str], crashes: u32) -> Model {
     let (nodes, gossip) = (setting.nodes, setting.machine(NodeId(0)));
     world(setting, scripts, &Variant::correct)
@@ -209,19 +216,20 @@ fn correct(setting: Setting, scripts: &[&str], crashes: u32) -> Model {
         .except(CLIENT_NOT_BACK)
 }
 
-/// A mutant. No message is dropped: what is obsolete to the correct machine need not be to a mutant.
+/// A world with a seeded bug. No message is dropped, because a message that is obsolete for the
+/// correct machine may still affect the buggy one.
 fn mutant(mutant: Mutant, setting: Setting, scripts: &[&str]) -> Model {
     world(setting, scripts, &|correct| {
         Variant::mutant(correct, mutant)
     })
 }
 
-/// Clients call the first node alone.
+/// Restricts clients to the first node.
 fn one_contact(world: Model) -> Model {
     world.contacts(NodeSet::first(1))
 }
 
-/// Before the recovery, writes travel along the trees alone.
+/// Postpones anti-entropy until the recovery, so that writes first travel only along the trees.
 fn late_exchanges(world: Model) -> Model {
     world.fires_only_in_recovery(|timer| {
         matches!(timer, Timer::Gossip(_) | Timer::Visit(_) | Timer::Overdue)
@@ -236,7 +244,7 @@ fn partial(world: Model) -> Model {
     })
 }
 
-/// Gossip.
+/// Gossip, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "gossip",
@@ -564,7 +572,8 @@ fn mutants() -> Vec<Check> {
 
 const TWO_NODES: NodeSet = NodeSet::first(2);
 
-/// The correct machine where an assumption is taken away, or with a property that it does not guarantee.
+/// The correct machine where an assumption is taken away, or with a property that it does not
+/// guarantee.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(RECOVERY, 1, || {
@@ -601,7 +610,7 @@ fn obligations() -> Vec<Obligation> {
         Obligation::obsolete("obsolete batches and strays", || {
             one_contact(correct(SMALL_BATCHES, &["1a"], 0))
         }),
-        // A node that takes late copies learns from every answer.
+        // A node that accepts late copies learns from every answer.
         Obligation::obsolete("late copies are obsolete", || {
             let world = one_contact(mutant(Mutant::TakesLateCopies, TWO, &["-"]));
             world.drop_obsolete(obsolete_at_sender, |sent, to| {

@@ -1,4 +1,4 @@
-//! Mutants of gossip. The checks in `mod.rs` describe them.
+//! Seeded bugs of gossip. The checks in `mod.rs` describe them.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -224,7 +224,7 @@ impl Mutant {
     }
 }
 
-/// Removes the keys of which nothing is left but such tombstones.
+/// Removes each key whose versions are all tombstones that `is_removed` selects.
 fn remove_tombstones(disk: &mut Durable, is_removed: impl Fn(Dot) -> bool) {
     let is_removed = |version: &Version<Value>| version.value.is_none() && is_removed(version.dot);
     (disk.cells).retain(|_, cell| !cell.versions().iter().all(is_removed));

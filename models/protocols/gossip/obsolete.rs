@@ -1,4 +1,5 @@
-//! Obsolete messages of gossip. What a node has seen only grows, and without crashes so do its sides.
+//! Obsolete messages of gossip. The rules rely on monotonicity: the writes that a node has seen
+//! only grow. Without crashes, so does its knowledge of each neighbour's side of the sweep tree.
 
 use quorate_checker::mutant::Variant;
 use quorate_checker::state::Envelope;

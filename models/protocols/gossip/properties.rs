@@ -22,19 +22,22 @@ pub(super) const NOTHING_LOST: &str = "nothing is lost";
 pub(super) const NO_RESURRECTION: &str = "no resurrection";
 /// No call waits.
 pub(super) const AT_ONCE: &str = "answers at once";
-/// Once faults have ended, all nodes have seen and store the same, without tombstones.
+/// Once faults have ended, all nodes have seen the same writes and store the same values, without
+/// tombstones.
 pub(super) const RECOVERY: &str = "recovery";
 
-/// Without anti-entropy, a new write reaches all running nodes, with the earlier ones of its origin.
+/// Without anti-entropy, a new write reaches all running nodes, with the earlier ones of its
+/// origin.
 pub(super) const REPAIRS: &str = "the tree repairs itself";
 
 /// A node with a partial view bypasses no more children than its limit.
 pub(super) const BOUNDED_VIEWS: &str = "views are bounded";
 
-/// While a cut lasts, the members that a path joins agree, and get a new write of one of them.
+/// While a cut lasts, the members that are still connected by a path agree, and a new write at one
+/// of them reaches the others.
 pub(super) const SERVES: &str = "serves while a cut lasts";
-/// While a cut lasts that leaves a path between any two members, all drop their tombstones and
-/// their tallies.
+/// While a cut lasts that leaves a path between any two members, all members drop their tombstones
+/// and their tallies.
 pub(super) const FREED: &str = "tombstones are freed";
 
 pub(super) const SPREADS: &str = "a write reaches another node";
@@ -44,7 +47,8 @@ pub(super) const COEXIST: &str = "siblings coexist";
 type Disks<'a> = WithoutMessages<'a, Variant<Gossip>, History>;
 type State<'a> = Snapshot<'a, Variant<Gossip>, History>;
 
-/// Adds the properties. Those of gets and deletes need such calls.
+/// Adds all properties. The properties of gets and deletes are added only if `scripts` has such
+/// calls.
 pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[&str]) -> Model {
     let has = |letter| scripts.iter().any(|script| script.contains(letter));
     let all = NodeSet::first(world.len());
@@ -115,8 +119,8 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[&str]) -> Model
     world
 }
 
-/// Adds [`RECOVERY`] within so many timers, also with so many `failures` among the nodes that
-/// may fail.
+/// Adds [`RECOVERY`], which must succeed within `timers` timers, even if `failures` of the nodes in
+/// `may_fail` stay down.
 pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: NodeSet) -> Model {
     let gossip = world.machines().next().expect("a node").machine().clone();
     let goal = move |state: &State<'_>| {
@@ -132,7 +136,8 @@ pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: Nod
     })
 }
 
-/// Asks for [`REPAIRS`] in place of [`RECOVERY`], whichever of the nodes but the first are down for good.
+/// Replaces [`RECOVERY`] with [`REPAIRS`], which must hold even if nodes other than the first stay
+/// down.
 pub(super) fn repairs(world: Model) -> Model {
     let (first, count) = (NodeSet::first(1), world.len());
     let agree = |nodes: &[&Node<Variant<Gossip>>]| {
@@ -211,7 +216,8 @@ fn values(disk: &Durable) -> Vec<String> {
     values
 }
 
-/// True if the nodes that run return the same values. Tombstones wait for the others.
+/// True if the running nodes return the same values. Tombstones are ignored, because collecting
+/// them needs the failed nodes.
 fn survivors_agree(state: &State<'_>) -> bool {
     let returned: Vec<_> = state
         .running()
@@ -227,7 +233,8 @@ fn returns_all(state: &State<'_>) -> bool {
     nodes.all(|node| (node.up()).is_some_and(|state| values(&state.durable) == remaining))
 }
 
-/// True if all disks are equal, without tombstones. Where the last writer wins, pasts are local bookkeeping.
+/// True if all disks are equal, without tombstones. Where the last writer wins, the `past` of a
+/// version is local bookkeeping and is not compared.
 fn is_equal_and_clean(state: &State<'_>, conflicts: Conflicts) -> bool {
     let mut disks: Vec<Durable> = state.disks().map(|(_, disk)| disk.clone()).collect();
     if conflicts == Conflicts::LastWriterWins {

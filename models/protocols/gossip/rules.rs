@@ -21,7 +21,7 @@ pub(super) const TRUTHFUL: &str = "answers are truthful";
 pub(super) const IGNORED: &str = "invalid messages are ignored";
 /// A timer is set exactly while the node waits for something.
 pub(super) const TIMERS: &str = "timers match the state";
-/// A node pushes each new update once to its children, and to those of bypassed children.
+/// A node pushes each new update once to its children, and to the children of bypassed children.
 pub(super) const PUSHES: &str = "pushes follow the tree";
 /// A node fetches only what it lacks, in bounded batches, from one peer at a time.
 pub(super) const FETCHES: &str = "repairs fetch what is missing";
@@ -60,7 +60,7 @@ pub(super) const RULES: &[Rule<Gossip>] = &[
 
 /// A node that is a member of no world.
 const OUTSIDER: NodeId = NodeId(99);
-/// The start of the keys of the invalid updates among the [extra inputs](extra_inputs).
+/// The prefix of the keys of the invalid updates among the [extra inputs](extra_inputs).
 const INVALID: &str = "invalid";
 
 /// The key of an extra put whose context names a write of another key. Both keys then have the same
@@ -112,7 +112,7 @@ fn without_cells(origin: NodeId, after: u64, upto: u64) -> Update {
     }
 }
 
-/// Valid messages that take more writes, nodes or restarts than a small world has.
+/// Valid messages that would need more writes, nodes or restarts than a small world has.
 fn rare_messages(gossip: &Gossip, state: &NodeState<Gossip>) -> Vec<GossipInput> {
     let peer = peer_of(gossip);
     let seen = state.durable.seen.get(peer);
@@ -155,7 +155,8 @@ fn rare_messages(gossip: &Gossip, state: &NodeState<Gossip>) -> Vec<GossipInput>
     ];
     messages.extend([side(9, 0), side(9, 9)].map(|known| Message::Sweep { wanted: 9, known }));
     if gossip.batch_max == 1 && state.volatile.repairs.is_empty() {
-        // The first batches of an answer of strays alone, and of an ordinary one.
+        // The first batch of an answer that has only strays, and the first batch of an ordinary
+        // answer.
         let first = |upto| Message::Delta(update(seen, upto), Batch::Until(seen + 1));
         messages.extend([first(seen), first(seen + 5)]);
     }
@@ -383,7 +384,7 @@ fn timers_match(step: &Step<'_>) -> bool {
         [Timer::Gossip(_), Timer::Visit(_)] => step.machine.is_partial,
         _ => false,
     };
-    // Steady writes or sweeps must not postpone a timer for ever.
+    // Steady writes or sweeps must not postpone a timer forever.
     let is_postponed = |timer: &Timer| match timer {
         _ if step.fires(timer) => false,
         Timer::Bypass(child, origin) => {
@@ -403,8 +404,8 @@ fn timers_match(step: &Step<'_>) -> bool {
         && (is_exchange || !step.started.iter().any(is_postponed))
 }
 
-/// True unless the step begins an exchange, and the exchanges from then on miss a peer, repeat one
-/// too early, or leave the view.
+/// If the step begins an exchange, checks that the following exchanges miss no peer, repeat no peer
+/// too early, and stay within the view.
 fn exchanges_take_turns(step: &Step<'_>) -> bool {
     let gossip = step.machine;
     let group = match step.input {
@@ -582,7 +583,7 @@ fn fetch_of(disk: &Durable, origin: NodeId, repair: Repair) -> (NodeId, Message)
     (repair.peer, fetch)
 }
 
-/// True if the node fetches again, and gives the peer up after the last retry.
+/// True if the node fetches again, and gives up on the peer after the last retry.
 fn retries(step: &Step<'_>, origin: NodeId) -> bool {
     let Some(mut repair) = step.before.volatile.repairs.get(&origin).copied() else {
         return false;
@@ -716,7 +717,7 @@ fn sweeps_carry_only_news(step: &Step<'_>) -> bool {
         let Message::Report { known, side, seen } = message else {
             return true;
         };
-        // Only a side that is closed further vouches for further writes.
+        // A report carries the seen writes only if the side's closing time has advanced.
         let expected = (known.closed < side.closed).then(|| step.after.durable.seen.clone());
         side != known
             && known.closed <= side.closed

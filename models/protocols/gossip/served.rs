@@ -1,6 +1,6 @@
 //! The worlds whose machines come from [`Gossip::new`], as those of `quorate serve` do.
 //!
-//! Only sizes are scaled down. The number of members is one of them: a world with partial views
+//! Only sizes are scaled down. The number of members is such a size: a world with partial views
 //! takes the settings of a cluster of [`LARGE`] members.
 
 use std::collections::VecDeque;
@@ -22,8 +22,9 @@ use crate::trials::steps::{CutOff, Inputs, NodeState, Step, unbounded, with_rule
 
 /// After one exchange without a loss, two nodes have seen the same writes.
 const ONE_EXCHANGE: &str = "one exchange suffices";
-/// Every member has seen all writes up to the time that some node takes for stable. And a node
-/// has seen all that the members of a side will ever write up to the time at which it is closed.
+/// Every member has seen all writes up to the time that some node considers stable. Also, if a node
+/// considers a side of the sweep tree closed up to some time, it has seen everything that the
+/// members of that side will ever write up to that time.
 const STABLE: &str = "stable times are true";
 /// Without a loss, a write reaches all N members by N − 1 pushes.
 const ONE_PUSH_EACH: &str = "a write takes one push for each member";
@@ -39,11 +40,11 @@ struct Scenario {
     scripts: &'static [&'static str],
     /// The number of times that each value repeats its letter.
     value_bytes: usize,
-    /// True if the rules are asked of the messages of the world.
+    /// True if the rules are also checked for the messages of the world.
     has_message_rules: bool,
 }
 
-/// Two members that give a peer up after one retry.
+/// Two members that give up on a peer after one retry.
 const TWO: Scenario = Scenario {
     machine: |me| Gossip {
         retries_max: 1,
@@ -73,7 +74,7 @@ const PARTIAL: Scenario = Scenario {
             members: Group::first(4),
             radix: 2,
             retries_max: 0,
-            // One child in place of four.
+            // A node may bypass one child instead of the deployed four.
             bypassed_max: large.bypassed_max / 4,
             ..large
         }
@@ -149,7 +150,7 @@ fn towards(gossip: &Gossip, from: NodeId, to: NodeId) -> NodeId {
     below.or(parent(&from)).unwrap_or(from)
 }
 
-/// A world of the correct machine, with so many crashes of any nodes.
+/// A world of the correct machine, with up to `crashes` crashes of any nodes.
 fn correct(name: &str, scenario: Scenario, crashes: u32) -> Model {
     let gossip = (scenario.machine)(NodeId(0));
     let nodes = NodeSet::first(gossip.members.ids().len());
@@ -171,7 +172,7 @@ fn cut_off(name: &str, scenario: Scenario) -> Model {
 }
 
 /// Delivers all messages that a step causes and that `arrives` lets pass, and returns the steps.
-/// `states` are those of all nodes, and follow the steps.
+/// `states` holds the states of all nodes, and is updated by each step.
 fn settle<'a>(
     machines: &'a [Variant<Gossip>],
     states: &mut [NodeState<Gossip>],
@@ -224,7 +225,7 @@ fn exchange_suffices(
         repairs.any(|repair| repair.cursor.is_some())
     };
     if is_receiving(before) {
-        return true; // The node follows an earlier answer until it gives that up.
+        return true; // The node follows an earlier answer until it abandons that answer.
     }
     let mut after = before.to_vec();
     let timer = Input::Timer(Timer::Gossip(NodeId(other as u64)));
@@ -238,7 +239,7 @@ fn exchange_suffices(
     all_seen.merge(&before[other].durable.seen);
     let values = |node: usize, key: &str| after[node].durable.values(key);
     let mut keys = (after[one].durable.cells.keys()).chain(after[other].durable.cells.keys());
-    // Strays are compared only between nodes that have seen the same.
+    // Strays are compared only between nodes that have seen the same writes.
     let has_same_values = before[one].durable.seen != before[other].durable.seen
         || keys.all(|key| values(one, key) == values(other, key));
     let messages = steps.len() - 1;
@@ -270,7 +271,7 @@ fn with_broadcast(world: Model) -> Model {
     })
 }
 
-/// Asks for the recovery of a large world with only these nodes failing, one at a time.
+/// Requires the recovery of a large world with only these nodes failing, one at a time.
 fn recovers_despite(world: Model, timers: u32, may_fail: &[u64]) -> Model {
     let may_fail = may_fail.iter().copied().map(NodeId).collect();
     properties::recovers(world.except(RECOVERY), timers, 1, may_fail)
@@ -291,7 +292,7 @@ fn without_sweeps(world: Model) -> Model {
         .except(COLLECTED)
 }
 
-/// Asks for progress under lasting cuts, of members with full views.
+/// Requires progress under lasting cuts, with time limits that suit members with full views.
 fn under_cuts(world: Model) -> Model {
     properties::under_cuts(world, Duration::from_secs(3), Duration::from_secs(10))
 }
@@ -324,7 +325,7 @@ fn polling(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
         .except(COEXIST)
 }
 
-/// Such a world of the correct machine.
+/// A [`polling`] world of the correct machine.
 fn correct_polling(name: &str, scenario: Scenario) -> Model {
     polling(name, scenario, &Variant::correct).drop_obsolete(
         |_, _| true,

@@ -6,7 +6,7 @@ use quorate_protocols::membership::lease::{Call, Epoch, Event, Lease, Outcome, R
 use super::{AUTHORITY, Node, TERM};
 use crate::prelude::*;
 
-/// A term that both the authority and its holder count: the ticks of both clocks in it.
+/// A term that both the authority and the holder are timing, with the ticks of each clock so far.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Term {
     to: NodeId,
@@ -25,9 +25,9 @@ type Writer = (NodeId, Epoch);
     reason = "each is read by one property"
 )]
 pub(super) struct History {
-    /// The most ticks that a holder's clock may lose in a term.
+    /// The maximum number of ticks that a holder's clock may lose in a term.
     drift: u64,
-    /// The client of which it matters whether it acquires.
+    /// The call whose acquisition of the lease sets `succeeded`.
     successor: Option<CallId>,
     /// The requests whose terms are counted by the nodes that sent them.
     counting: BTreeSet<(NodeId, RequestId)>,
@@ -44,9 +44,9 @@ pub(super) struct History {
     earlier_writers: BTreeSet<Writer>,
     /// A holder's clock has lost more than the bound in a term that both counted.
     pub(super) drifted: bool,
-    /// Two nodes held at once, before any clock had drifted past the bound.
+    /// Two nodes held the lease at once, before any clock had drifted past the bound.
     pub(super) overlapped: bool,
-    /// Two nodes held at once, after a clock had drifted past the bound.
+    /// Two nodes held the lease at once, after a clock had drifted past the bound.
     pub(super) overlapped_by_drift: bool,
     /// A lease began with a token that was not the largest.
     pub(super) reused: bool,
@@ -58,7 +58,7 @@ pub(super) struct History {
     pub(super) refused: bool,
     /// A write was refused although no larger token was accepted before.
     pub(super) refused_wrongly: bool,
-    /// The successor has acquired.
+    /// The successor has acquired the lease.
     pub(super) succeeded: bool,
     /// A lease was extended.
     pub(super) extended: bool,
@@ -128,7 +128,7 @@ impl History {
         }
     }
 
-    /// True if two leases have written.
+    /// True if the holders of two different leases have written.
     pub(super) fn has_two_writers(&self) -> bool {
         !self.earlier_writers.is_empty()
     }
@@ -138,8 +138,8 @@ impl History {
         self.leased > Epoch(1)
     }
 
-    /// Counts a tick. The assumption is checked at the end of the authority's term: a holder that still
-    /// counts the same term must have counted all its ticks but for the drift.
+    /// Counts a tick. The assumption is checked at the end of the authority's term: a holder that
+    /// still counts the same term must have counted all its ticks except for the permitted drift.
     fn on_tick(&mut self, node: NodeId) {
         let Some(term) = &mut self.term else {
             return;
@@ -272,7 +272,8 @@ impl Ghost<Node> for History {
         }
     }
 
-    /// A crashed node neither holds nor counts. A restarted authority counts a whole term again.
+    /// A crashed node holds no lease and times no term. A restarted authority counts a whole term
+    /// again.
     fn on_crash(&mut self, node: NodeId) {
         self.counting.retain(|(other, _)| *other != node);
         self.holders.retain(|(other, _)| *other != node);

@@ -1,8 +1,9 @@
 //! The model of [`quorate_protocols::membership::lease`].
 //!
-//! The terms of leases are [timed](quorate_checker::timed): a tick is a millisecond, and a term has three.
-//! Clocks may drift by any amount. The [history](History) notes when they drift past the bound; from then on
-//! *one holder at a time* is not required, and all other properties are.
+//! The terms of leases are [timed](quorate_checker::timed): a tick is a millisecond, and a term
+//! lasts three ticks. Clocks may drift by any amount. The [history](History) notes when they drift
+//! past the bound; from then on *one holder at a time* is not required, but all other properties
+//! still are.
 
 use quorate_checker::state::Client;
 use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
@@ -18,9 +19,9 @@ pub(crate) use rules::timers_of;
 
 use crate::prelude::*;
 
-/// No two nodes hold at once, as long as clocks drift within the bound.
+/// No two nodes hold the lease at once, as long as clocks drift within the bound.
 const ONE_HOLDER: &str = "one holder at a time";
-/// Each lease begins with a larger token than all before.
+/// Each lease begins with a larger token than all earlier leases.
 const LARGER: &str = "each lease has a larger token";
 /// The resource never accepts a smaller token than one that it has accepted.
 const NEVER_FALL: &str = "accepted tokens never decrease";
@@ -32,7 +33,8 @@ const ONLY_DEPOSED: &str = "only stale tokens are refused";
 const PASSES_ON: &str = "a lease passes on";
 /// In a recovery, every call at a running node returns.
 const CALLS_RETURN: &str = "calls return";
-/// While a cut lasts, all calls and leases end, and a node that reaches the authority acquires.
+/// While a cut lasts, all calls and leases end, and a node that reaches the authority acquires the
+/// lease.
 const SERVES: &str = "serves while a cut lasts";
 
 type Node = Timed<Variant<Lease>, Terms>;
@@ -41,13 +43,13 @@ type Model = World<Node, History>;
 const HOLDERS: usize = 2;
 const AUTHORITY: NodeId = NodeId(2);
 const RESOURCE: NodeId = NodeId(3);
-/// The ticks of a term.
+/// The length of a lease term, in ticks.
 const TERM: u64 = 3;
-/// The most ticks that a holder's clock may lose in a term.
+/// The maximum number of ticks that a holder's clock may lose in a term.
 const DRIFT: u64 = 1;
-/// The call of the successor: a last client, which acquires in a recovery.
+/// The call id of the successor, an extra client that acquires the lease in a recovery.
 const SUCCESSOR: CallId = 1000;
-/// The most timers that fire in a recovery, ticks included.
+/// The maximum number of timers that fire in a recovery, ticks included.
 const ROUNDS: u32 = 80;
 
 /// The bounds of a world.
@@ -55,9 +57,9 @@ const ROUNDS: u32 = 80;
 struct Bounds {
     /// The calls of each client: *A*cquire, *R*enew, *W*rite.
     clients: &'static [&'static str],
-    /// The most requests of one call to acquire.
+    /// The maximum number of requests that one call to acquire may send.
     attempts: u32,
-    /// The most crashes, of any nodes.
+    /// The maximum number of crashes, across all nodes.
     crashes: u32,
     /// The drift for which *one holder at a time* is required.
     drift: u64,
@@ -94,7 +96,8 @@ fn script(client: usize, letters: &str) -> Vec<Call> {
     letters.chars().enumerate().map(call).collect()
 }
 
-/// The timed timers: both ends of a term. Each fires after as many ticks as its delay has milliseconds.
+/// The timers that are tied to clocks: the end of a term at the holder and at the authority. Each
+/// fires after as many ticks as its delay has milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Terms;
 
@@ -195,12 +198,13 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
         })
 }
 
-/// A world with a successor, which calls only in recoveries. Once all other clients are done, the successor
-/// gets the lease from whatever state they left.
+/// A world with a successor, which calls only in recoveries. Once all other clients are done, the
+/// successor gets the lease from whatever state they left.
 ///
-/// This cannot hold once the successor has called, since the adversary may have lost all its requests; nor
-/// while others still ask, since they may get the lease. And the node that the successor calls, which in a
-/// recovery is the second, must not hold itself.
+/// The property is not required once the successor has called, since the network may have lost all
+/// its requests. Nor is it required while other clients still ask, since they may get the lease.
+/// Finally, the node that the successor calls (the second node, in a recovery) must not already
+/// hold the lease.
 fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
     const IDLE: Client = Client {
         next: 0,
@@ -265,7 +269,7 @@ fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
         )
 }
 
-/// Leases, their worlds and their mutants.
+/// Leases, their worlds and their seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "lease",
@@ -280,7 +284,8 @@ pub fn protocol() -> Protocol {
 }
 
 fn correct(name: &str, bounds: Bounds) -> Model {
-    // Messages that are sent again are in the network already: retries matter in recoveries alone.
+    // A retry only repeats messages that are already in the network, so retries matter only in
+    // recoveries.
     world(name, bounds, &Variant::correct).never("fire Retry")
 }
 
@@ -336,7 +341,7 @@ fn mutant(mutant: Mutant, bounds: Bounds) -> Model {
     world(&name_of(mutant), bounds, &with(mutant))
 }
 
-/// A world with a successor, in which the machines are mutants.
+/// A world with a successor and a seeded bug.
 fn mutant_succession(mutant: Mutant) -> Model {
     succession(&name_of(mutant), bounds(&["A"], 2, 1), &with(mutant))
 }

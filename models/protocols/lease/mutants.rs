@@ -1,4 +1,4 @@
-//! Mutants of leases.
+//! Seeded bugs of leases.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -42,7 +42,7 @@ pub(super) enum Mutant {
     NeverExpires,
     /// A denied node does not ask again.
     DenialIsFinal,
-    /// A request is sent once, and awaited for ever.
+    /// A request is sent once, and awaited forever.
     NoRetries,
     /// A holder does not stop while its write is unanswered.
     WaitsForResource,
@@ -83,7 +83,7 @@ impl Mutation<Lease> for Mutant {
             (Self::NeverStops, Input::Timer(Timer::Stop(number)))
                 if (state.volatile.holding.as_ref()).is_some_and(|one| one.number == number) =>
             {
-                out.set_timer(Timer::Stop(number)); // The clock must go on.
+                out.set_timer(Timer::Stop(number)); // The clock must keep ticking.
                 None
             }
             (Self::WaitsForResource, Input::Timer(Timer::Stop(number)))

@@ -1,4 +1,5 @@
-//! Properties of the single [steps](crate::trials::steps) of leases, and the untimed world that asks them.
+//! Properties of the single [steps](crate::trials::steps) of leases, and the untimed world that
+//! checks them.
 //!
 //! The other properties judge events alone. These rules tie events, outcomes, messages and timers
 //! to what a node really does.
@@ -245,7 +246,8 @@ fn counted(holder: &Holder) -> BTreeSet<u64> {
     numbers
 }
 
-/// True if the events tell exactly which terms begin, are held and end. The ghost relies on that.
+/// True if the events report exactly which terms begin, are held and end. The ghost relies on these
+/// events.
 fn reports_terms(step: &Step<'_>) -> bool {
     let (before, after) = (&step.before.volatile, &step.after.volatile);
     let (old, new) = (counted(before), counted(after));
@@ -307,7 +309,7 @@ fn repeats_requests(step: &Step<'_>) -> bool {
     let old = unanswered(step, &step.before.volatile);
     let mut due = unanswered(step, &step.after.volatile);
     due.retain(|message| step.fires(&Timer::Retry) || !old.contains(message));
-    // The resource would take a write with the number of the last one for a duplicate.
+    // The resource would mistake a write with the number of the last one for a duplicate.
     let writes = step.before.volatile.holding.as_ref().map(|it| it.writes);
     let is_new = |(_, message): &(NodeId, Message)| {
         let Message::Write { number, .. } = message else {
@@ -435,7 +437,7 @@ fn delays_fit(step: &Step<'_>) -> bool {
 // The world.
 
 /// A world with the terms of a deployment, in which any timer may fire at any time. Clocks may
-/// therefore drift by any amount, and *one holder at a time* is not asked.
+/// therefore drift by any amount, and *one holder at a time* is not checked.
 fn world(name: &str, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
     let node = |me| {

@@ -1,10 +1,10 @@
-//! The CAP matrix: the guarantees of a store, by the number of nodes that its gets and puts reach and by the
-//! fault. The checker computes all of it.
+//! The CAP matrix: the guarantees of a store, by the number of nodes that its gets and puts reach
+//! and by the fault. The checker computes every cell.
 //!
-//! Three nodes run [`quorate_protocols::storage::cap`] without a leader, and clients change nodes as they
-//! like. A cell is two levels and a fault. A property holds in a cell if no reachable state of its worlds
-//! violates it; otherwise it is
-//! *refuted*, and [`protocol`] has the trace.
+//! Three nodes run [`quorate_protocols::storage::cap`] without a leader, and clients change nodes
+//! as they like. A cell is a combination of a read level, a write level and a fault. A property
+//! holds in a cell if no reachable state of its worlds violates it; otherwise it is *refuted*, and
+//! [`protocol`] has the trace.
 //!
 //! | property | it holds if |
 //! |---|---|
@@ -14,10 +14,11 @@
 //! | available | every live node answers, though the fault persists |
 //! | convergent | once faults have ended, all copies become equal |
 //!
-//! *Sequential* is violated wherever *linearizable* is, because clients change nodes and remember nothing.
+//! *Sequential* is violated wherever *linearizable* is, because clients change nodes and remember
+//! nothing.
 //!
-//! No cell is both linearizable and available during a cut. This illustrates the theorem of Gilbert and
-//! Lynch, and does not prove it.
+//! No cell is both linearizable and available during a cut. This illustrates the theorem of Gilbert
+//! and Lynch, and does not prove it.
 
 use std::fmt::{self, Write as _};
 use std::num::NonZero;
@@ -37,7 +38,7 @@ pub use refuted::REFUTED;
 /// A fault besides those of the network, which loses and delays messages in every cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// None.
+    /// No further fault.
     None,
     /// Any one node crashes, and may restart.
     Crash,
@@ -99,7 +100,7 @@ fn name_of(level: Level) -> &'static str {
     }
 }
 
-/// The configuration of a cell.
+/// The coordinates of a cell: its two levels and its fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The number of nodes that a get reaches.
@@ -136,8 +137,8 @@ impl fmt::Display for Place {
     }
 }
 
-/// The correct machine, which waits for ever: timeouts would add refusals alone, and no property is about
-/// them.
+/// Disables timeouts in the correct machine. Timeouts would only add refusals, and no property
+/// concerns refusals.
 #[derive(Debug)]
 struct NoTimeouts;
 
@@ -215,7 +216,7 @@ fn world(place: Place, scripts: Scripts, properties: &[Property]) -> Model {
 /// The guarantees at two levels and under one fault.
 #[derive(Clone, Debug)]
 pub struct Cell {
-    /// The configuration.
+    /// The levels and the fault of this cell.
     pub place: Place,
     verdicts: Vec<Verdict>,
 }
@@ -227,7 +228,7 @@ struct Verdict {
     refuted: Option<Refuted>,
 }
 
-/// The least number of steps to a violation, and the place of its script.
+/// The least number of steps to a violation, and the index of the script that leads to it.
 #[derive(Clone, Copy, Debug)]
 struct Refuted {
     steps: usize,
@@ -317,7 +318,7 @@ fn describe(place: Place) -> String {
     format!("a get needs {reads}, a put needs {writes}; {fault}")
 }
 
-/// The refuted cells as mutants, so that each has a trace.
+/// The refuted cells, registered like seeded bugs so that each has a trace.
 pub fn protocol() -> Protocol {
     let all = Place::all().flat_map(|place| PROPERTIES.map(|property| (place, property)));
     let mutants = all.filter_map(|(place, property)| {
@@ -340,7 +341,7 @@ pub fn protocol() -> Protocol {
 }
 
 impl Matrix {
-    /// The cell of this configuration.
+    /// The cell with these levels and this fault.
     pub fn cell(&self, place: Place) -> Option<&Cell> {
         self.0.iter().find(|cell| cell.place == place)
     }
@@ -356,7 +357,8 @@ impl Matrix {
         refuted.collect()
     }
 
-    /// The table as text: the letter of each property that holds, and a dot for each that is refuted.
+    /// The table as text: the letter of each property that holds, and a dot for each that is
+    /// refuted.
     pub fn text(&self) -> String {
         let mut text = String::from("gets     puts      no fault    one crash   one cut\n");
         for cells in self.0.chunks(FAULTS.len()) {

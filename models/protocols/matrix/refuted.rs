@@ -1,7 +1,9 @@
 //! The refuted cells.
 
-/// Each violated property of a cell: its name as a mutant of [`super::protocol`], the place of the script
-/// that violates it in the fewest steps, and their number. A test compares them with [`super::matrix`].
+/// The violated properties of all cells. Each row has the name of the check in [`super::protocol`],
+/// the index of the script with the shortest violation, and the number of steps.
+///
+/// A test compares these rows with [`super::matrix`].
 pub const REFUTED: &[(&str, usize, usize)] = &[
     ("local-local-none-linearizable", 0, 2),
     ("local-local-none-sequential", 0, 3),

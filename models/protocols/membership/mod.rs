@@ -1,7 +1,7 @@
 //! The model of [`quorate_protocols::membership`].
 //!
-//! In the worlds of the singleton service the detectors are the adversary's. Here they are SWIM: the view of
-//! a worker comes from probes, answers and updates.
+//! In the worlds of the singleton service the adversary controls the failure detectors. Here the
+//! detector is SWIM: the view of a worker comes from probes, answers and updates.
 
 use std::fmt;
 
@@ -26,7 +26,7 @@ mod served;
 
 use mutants::Mutant;
 
-/// The view of the service is that of SWIM.
+/// The singleton service sees the same live members as SWIM.
 const SEES: &str = "the service has the view of SWIM";
 
 const BELIEVED_DEAD: &str = "a running worker is believed dead";
@@ -37,16 +37,18 @@ type Model = World<Variant<Membership>, History>;
 const WORKERS: usize = 2;
 const AUTHORITY: NodeId = NodeId(2);
 const RESOURCE: NodeId = NodeId(3);
-/// The timer that matters in recoveries alone: messages that are sent again are in the network already.
+/// The retry timer. It matters only in recoveries, because a retry repeats messages that are
+/// already in the network.
 const RETRY: &str = "fire Singleton Lease Retry";
-/// The timer for another request, of which no node has any left within the bounds.
+/// The timer for another lease request. The bounds leave no node a further request.
 const KEEP_LEASE: &str = "fire Singleton KeepLease";
 /// The timer that matters only while a cut lasts, and so waits for the recovery.
 const INQUIRE: &str = "fire Swim Inquire";
-/// The most timers that fire in a recovery.
+/// The maximum number of timers that fire in a recovery.
 const ROUNDS: u32 = 400;
 
-/// The ghost: that of the service, and the deaths of workers in the views of others.
+/// The history of the service, and whether any worker was declared dead or revived in another
+/// worker's view.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct History {
     service: ServiceHistory,
@@ -107,16 +109,17 @@ impl Ghost<Variant<Membership>> for History {
 struct Bounds {
     /// True if the nodes have the settings of a deployment.
     is_served: bool,
-    /// The most probes of each worker, from one boot to the next. There are as many workers.
+    /// The maximum number of probes of each worker per boot. The length of the slice is the number
+    /// of workers.
     probes: &'static [u64],
-    /// The most pings of the first workers to the authority and the resource. Of those of each
-    /// worker only the last one can arrive. Other workers ping in recoveries alone.
+    /// The maximum number of pings that each of the first workers sends to the authority and the
+    /// resource. Only a worker's last ping can arrive. Other workers ping only in recoveries.
     pings: &'static [u64],
     /// The number of requests for the lease after which the timer makes no more.
     requests: u64,
     /// The number of writes of each client.
     writes: &'static [u64],
-    /// The nodes that may crash, one of them once.
+    /// The nodes that may crash. There is at most one crash in total.
     can_crash: NodeSet,
 }
 
@@ -258,7 +261,8 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
         world = world.always_observed(name, move |seen| !seen.ghost.service.violations.of(name));
     }
     let workers = NodeSet::first(bounds.probes.len());
-    // As served, half of the workers go on only if the first is among them.
+    // With the served settings, exactly half of the workers stay active only if the first worker is
+    // among them.
     let is_tied = bounds.is_served && workers.len() == 2;
     let may_fail = workers.difference(NodeSet::first(is_tied.into()));
     let (call_id, value) = (100, "new".into());
@@ -313,7 +317,8 @@ fn writing(name: &str, bounds: Bounds) -> Model {
         .sometimes_observed("a write is fenced", |seen| seen.ghost.service.fenced)
 }
 
-/// True if every write has returned, and of the workers that are up the lowest alone runs, with the last lease.
+/// True if every write has returned, and only the lowest running worker runs the service, under the
+/// latest lease.
 fn lowest_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
     let count = snapshot.nodes().len() - 2;
     let authority = snapshot.nodes().nth(count);
@@ -338,7 +343,7 @@ fn recovering(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
         })
 }
 
-/// The composition of SWIM and the singleton service, its worlds and its mutants.
+/// The composition of SWIM and the singleton service, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "membership",
@@ -399,7 +404,8 @@ fn mutants() -> Vec<Check> {
             mutant(Mutant::ViewsNotForwarded, "views-not-forwarded", &[1, 1])
                 .describe("the service gets no views from SWIM")
         }),
-        // One client writes twice. The first writes of two nodes with one token are the same to the resource.
+        // One client writes twice. The first writes of two nodes with one token would look
+        // identical to the resource.
         Check::violates(ONE_WRITER, 13, || {
             mutant(Mutant::NoLease, "no-lease", &[1, 2])
                 .describe("a worker that runs the service asks for no lease")

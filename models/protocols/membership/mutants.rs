@@ -1,4 +1,4 @@
-//! Mutants of membership.
+//! Seeded bugs of membership.
 
 use quorate_checker::mutant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
@@ -19,13 +19,13 @@ pub(super) enum Mutant {
     NoLease,
     /// The resource accepts any token.
     NoFence,
-    /// A message of SWIM from a node that is no worker counts as one of the first worker.
+    /// A message of SWIM from a node that is not a worker is attributed to the first worker.
     TrustsNonWorkers,
     /// A node that holds the lease does not renew it.
     NeverRenews,
     /// No worker pings, and the authority passes over no worker.
     NeverGivesWay,
-    /// A worker takes the authority's answer to a ping for that of the resource, too.
+    /// A worker counts the authority's answer to a ping as an answer from the resource, too.
     IgnoresResource,
     /// A worker that has given way tries again after a while, although no ping was answered.
     ReturnsUnanswered,
@@ -96,7 +96,7 @@ impl Mutation<Membership> for Mutant {
         }
     }
 
-    /// Takes back a view that the service should not get.
+    /// Undoes a view change that this bug withholds from the service.
     fn mutate_output(
         &self,
         _: &Membership,

@@ -13,9 +13,9 @@ use crate::trials::steps::{Inputs, NodeState, Rule, with_rules};
 
 /// Once SWIM's view has settled, the lowest worker of a majority runs the service, and no other.
 const MAJORITY: &str = "the majority runs the service";
-/// The authority and the resource neither get into SWIM nor hear from it.
+/// The authority and the resource neither appear in SWIM's views nor receive SWIM's messages.
 const WORKERS_ONLY: &str = "only workers take part in SWIM";
-/// Without a fault, the lowest worker renews its first lease for ever, and nobody is suspected.
+/// Without a fault, the lowest worker renews its first lease forever, and nobody is suspected.
 const STABLE: &str = "a healthy cluster is stable";
 /// Under every cut, a write that waits for the resource is answered.
 const WRITE_FREED: &str = "a pending write is freed";
@@ -23,9 +23,9 @@ const WRITE_FREED: &str = "a pending write is freed";
 /// The longest time from a cut until the service runs again: see [`Membership::new`].
 const FAILOVER: Duration = Duration::from_millis(3_100);
 
-/// The timer of a probe, of which no worker has any left within the bounds.
+/// The probe timer. The bounds leave no worker a further probe.
 const PROBE: &str = "fire Swim Probe";
-/// The timer of a worker's pings, of which it has none left within the bounds.
+/// The ping timer. The bounds leave no worker a further ping.
 const PING: &str = "fire Singleton Ping";
 /// The timer that fires at the lease authority when a worker's pings have stopped. The authority
 /// then tells the other workers to run the service without that worker.
@@ -44,7 +44,7 @@ const RULES: &[Rule<Membership>] = &[
     },
 ];
 
-/// Two workers that probe only in the recovery. Of two, only the first can go on alone.
+/// Two workers that probe only in the recovery. Of two, only the first can stay active alone.
 const TWO: Bounds = Bounds {
     is_served: true,
     probes: &[0, 0],
@@ -157,12 +157,12 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     with_rules(super::world(name, bounds, make), RULES, inputs)
 }
 
-/// Declares that pings wait for the recovery.
+/// Declares that pings are sent only in recoveries.
 fn without_pings(world: Model) -> Model {
     world.never(PING).never(SILENCE)
 }
 
-/// A world of two workers, which is also asked to be stable from its start.
+/// A world of two workers, which must also be stable from its start.
 fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     let crashes = u32::from(!bounds.can_crash.is_empty());
     without_pings(world(name, bounds, make))
@@ -235,7 +235,7 @@ fn no_write_is_pending(state: &Snapshot<'_, Variant<Membership>, History>) -> bo
 }
 
 /// Adds [`SERVES`], under each of the `cuts` that leaves a worker that could run the service. The
-/// others take away the authority or the resource, which are not replicated.
+/// other cuts disconnect the authority or the resource, which are not replicated.
 fn serves_despite_cuts(world: Model, mut cuts: Vec<Cut>) -> Model {
     let first = world.machines().next().expect("a worker").machine();
     let lease = first.singleton.lease.clone();

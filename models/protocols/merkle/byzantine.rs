@@ -11,8 +11,8 @@ use super::specification::lists;
 use super::symbolic_hash::{Proven, Term, joined};
 use crate::prelude::*;
 
-/// A log that answers with any head of any list of at most `size_max` entries, after any size, with any proof
-/// that there is between two of them.
+/// A Byzantine log. It sends the head of any list of at most `size_max` entries, claims any older
+/// size, and attaches any consistency proof that exists between two such lists.
 pub(super) struct ForkingLog(Vec<(NodeId, follower::Message)>);
 
 impl ForkingLog {
@@ -52,7 +52,7 @@ impl Byzantine<Follower> for ForkingLog {
 
 /// A client that forwards any head which the log signed, and any other one if heads are not signed.
 pub(super) struct Accuser {
-    /// The most entries of a list whose head it can forge.
+    /// The maximum length of a list whose head the client can forge.
     pub(super) forged_max: usize,
 }
 
@@ -75,8 +75,8 @@ impl Byzantine<Follower> for Accuser {
     }
 }
 
-/// A log that answers readers with anything it can derive from lists of at most `size_max` entries. With
-/// `any_size` it also signs heads of another size than that of their list.
+/// A log that answers readers with anything it can derive from lists of at most `size_max` entries.
+/// With `any_size` it also signs heads whose size differs from the length of their list.
 pub(super) struct LyingLog(BTreeSet<reader::Message>);
 
 impl LyingLog {
@@ -134,7 +134,8 @@ fn proofs(tree: Tree, list: &[String]) -> Vec<Proven> {
     proofs.collect()
 }
 
-/// The lists with two entries replaced by one: the bytes whose hash is the node above them.
+/// The variants of a list in which two sibling entries are replaced by one entry: the bytes that
+/// hash to their parent node.
 fn with_nodes(tree: Tree, list: &[String]) -> Vec<Vec<String>> {
     let pairs = (0..list.len() / 2).map(|pair| {
         let [left, right] = [0, 1].map(|side| tree.root(&list[2 * pair + side..=2 * pair + side]));
@@ -145,7 +146,7 @@ fn with_nodes(tree: Tree, list: &[String]) -> Vec<Vec<String>> {
     pairs.collect()
 }
 
-/// A proof, and all that differ from it in one thing.
+/// A proof, and its variants with one defect each.
 fn damaged(tree: Tree, list: &[String], proven: &Proven) -> Vec<Proven> {
     let Proven { index, path, .. } = proven;
     let mut all = vec![proven.clone()];
@@ -157,7 +158,7 @@ fn damaged(tree: Tree, list: &[String], proven: &Proven) -> Vec<Proven> {
         all.push(with(rest));
         all.push(with(&path.0[..rest.len()]));
         all.push(with(&path.0.iter().rev().cloned().collect::<Vec<_>>()));
-        // The node above the entry in place of the entry.
+        // Pass off the parent node of the entry as an entry.
         let own = tree.root(std::slice::from_ref(&proven.entry));
         let (left, right) = if index & 1 == 0 {
             (&own, first)

@@ -1,8 +1,8 @@
-//! A log, and clients that follow it: they keep its head, accept a newer one with a proof of consistency, and
-//! compare heads with each other.
+//! A log, and clients that follow it: they keep its head, accept a newer one with a proof of
+//! consistency, and compare heads with each other.
 //!
-//! The log sends the answers to all possible requests, so requests are left out: one that was not made is an
-//! answer that was lost.
+//! The log sends the answers to all possible requests, so requests are not modelled: a request that
+//! was not made is equivalent to an answer that was lost.
 
 use quorate_protocols::values::merkle::{Consistency, Head, Log};
 
@@ -31,15 +31,15 @@ pub enum Role {
         entries: Vec<String>,
         clients: NodeSet,
     },
-    /// A client, with those that it compares heads with.
+    /// A client, with the peers that it compares heads with.
     Client { peers: NodeSet },
 }
 
 /// Messages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
-    /// From the log: its head, with a proof of consistency with its head of size `older`, which is empty if
-    /// that is 0.
+    /// From the log: its head, with a proof of consistency with its head of size `older`. The proof
+    /// is empty if `older` is 0.
     Answer {
         older: u64,
         head: Head<Term>,
@@ -65,9 +65,9 @@ pub enum Timer {
 pub enum Event {
     /// The client follows this head.
     Accepted(Head<Term>),
-    /// The head of another client and its own are of one list.
+    /// The client's own head is consistent with this head of another client.
     Agreed(Head<Term>),
-    /// The log signed two heads that no list has both.
+    /// The log signed two heads that cannot belong to the same list.
     Accused(Head<Term>, Head<Term>),
 }
 
@@ -79,12 +79,13 @@ pub struct Durable {
     pub(super) trust: Trust,
 }
 
-/// The opinion that a client has of the log. It follows the log only while it trusts it.
+/// A client's opinion of the log. A client follows only a log that it trusts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Trust {
-    /// No evidence speaks against it.
+    /// There is no evidence of a fork.
     Trusted,
-    /// The log has yet to prove that this head of another client and the own one are of one list.
+    /// The log has yet to prove that this head of another client is consistent with the client's
+    /// own head.
     Unproven(Head<Term>),
     /// The log forked.
     Accused,
@@ -278,7 +279,7 @@ impl Follower {
     }
 }
 
-/// True if no log had both heads.
+/// True if the heads have the same size and different roots, which proves a fork.
 fn is_fork(one: &Head<Term>, other: &Head<Term>) -> bool {
     one.size == other.size && one.root != other.root
 }
@@ -288,7 +289,7 @@ fn accept(durable: &mut Durable, head: Head<Term>, out: &mut Outbox<Follower>) {
     out.emit(Event::Accepted(head));
 }
 
-/// Trusts the log, and follows the larger of two heads of one list.
+/// Trusts the log, and follows the larger of two consistent heads.
 fn agree(durable: &mut Durable, theirs: Head<Term>, out: &mut Outbox<Follower>) {
     durable.trust = Trust::Trusted;
     out.emit(Event::Agreed(theirs.clone()));

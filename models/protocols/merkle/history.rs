@@ -65,7 +65,8 @@ impl Ghost<Follower> for Followed {
     }
 }
 
-/// The lists and entries that clients read, of a log that has lists of at most `size_max` of some letters.
+/// The lists and entries that clients read, of a log that has lists of at most `size_max` of some
+/// letters.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Read {
     pub(super) tree: Tree,

@@ -1,8 +1,8 @@
 //! The model of Merkle trees, [`quorate_protocols::values::merkle`].
 //!
-//! Trees are values, so two small machines use them: [followers](follower) keep the head of a log that may
-//! fork, and [readers](reader) verify the entries that a log shows. Hashes are [symbolic](symbolic_hash), and
-//! [`specification`] has the definitions of RFC 9162.
+//! Trees are values, so two small machines use them: [followers](follower) keep the head of a log
+//! that may fork, and [readers](reader) verify the entries that a log shows. Hashes are
+//! [symbolic](symbolic_hash), and [`specification`] has the definitions of RFC 9162.
 
 use quorate_protocols::values::merkle::Head;
 
@@ -24,18 +24,19 @@ use symbolic_hash::Term;
 
 use crate::prelude::*;
 
-/// Of two heads that a client accepted, the list under the first is a prefix of that under the second.
+/// If a client accepted two heads, the list of the first head is a prefix of the list of the
+/// second.
 pub const APPEND_ONLY: &str = "accepted heads are append-only";
-/// Of the lists of two clients that agreed, one is a prefix of the other.
+/// If two clients agreed, then the list of one is a prefix of the other's list.
 pub const AGREEMENT: &str = "clients that agree share a history";
-/// After two clients have compared heads of a fork, one accuses the log or waits for a proof that does not
-/// exist.
+/// After two clients have compared heads of a fork, one accuses the log or waits for a proof that
+/// does not exist.
 pub const FORK_FOUND: &str = "a fork is found";
 /// No client accuses a log that only appends.
 pub const NEVER_ACCUSED: &str = "an honest log is never accused";
 /// Every client reaches the last head of the log.
 pub const CATCHES_UP: &str = "clients catch up";
-/// While a cut lasts, every client that hears the log reaches its last head.
+/// While a cut lasts, every client that receives from the log reaches its last head.
 const UNDER_CUTS: &str = "clients catch up while a cut lasts";
 /// No two lists share a root.
 pub const ONE_LIST: &str = "a root has one list of entries";
@@ -82,7 +83,7 @@ fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules)
 fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) -> Followers {
     let size = entries.len() as u64;
     followers(name, entries, clients, rules)
-        // Answers that are sent again are in the network already.
+        // Publishing again only repeats answers that are already in the network.
         .never("fire Publish")
         .always_observed(NEVER_ACCUSED, |seen| !seen.ghost.has_accused)
         .recovers_with(
@@ -101,7 +102,7 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
         })
 }
 
-/// A log that appends two entries, and two clients. Then any cut lasts.
+/// A log that appends two entries, and two clients. Progress is checked under each lasting cut.
 fn under_cuts(name: &str, rules: FollowerRules) -> Followers {
     honest(name, 2, &["a", "b"], rules).tolerates_cuts(
         UNDER_CUTS,
@@ -138,7 +139,7 @@ fn forking(name: &str, size_max: usize, clients: usize, rules: FollowerRules) ->
         .sometimes_observed("a client accuses the log", |seen| seen.ghost.has_accused)
 }
 
-/// True if two clients that trust the log have lists of which none is a prefix of the other.
+/// True if two clients that trust the log have lists of which neither is a prefix of the other.
 fn has_hidden_fork(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
     let disks = snapshot.running().map(|(_, state)| &state.durable);
     let trusting = disks.filter(|disk| disk.trust == Trust::Trusted && disk.head.size > 0);
@@ -149,7 +150,8 @@ fn has_hidden_fork(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
     })
 }
 
-/// A log that only appends, a client, and a Byzantine one that tries to make it accuse the log.
+/// A log that only appends, a correct client, and a Byzantine client that tries to make the correct
+/// one accuse the log.
 fn accused(name: &str, forged_max: usize) -> Followers {
     honest(name, 2, &["a", "b", "a"], FollowerRules::Correct)
         .byzantine([NodeId(2)].into_iter().collect(), Accuser { forged_max })

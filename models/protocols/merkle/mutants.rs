@@ -1,4 +1,5 @@
-//! The rules of clients, and the tree of a log: correct, or with one bug. The registry describes each mutant.
+//! The rules of clients, and the tree of a log: correct, or with one bug. The registry describes
+//! each seeded bug.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -28,17 +29,17 @@ pub enum FollowerRules {
 
 /// The relation between the lists of two heads.
 pub(super) enum Relation {
-    /// They are one list.
+    /// The heads belong to the same list.
     Agree,
-    /// They are two lists, and the log signed both heads.
+    /// The heads belong to different lists, and the log signed both heads.
     Forked,
     /// A proof is needed.
     Unknown,
 }
 
 impl FollowerRules {
-    /// True if the proof, said to be for `claimed` entries, shows that the older log is a prefix of the
-    /// newer.
+    /// True if the proof, said to be for `claimed` entries, shows that the older log is a prefix of
+    /// the newer.
     pub(super) fn extends(
         self,
         older: &Head<Term>,
@@ -91,11 +92,12 @@ pub(super) enum Tree {
     DuplicatesLastNode,
     NoDomainSeparation,
     JoinedFields,
-    /// The first, the fourth and the fifth bug together.
+    /// The bugs `SidesFromThePath`, `DuplicatesLastNode` and `NoDomainSeparation` together.
     AllThree,
 }
 
-/// [`SymbolicHash`], or a hash function for which an inner node is the entry whose bytes are its two digests.
+/// [`SymbolicHash`], or a hash function without domain separation, for which an inner node hashes
+/// like the entry whose bytes are its two digests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct TreeHash {
     nodes_like_entries: bool,
@@ -135,7 +137,8 @@ impl Tree {
         }
     }
 
-    /// The levels of a tree whose last node is paired with itself if it has no sibling, from the entries up.
+    /// The levels of a tree whose last node is paired with itself if it has no sibling, from the
+    /// entries up.
     fn levels_with_last_twice(self, entries: &[Vec<u8>]) -> Option<Vec<Vec<Term>>> {
         if !matches!(self, Self::DuplicatesLastNode | Self::AllThree) {
             return None;
@@ -204,7 +207,8 @@ impl Tree {
     }
 }
 
-/// The root to which a path leads if the bits of `sides` say on which side of each digest it continues.
+/// The root to which a path leads if the bits of `sides` say on which side of each digest it
+/// continues.
 fn sided_root(hasher: TreeHash, entry: &[u8], sides: u64, path: &[Term]) -> Term {
     let levels = path.iter().enumerate();
     levels.fold(hasher.leaf(entry), |root, (level, digest)| {

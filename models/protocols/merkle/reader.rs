@@ -1,4 +1,5 @@
-//! Clients that read from a log which may answer anything: an entry with its proof, or the whole list.
+//! Clients that read from a log which may answer anything: an entry with its proof, or the whole
+//! list.
 
 use quorate_protocols::values::merkle::Head;
 
@@ -43,7 +44,7 @@ pub(super) enum Event {
 pub(super) struct Volatile {
     /// The number of answers.
     reads: u64,
-    /// The request under way.
+    /// The request in progress.
     request: Option<Timer>,
 }
 

@@ -67,7 +67,7 @@ fn subproof<H: Hasher, E: AsRef<[u8]>>(
     proof
 }
 
-/// §2.1.3.2: the root to which an inclusion proof leads, or nothing if verification fails before.
+/// §2.1.3.2: the root to which an inclusion proof leads, or `None` if verification fails earlier.
 pub fn included_root<H: Hasher>(
     hasher: &H,
     entry: &[u8],
@@ -99,8 +99,8 @@ pub fn included_root<H: Hasher>(
     (s == 0).then_some(r)
 }
 
-/// §2.1.4.2: the older and the newer root to which a consistency proof leads, or nothing if verification
-/// fails before. The sizes must differ, and the older one must not be 0.
+/// §2.1.4.2: the older and the newer root to which a consistency proof leads, or `None` if
+/// verification fails earlier. The sizes must differ, and the older one must not be 0.
 pub fn roots<H: Hasher>(
     hasher: &H,
     older: &Head<H::Digest>,

@@ -1,4 +1,4 @@
-//! A symbolic hash function: a digest is the term that it is the digest of, so that there are no collisions.
+//! A symbolic hash function. A digest is the hashed term itself, so there are no collisions.
 
 use std::sync::Arc;
 
@@ -9,16 +9,17 @@ use crate::prelude::*;
 /// A digest.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Term {
-    /// Of no entries.
+    /// The digest of the empty list.
     #[default]
     Empty,
-    /// Of an entry.
+    /// The digest of an entry.
     Leaf(Arc<[u8]>),
-    /// Of two digests.
+    /// The digest of an inner node with two children.
     Node(Arc<(Term, Term)>),
 }
 
-/// Entries in brackets, pairs of digests in parentheses. Also the digest as bytes.
+/// Prints entries in brackets and pairs of digests in parentheses. This text also serves as the
+/// digest's bytes.
 impl fmt::Debug for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -8,8 +8,8 @@ use super::Model;
 use crate::prelude::*;
 use crate::two_phase_commit::{History, with_clients};
 
-/// The roles of the nodes, and the bounds. Participants are the first nodes, then come a coordinator and
-/// acceptors without another role.
+/// The roles of the nodes, and the bounds. Participants are the first nodes, then come a
+/// coordinator and acceptors without another role.
 #[derive(Clone, Copy)]
 pub(super) struct Cluster {
     pub(super) participants: usize,
@@ -18,7 +18,7 @@ pub(super) struct Cluster {
     /// The last round in which ballots begin.
     pub(super) rounds: u64,
     pub(super) crashes: u32,
-    /// The sizes of the quorums that promise and that choose, if not majorities.
+    /// The sizes of the phase 1 and phase 2 quorums. `None` means majorities.
     pub(super) quorums: Option<(usize, usize)>,
 }
 
@@ -26,15 +26,15 @@ pub(super) struct Cluster {
 pub(super) enum Coordinator {
     /// A node without another role.
     Apart,
-    /// Any of the first so many participants.
+    /// Any of the first n participants.
     Among(usize),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Acceptors {
-    /// So many nodes without another role.
+    /// The given number of nodes, which have no other role.
     Apart(usize),
-    /// The first so many nodes, whatever their other roles are.
+    /// The first n nodes, whatever their other roles are.
     First(usize),
 }
 
@@ -91,7 +91,8 @@ pub(super) const TWO_ACCEPTORS: Cluster = Cluster {
     ..LONE
 };
 
-/// A participant, a coordinator, and two acceptors, of which one can promise and both must choose.
+/// A participant, a coordinator, and two acceptors. Phase 1 needs one acceptor, and phase 2 needs
+/// both.
 pub(super) const FLEXIBLE: Cluster = TWO_ACCEPTORS.with_quorums(1, 2);
 
 /// Two participants, a coordinator, and one acceptor.
@@ -117,7 +118,7 @@ impl Cluster {
         }
     }
 
-    /// With quorums of these sizes.
+    /// Sets the sizes of the phase 1 and phase 2 quorums.
     pub(super) const fn with_quorums(self, promise: usize, choose: usize) -> Self {
         Self {
             quorums: Some((promise, choose)),
@@ -190,7 +191,8 @@ impl Cluster {
     }
 }
 
-/// The last round in which ballots begin. They begin with a timer only.
+/// The last round in which ballots begin. Only a timer begins a ballot, so bounding the timers is
+/// enough.
 #[derive(Debug)]
 struct LastRound(u64);
 

@@ -1,8 +1,8 @@
 //! The model of [`quorate_protocols::commit::paxos_commit`].
 //!
-//! Leaders may preempt each other for ever, so a world has a last round, and no ballot begins after it. The
-//! search reaches every state within this bound. Recoveries have no bound: from each of these states the
-//! machine itself goes on.
+//! Leaders may preempt each other forever, so a world has a last round, and no ballot begins after
+//! that round. The search reaches every state within this bound. Recoveries have no bound: from
+//! each of these states the unbounded machine continues.
 
 use quorate_protocols::commit::paxos_commit::{Message, PaxosCommit};
 
@@ -28,10 +28,12 @@ type Participant = Variant<PaxosCommit>;
 type Member = Node<Participant>;
 type Model = World<Participant, History>;
 
-/// A message that is sent again is in the network already. Retries matter in recoveries only.
+/// The retry timer. It matters only in recoveries, because a retry repeats messages that are
+/// already in the network.
 const RETRY: &str = "fire Retry";
 
-/// Applies the reductions: drops obsolete messages, and takes acceptors without another role for symmetric.
+/// Applies the reductions: drops obsolete messages, and treats acceptors without another role as
+/// symmetric.
 fn reduced(world: Model, cluster: Cluster) -> Model {
     let world = world.drop_obsolete(obsolete_at_sender, obsolete_at_receiver);
     match cluster.acceptors {
@@ -46,7 +48,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
     if clients.concat().len() < 2 {
         world.never(RETRY)
     } else {
-        // A coordinator whose own key is locked handles its request again, and learns of its no.
+        // A coordinator whose own key is locked handles its request again, and learns of its own no
+        // vote.
         world
     }
 }
@@ -63,8 +66,9 @@ fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
     restarting(&name_of(mutant), cluster, clients, &with(mutant))
 }
 
-/// A mutant with reductions, for traces that are too long to find without. A message that is dropped might as
-/// well be lost, so each trace is one of the mutant.
+/// A world with a seeded bug and with reductions, for traces that are too long to find otherwise.
+/// The network could have lost any dropped message, so each trace is a real run of the buggy
+/// machine.
 fn reduced_mutant(bug: Mutant, cluster: Cluster) -> Model {
     let world = reduced(mutant(bug, cluster, &["A"]), cluster);
     world.drop_obsolete(obsolete_at_sender, |sent, to| {
@@ -73,7 +77,7 @@ fn reduced_mutant(bug: Mutant, cluster: Cluster) -> Model {
     })
 }
 
-/// Paxos Commit, its worlds and its mutants.
+/// Paxos Commit, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     let mutants = [
         acceptor_mutants(),
@@ -345,7 +349,8 @@ fn lock_mutants() -> Vec<Check> {
     ]
 }
 
-/// The correct machine without something that it assumes, and a mutant that loses *AC5*.
+/// Worlds in which an assumption of the correct machine does not hold, and a seeded bug that
+/// violates *AC5*.
 fn weakened() -> Vec<Check> {
     let correct: Make<'_, PaxosCommit> = &Variant::correct;
     vec![

@@ -1,4 +1,5 @@
-//! Mutants of Paxos Commit. A node handles messages to itself without the network, so these are not mutated.
+//! Seeded bugs of Paxos Commit. A node handles messages to itself without the network, so those
+//! messages are not mutated.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -50,9 +51,10 @@ pub(super) enum Mutant {
     NoRetries,
 
     // Participants.
-    /// A participant aborts after a time-out although it voted yes.
+    /// A participant aborts after a timeout although it voted yes.
     AbortInDoubt,
-    /// A participant proposes *aborted* in ballot 0 after a time-out, although it proposed *prepared*.
+    /// A participant proposes *aborted* in ballot 0 after a timeout, although it proposed
+    /// *prepared*.
     ProposesTwice,
     /// A participant forgets its yes votes in a crash.
     VoteForgotten,
@@ -64,7 +66,8 @@ pub(super) enum Mutant {
     IncarnationForgotten,
     /// A participant that has aborted votes again.
     PreparesAgain,
-    /// An abort ends every transaction in doubt that holds its keys. Here all transactions write one key.
+    /// An abort ends every transaction in doubt that holds its keys. Here all transactions write
+    /// one key.
     AbortByKey,
     /// A participant votes yes although another transaction holds the keys.
     LocksNothing,
@@ -178,7 +181,7 @@ impl Mutant {
         }
     }
 
-    /// Changes a promise, or the news of a higher one.
+    /// Changes a promise, or a message that reports a higher ballot.
     fn mutate_promise(self, volatile: &mut Volatile, message: &mut Message) {
         let leading = &mut volatile.leading;
         match (self, message) {
@@ -298,7 +301,8 @@ impl Mutant {
         }
     }
 
-    /// Handles a message, and changes the result. Returns the message if the correct machine is to handle it.
+    /// Handles a message, and changes the result. Returns the message if the correct machine is to
+    /// handle it.
     fn mutate_result(
         self,
         correct: &PaxosCommit,
@@ -333,7 +337,7 @@ impl Mutant {
         None
     }
 
-    /// Mutates the handling of a timer. True if nothing is left to do.
+    /// Mutates the handling of a timer. Returns true if the timer was fully handled here.
     fn mutate_timer(
         self,
         correct: &PaxosCommit,
@@ -414,8 +418,8 @@ fn abort(state: &mut State<PaxosCommit>, transaction: Transaction, out: &mut Out
     }
 }
 
-/// Exchanges the values of a promise and those of earlier ones, so that the correct machine prefers the
-/// lowest ballot.
+/// Exchanges the values of a promise and those of earlier ones, so that the correct machine prefers
+/// the lowest ballot.
 fn prefer_lowest(leading: &mut Leading, accepted: &mut Ballot, values: &mut Values) {
     let Phase::One {
         accepted: highest,

@@ -1,8 +1,8 @@
 //! Obsolete messages of Paxos Commit.
 //!
-//! Each rule rests on something that only grows: the promises of an acceptor, and its values within one
-//! ballot; the answers to a leader within its ballot, to which it never returns; the votes and decisions of a
-//! participant.
+//! Each rule rests on something that only grows: the promises of an acceptor, and its values within
+//! one ballot; the answers to a leader within its ballot, to which it never returns; the votes and
+//! decisions of a participant.
 
 use quorate_protocols::commit::paxos_commit::{Acceptance, Ballot, Message, Phase, Values};
 use quorate_protocols::commit::two_phase_commit::{Branch, Transaction};
@@ -10,7 +10,8 @@ use quorate_protocols::commit::two_phase_commit::{Branch, Transaction};
 use super::Member;
 use crate::prelude::*;
 
-/// The phase of this ballot at its leader, unless that was preempted.
+/// The phase of this ballot at its leader, or `None` if the ballot was preempted or is no longer
+/// led.
 fn phase(node: &Member, transaction: Transaction, ballot: Ballot) -> Option<&Phase> {
     let leading = node.up()?.volatile.leading.get(&transaction)?;
     let current = leading.ballot == ballot && !matches!(leading.phase, Phase::Overtaken { .. });

@@ -13,8 +13,9 @@ use crate::two_phase_commit::{
 /// A participant remembers each transaction for which it voted yes.
 pub(super) const VOTES_KEPT: &str = "yes votes are kept";
 
-/// The most timers of a recovery. A coordinator sends requests up to twenty times before it leads, for each
-/// of two transactions; each node in doubt leads, and may be preempted.
+/// The maximum number of timers that fire in a recovery. A coordinator sends requests up to twenty
+/// times before it leads, for each of two transactions; each node in doubt leads, and may be
+/// preempted.
 pub(super) const ROUNDS: u32 = 80;
 
 /// The nodes and clients of a cluster, and the properties that do not depend on restarts.
@@ -76,15 +77,17 @@ pub(super) fn with_lasting_cuts(world: Model) -> Model {
             able.all(|id| state.node(id).is_some_and(is_settled))
         },
         |recovery, cut| {
-            // The coordinator must reach every participant. These need not reach each other.
+            // The coordinator must reach every participant. The participants need not reach each
+            // other.
             let coordinator = cut.well_connected(all).iter().take(1).collect();
             then_commits(recovery, coordinator, cut.with_majority(all))
         },
     )
 }
 
-/// A world in which nodes that crash never restart. *AC5* replaces *recovery*, which restarts them, and
-/// covers the transactions that have begun. It holds while at most `tolerated` acceptors have crashed.
+/// A world in which nodes that crash never restart. *AC5* replaces *recovery*, which would restart
+/// them, and covers the transactions that have begun. It holds while at most `tolerated` acceptors
+/// have crashed.
 pub(super) fn stopping(
     name: &str,
     cluster: Cluster,

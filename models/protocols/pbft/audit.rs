@@ -16,7 +16,7 @@ use super::rules::{Breach, Step, breaches_at_boot};
 #[derive(Debug)]
 pub(super) struct Audit(pub(super) Variant<Replica>);
 
-/// True if the failure is that of an audit, and names this property.
+/// True if the failure comes from an audit, and names this property.
 pub(super) fn violates(failure: Option<&Failure>, property: &str) -> bool {
     failure.is_some_and(|it| matches!(&it.bug, Bug::Panic(words) if words.contains(property)))
 }

@@ -1,4 +1,5 @@
-//! Bounds of the worlds: a last view, and for safety only the part of a replica on which safety depends.
+//! Bounds of the worlds. Every world has a last view, and worlds about safety contain only the part
+//! of a replica on which safety depends.
 
 use quorate_checker::mutant::Mutation;
 use quorate_machine::{Input, Map, Outbox, Output, State};
@@ -11,11 +12,14 @@ use super::Replica;
 pub(super) enum Scope {
     /// Everything.
     Whole,
-    /// The part on which safety depends. The timer that suspects the primary is always set, so the adversary
-    /// moves a replica to the next view at any time. Everything that only makes this happen *in time* is left
-    /// out, and no behaviour with it: a replica follows nobody into a view (its own timer has the same
-    /// effect), requests no retransmission (every sent message may arrive again), and stores neither requests
-    /// before it is primary nor view changes that it will not use (both may arrive later).
+    /// The part on which safety depends. The timer that suspects the primary is always set, so the
+    /// adversary can move a replica to the next view at any time. Mechanisms that only make this
+    /// happen *in time* are left out, which loses no behaviour:
+    ///
+    /// - A replica does not follow others into a view, because its own timer has the same effect.
+    /// - It requests no retransmission, because every sent message may arrive again.
+    /// - It stores neither requests before it is primary nor view changes that it will not use,
+    ///   because both may arrive later.
     Safety,
 }
 

@@ -1,11 +1,11 @@
 //! Byzantine nodes: every message that they can sign, to every correct replica.
 //!
-//! A Byzantine node has no state. It sends any message that it can sign, to anyone, at any time, repeatedly
-//! and with different content. Only the signatures of *others* depend on the past: it knows those in the
-//! messages that it received, and combines them into certificates and new views in every way that correct
-//! replicas accept. Byzantine nodes share their keys.
+//! A Byzantine node has no state. It sends any message that it can sign, to anyone, at any time,
+//! repeatedly and with different content. Only the signatures of *others* depend on the past: it
+//! knows those in the messages that it received, and combines them into certificates and new views
+//! in every way that correct replicas accept. Byzantine nodes share their keys.
 //!
-//! Within the bounds of a world (views, sequence numbers, requests) they send:
+//! Within the bounds of a world (views, sequence numbers, requests) Byzantine nodes send:
 //!
 //! | message | content |
 //! |---|---|
@@ -18,9 +18,9 @@
 //! | answer, reading | each listed reply, to each request |
 //!
 //! Correct replicas refuse everything else at once, so that it changes nothing: forged signatures,
-//! invalid certificates and quorums, new views with other orders. For worlds whose replicas do not
-//! check these, [`Forger::forges`] adds them. The worlds of correct replicas with this forger
-//! assume these refusals, and those of [`super::served`] check them.
+//! invalid certificates and quorums, new views with other orders. For worlds whose replicas skip
+//! these checks, [`Forger::forges`] adds such messages. The worlds of correct replicas with this
+//! forger assume these refusals, and those of [`super::served`] check them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ use super::symbolic::{enough, forged};
 
 /// The messages of Byzantine nodes.
 pub(super) struct Forger {
-    /// A correct replica: for the sizes, the watermarks and the keys.
+    /// A correct replica, which supplies the sizes, the watermarks and the keys.
     pub(super) correct: Replica,
     /// The Byzantine replicas.
     pub(super) byzantine: NodeSet,
@@ -55,9 +55,10 @@ pub(super) struct Forger {
     /// The optimistic reads of correct clients, and the replies to them.
     pub(super) reads: Vec<(NodeId, Request)>,
     pub(super) readings: Vec<Reply>,
-    /// Signs for others, and sends invalid certificates.
+    /// Whether Byzantine nodes forge the signatures of others and send invalid certificates.
     pub(super) forges: bool,
-    /// Sends view changes, new views and checkpoints, not only orders and votes.
+    /// Whether Byzantine nodes send view changes, new views and checkpoints, not only orders and
+    /// votes.
     pub(super) changes_views: bool,
 }
 
@@ -202,7 +203,8 @@ impl Forger {
         })
     }
 
-    /// Pre-prepares, as primary; prepares and commits.
+    /// Adds all prepares and commits of a Byzantine replica, and its pre-prepares for the views in
+    /// which it is the primary.
     fn vote(&self, by: NodeId, messages: &mut Vec<Message>) {
         for (assignment, batch) in self.assignments() {
             if self.correct.sizes.primary(assignment.view) == by {
@@ -328,8 +330,9 @@ impl Forger {
         }
     }
 
-    /// Every new view that follows from a quorum of view changes. One is enough of those with the same stable
-    /// checkpoint and orders, because replicas use nothing else of it.
+    /// Every new view that follows from a quorum of view changes. Among new views with the same
+    /// stable checkpoint and orders only one is kept, because replicas use no other part of a new
+    /// view.
     fn new_views(&self, me: NodeId, received: &Received, view: View) -> Vec<Signed<NewView>> {
         let mut of: BTreeMap<NodeId, Vec<Signed<ViewChange>>> = BTreeMap::new();
         for change in received.changes.iter().filter(|one| one.value.view == view) {
@@ -385,7 +388,8 @@ impl Forger {
         new_views.into_values().collect()
     }
 
-    /// No order, or any at the first sequence number.
+    /// The orders that a forged new view may carry: none, or any batch at the first sequence
+    /// number.
     fn any_orders(&self) -> Vec<Vec<(Sequence, Digest)>> {
         let batches = self.batches.iter();
         let some = batches.map(|batch| vec![(Sequence(1), self.correct.keys.digest(batch))]);

@@ -22,13 +22,13 @@ const ROUNDS: u32 = 60;
 /// The messages that Byzantine replicas send to correct ones, in a world with correct clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behaviour {
-    /// None, as after a crash for good.
+    /// No messages, as if the replica had crashed permanently.
     Silent,
     /// Replies to clients.
     Replies,
     /// Orders and votes.
     Votes,
-    /// Everything that they can sign.
+    /// Everything that Byzantine replicas can sign.
     All,
 }
 
@@ -44,7 +44,8 @@ impl Byzantine<Variant<Replica>> for Silent {
     }
 }
 
-/// A world with one client for each script: `+` increments x, `r` reads it, another letter is its new value.
+/// A world with one client for each script: `+` increments x, `r` reads it, and any other letter is
+/// written to x.
 pub(super) fn clients(
     name: &str,
     config: &Config,
@@ -53,7 +54,8 @@ pub(super) fn clients(
     let first = config.sizes.replicas.len() as u64;
     let nodes = || (first..).map(NodeId).zip(scripts);
     let ordered = scripts.iter().flat_map(|script| script.chars());
-    // One sequence number for each request, even if the correct protocol needs fewer: mutants may use them.
+    // One sequence number for each request, even if the correct protocol needs fewer: seeded bugs
+    // may use them.
     let count = ordered.filter(|letter| config.orders(*letter)).count() as u64;
     let mut config = Config {
         requests: Vec::new(),
@@ -113,8 +115,8 @@ pub(super) fn clients(
         .always_observed(LINEARIZABLE, |seen| seen.ghost.0.linearizable)
 }
 
-/// The same with one client that uses optimistic reads. There are only as many sequence numbers as it has
-/// other requests, so that no read is ordered before the recovery.
+/// A world with one client that uses optimistic reads. There are only as many sequence numbers as
+/// the client has other requests, so that no read is ordered before the recovery.
 pub(super) fn optimistic_reader(
     name: &str,
     config: &Config,

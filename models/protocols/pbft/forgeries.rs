@@ -20,14 +20,14 @@ use super::Replica;
 use super::symbolic::{forged, signature};
 use super::validity::{digest, orders};
 
-/// A Byzantine node that is no replica. The four replicas are nodes 0 to 3.
+/// A Byzantine node that is not a replica. The four replicas are nodes 0 to 3.
 pub(super) const OUTSIDER: NodeId = NodeId(4);
 
-/// The digest of nothing that exists.
+/// A digest that matches no batch and no state.
 pub(super) const UNKNOWN: Digest = Digest([0xFF; 32]);
 
-/// The messages of a Byzantine replica, with their receivers. The outsider asks these receivers for
-/// what only replicas may ask.
+/// The messages of a Byzantine replica, with their receivers. The outsider sends the same receivers
+/// requests that only replicas may make.
 pub(super) struct Forgeries {
     pub(super) messages: Vec<(NodeId, Message)>,
     /// The stable checkpoint of the correct replicas.
@@ -90,7 +90,7 @@ fn other_backup(to: NodeId) -> NodeId {
     NodeId(if to == NodeId(3) { 2 } else { 3 })
 }
 
-/// A request of a client of the outsider, whose key and value have so many bytes together.
+/// A request of a client of the outsider, whose key and value together are `bytes` long.
 pub(super) fn request(client: u64, bytes: usize) -> Request {
     Request {
         request_id: RequestId::new(client, 1),
@@ -110,7 +110,7 @@ fn first(batch: &Batch) -> Assignment {
     }
 }
 
-/// The order of the first primary for this batch, at the first sequence number.
+/// The pre-prepare of the first primary for this batch, at the first sequence number.
 pub(super) fn order(batch: Batch) -> Message {
     let order = signed(NodeId(0), PrePrepare(first(&batch)));
     Message::PrePrepare { order, batch }
@@ -133,7 +133,7 @@ pub(super) fn requests() -> Vec<Message> {
     ]
 }
 
-/// False orders for the first sequence number, and orders of malformed batches.
+/// Invalid pre-prepares for the first sequence number, and pre-prepares of malformed batches.
 pub(super) fn false_orders(replica: &Replica) -> Vec<Message> {
     let put = |client, bytes| signed(OUTSIDER, request(client, bytes));
     let unsigned = missigned(OUTSIDER, request(1, 1));
@@ -168,7 +168,7 @@ pub(super) fn false_orders(replica: &Replica) -> Vec<Message> {
     orders.chain(malformed.map(Batch).map(order)).collect()
 }
 
-/// False prepares and commits for a batch at the first sequence number.
+/// Invalid prepares and commits for a batch at the first sequence number.
 pub(super) fn false_votes(to: NodeId, batch: &Batch) -> Vec<Message> {
     fn false_ones<T: Statement>(
         to: NodeId,
@@ -292,7 +292,7 @@ fn view_change(view: View, checkpoint: Checkpoint) -> ViewChange {
     }
 }
 
-/// False view changes of node 1 for view 4, and an echo of one by the receiver.
+/// Invalid view changes of node 1 for view 4, and an echo of the receiver's own view change.
 pub(super) fn false_view_changes(
     replica: &Replica,
     to: NodeId,
@@ -331,7 +331,7 @@ pub(super) fn false_view_changes(
     changes.map(Message::ViewChange).collect()
 }
 
-/// The start of a view with the orders that follow from these view changes.
+/// A new-view message with the orders that follow from these view changes.
 fn new_view(view: View, changes: Map<NodeId, Signed<ViewChange>>) -> NewView {
     let primary = NodeId(view.0 % 4);
     let with_signature = |order| (order, signature(primary, &PrePrepare(order)));
@@ -343,7 +343,8 @@ fn new_view(view: View, changes: Map<NodeId, Signed<ViewChange>>) -> NewView {
     }
 }
 
-/// False starts of view 1, whose primary is node 1, and one in the name of the receiver.
+/// Invalid new-view messages for view 1, whose primary is node 1, and one in the name of the
+/// receiver.
 pub(super) fn false_new_views(to: NodeId, checkpoint: Checkpoint) -> Vec<Message> {
     let (view, primary) = (View(1), NodeId(1));
     let changes = |view, count| -> Map<NodeId, Signed<ViewChange>> {
@@ -396,7 +397,7 @@ pub(super) fn false_new_views(to: NodeId, checkpoint: Checkpoint) -> Vec<Message
     starts.map(Message::NewView).collect()
 }
 
-/// False votes for a checkpoint, and false pages of its state.
+/// Invalid votes for a checkpoint, and invalid pages of its state.
 pub(super) fn false_state(replica: &Replica, to: NodeId, snapshot: &Snapshot) -> Vec<Message> {
     let checkpoint = snapshot.checkpoint();
     let backup = other_backup(to);
@@ -416,7 +417,7 @@ pub(super) fn false_state(replica: &Replica, to: NodeId, snapshot: &Snapshot) ->
         let false_pages = [
             altered(&page, |it| it.entries = false_entry),
             altered(&page, |it| it.forgotten += 1),
-            // The state ends too early, or goes on after its last page.
+            // The state ends too early, or continues after its last page.
             altered(&page, |it| it.rest = it.rest.xor(Some(UNKNOWN))),
         ];
         let first = |stable, page: Page| Message::State { stable, page };

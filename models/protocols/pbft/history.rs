@@ -26,8 +26,8 @@ pub(super) struct History {
     /// The first batch that a replica prepared at each sequence number of each view.
     prepared: Map<(View, Sequence), Digest>,
     violations: Violations,
-    /// The first violation: the replica and its action. The text names no replica, so that replicas may be
-    /// permuted.
+    /// The first violation: the replica and its action. The text names no replica, so that replicas
+    /// may be permuted.
     cause: Option<(NodeId, String)>,
     /// The calls of correct clients, in the worlds that have any.
     pub(super) clients: Clients,
@@ -74,7 +74,8 @@ impl History {
         self.executed.values().any(|batch| 1 < batch.0.len())
     }
 
-    /// True if a sequence number was prepared in two views, with digests that satisfy the condition.
+    /// True if a sequence number was prepared in two views, with digests that satisfy the
+    /// condition.
     pub(super) fn is_prepared_again(&self, condition: fn(&Digest, &Digest) -> bool) -> bool {
         self.prepared.iter().any(|((view, sequence), digest)| {
             let mut prepared = self.prepared.iter();

@@ -1,14 +1,15 @@
-//! Worlds, properties and mutants of [`quorate_protocols::consensus::pbft`].
+//! Worlds, properties and seeded bugs of [`quorate_protocols::consensus::pbft`].
 //!
-//! There are two kinds of worlds. In those about safety ([`properties`]) up to f replicas and all clients are
-//! Byzantine, and send everything that they can sign ([`byzantine`]). In the others (`clients.rs`) correct
-//! clients wait for replies, which adds linearizability and recovery.
+//! There are two kinds of worlds. In the worlds about safety ([`properties`]) up to f replicas and
+//! all clients are Byzantine, and send everything that they can sign ([`byzantine`]). In the others
+//! (`clients.rs`) correct clients wait for replies, which adds linearizability and recovery.
 //!
-//! The worlds of [`served`] ask the properties of both kinds, with the settings of a deployment.
+//! The worlds of [`served`] check the properties of both kinds, with the settings of a deployment.
 //! There Byzantine replicas send what must be refused ([`forgeries`]), and every step is
 //! [audited](audit).
 //!
-//! A world has a last view, in which nobody suspects the primary, and a few sequence numbers ([`bounds`]).
+//! A world has a last view, in which nobody suspects the primary, and a few sequence numbers
+//! ([`bounds`]).
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Protocol};
@@ -51,50 +52,54 @@ pub use symbolic::Symbolic;
 pub const AGREEMENT: &str = "Agreement";
 /// In one view, no two correct replicas prepare different batches at one sequence number.
 pub const UNIQUE: &str = "prepared certificates are unique";
-/// A replica skips no sequence number, and no request takes effect at two.
+/// A replica skips no sequence number, and no request takes effect at two sequence numbers.
 pub const IN_ORDER: &str = "exactly once, in order";
 /// Clients signed every executed request.
 pub const VALIDITY: &str = "validity";
-/// Correct replicas that executed equally much have equal stores.
+/// Correct replicas that executed up to the same sequence number have equal stores.
 pub const ONE_STATE: &str = "one state";
 /// Enough correct replicas have executed up to a stable checkpoint.
 pub const STABLE: &str = "stable checkpoints are correct";
-/// A replica keeps no order beyond the watermarks.
+/// A replica keeps no pre-prepare beyond the watermarks.
 pub const BOUNDED: &str = "the log is bounded";
 /// Clients see one store, on which each command takes effect once.
 pub const LINEARIZABLE: &str = "linearizable";
 /// In a recovery, every call returns.
 pub const EXECUTED: &str = "requests are executed";
-/// In a recovery a new request is executed, also if as many replicas stay down as are tolerated.
+/// In a recovery a new request is executed, even if the maximum tolerated number of replicas stay
+/// down.
 pub const SERVES: &str = "a quorum serves";
-/// Every call returns, in whatever order messages arrive and timers fire, if the last primary is correct.
+/// Every call returns, in whatever order messages arrive and timers fire, if the last primary is
+/// correct.
 pub const FAIR_RUNS: &str = "requests are executed on every fair run";
 /// A message that is invalid, stale or repeated changes nothing and causes no output.
 pub const REFUSES: &str = "invalid messages have no effect";
 /// The signatures, proofs and sizes in each message of a correct node are valid, and its disk
 /// supports its votes.
 pub const SENDS_VALID: &str = "sent messages are valid";
-/// A node uses each valid message, and acts and announces in the step in which it can.
+/// A node uses each valid message. It acts, and sends what follows from the action, in the first
+/// step in which it can.
 pub const PROMPT: &str = "no step is put off";
 /// A retransmission consists of exactly the messages that the receiver may lack.
 pub const REPAIRS: &str = "retransmission is exact";
 /// The memory and the disk of a node hold nothing that it no longer needs, or beyond its limits.
 pub const TIDY: &str = "nothing obsolete is kept";
-/// A timer runs exactly while something waits for it, and starts anew only after progress.
+/// A timer runs exactly while something waits for it, and restarts only after progress.
 pub const TIMERS: &str = "timers run while something waits";
 /// A call is refused, and an ordered request has no effect, exactly for the documented reasons.
 pub const REASONS: &str = "refusals have their reasons";
 /// Whatever requests a client sends to correct replicas, they keep their view, and nothing stays
 /// pending.
 pub const NOT_DEPOSED: &str = "no client deposes a correct primary";
-/// Under each lasting cut, the replicas that reach a quorum serve, and their views come to rest.
+/// Under each lasting cut, the replicas that reach a quorum serve, and their views stop changing.
 pub const SERVES_DESPITE_CUT: &str = "serves while a cut lasts";
 /// In a view that works, each replica returns to the shortest timeout, even if no client calls.
 pub const TIMEOUTS_SHRINK: &str = "timeouts shrink again";
 
 const REPLACED: &str = "another batch is prepared in a later view";
 
-/// The timers of a recovery of some seven seconds, in which two primaries are replaced: most are retransmissions.
+/// The number of timers in a recovery of about seven seconds, in which two primaries are replaced.
+/// Most of the timers are retransmissions.
 const ROUNDS_OF_TWO_VIEWS: u32 = 220;
 
 type Replica = Pbft<Symbolic>;
@@ -106,7 +111,8 @@ struct Config {
     /// The Byzantine replicas.
     byzantine: NodeSet,
     last_view: View,
-    /// The only replica that may suspect a primary before the recovery, if not all may.
+    /// The only replica that may suspect a primary before the recovery. `None` means that every
+    /// replica may.
     isolated: Option<NodeId>,
     last_sequence: Sequence,
     watermarks: Watermarks,
@@ -121,7 +127,7 @@ struct Config {
     forges: bool,
     /// The messages of Byzantine replicas where clients are correct.
     behaviour: Behaviour,
-    /// Their replies to requests, and to optimistic reads.
+    /// The replies of Byzantine replicas to requests, and to optimistic reads.
     replies: Vec<Reply>,
     readings: Vec<Reply>,
     request_ids: RequestIds,
@@ -208,13 +214,13 @@ impl Config {
         config
     }
 
-    /// So many sequence numbers within the watermarks.
+    /// Allows `count` sequence numbers, all within the watermarks.
     fn sequences(mut self, count: u64) -> Self {
         (self.last_sequence, self.watermarks.window) = (Sequence(count), count);
         self
     }
 
-    /// So many sequence numbers, with a checkpoint at each.
+    /// Allows `count` sequence numbers, with a checkpoint at each.
     fn checkpoints(mut self, count: u64) -> Self {
         (self.last_sequence, self.watermarks.interval) = (Sequence(count), 1);
         self
@@ -261,9 +267,9 @@ impl Config {
         }
     }
 
-    /// Adds [`SERVES`]. Recoveries run the whole replica, in any view and with sequence numbers to spare unless
-    /// checkpoints free them. Worlds of
-    /// [`Scope::Safety`] lack its timers, so there all replicas restart first.
+    /// Adds [`SERVES`]. Recoveries run the whole replica, in any view and with sequence numbers to
+    /// spare unless checkpoints free them. Worlds of [`Scope::Safety`] lack the replica's timers,
+    /// so in those worlds all replicas restart first.
     fn recovering<G: Ghost<Variant<Replica>>>(
         &self,
         world: World<Variant<Replica>, G>,
@@ -345,7 +351,7 @@ impl Config {
         self.watermarks.interval <= self.last_sequence.0
     }
 
-    /// True if there is a sequence number for this request: a letter of a client's script.
+    /// True if the request that this script letter stands for gets a sequence number.
     fn orders(&self, letter: char) -> bool {
         self.orders_reads || letter != 'r'
     }
@@ -358,7 +364,7 @@ impl Config {
     }
 }
 
-/// PBFT, with its worlds and mutants.
+/// PBFT, with its worlds and seeded bugs.
 pub fn protocol() -> Protocol {
     let worlds = [
         safety_worlds(),
@@ -518,7 +524,7 @@ fn last_backup(behaviour: Behaviour) -> Config {
     }
 }
 
-/// The same, and it sends this reply.
+/// Four replicas in one view. The last replica is Byzantine, and sends this reply to clients.
 fn replying(reply: Reply) -> Config {
     Config {
         replies: vec![reply],
@@ -614,8 +620,8 @@ fn large_worlds() -> Vec<Check> {
     list
 }
 
-/// The obligations of dropping messages in a world of one view. There messages follow from the states of the
-/// replicas, so that fewer messages are not fewer states.
+/// The obligations of dropping messages in a world of one view. In such a world the messages follow
+/// from the states of the replicas, so dropping messages saves no states.
 fn obsolete_in_one_view<W: Into<AnyWorld>>(
     name: &'static str,
     make: impl Fn() -> W + Send + Sync + 'static,

@@ -1,4 +1,4 @@
-//! Mutants of a replica.
+//! Seeded bugs of a replica.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -53,11 +53,13 @@ pub(super) enum Mutant {
     OldestCertificateWins,
     /// Nobody suspects the primary.
     NoViewChange,
-    /// A replica that leaves for a view starts its timer at once.
+    /// A replica starts the timer of a view change at once, without waiting for a quorum to join
+    /// it.
     TimesOutAlone,
     /// A restart forgets the replica's own votes for checkpoints.
     CheckpointVoteForgotten,
-    /// A primary that makes a batch does not count the votes that waited for it at an earlier sequence number.
+    /// A primary that makes a batch does not count the votes that waited for it at an earlier
+    /// sequence number.
     LateBatchUnnoticed,
     /// A committed batch is executed before earlier ones.
     ExecutesOutOfOrder,
@@ -87,12 +89,13 @@ pub(super) enum Mutant {
     ShortProofSent,
     /// A replica sends no commits.
     CommitsWithheld,
-    /// A replica goes on fetching a state that it has reached by execution.
+    /// A replica keeps fetching a state that it has reached by execution.
     TransferNeverAbandoned,
     /// A node takes any number of calls.
     CallsUnlimited,
-    /// A request from the future is not done after its execution. Sent again, it stays pending, and
-    /// the primary does not order it a second time.
+    /// A request whose id claims a future sequence number is not marked as done after its
+    /// execution. If it is sent again, it stays pending, and the primary does not order it a second
+    /// time.
     FutureIdStaysPending,
     /// A request gets no answer once a later one of its client was executed.
     OldSerialUnanswered,
@@ -100,7 +103,7 @@ pub(super) enum Mutant {
     TalkingPrimaryTrusted,
     /// Only an execution resets the timeout.
     IdleTimeoutStays,
-    /// A primary orders batches whatever the size of those in flight.
+    /// A primary orders new batches regardless of the bytes already in flight.
     FlightUnlimited,
     /// Long messages are repeated as often as short ones.
     LongMessagesRepeated,
@@ -282,7 +285,7 @@ impl Mutant {
         });
     }
 
-    /// Misinterprets a message, or handles it and returns nothing.
+    /// Misinterprets a message, or handles it here and returns `None`.
     #[expect(clippy::too_many_lines, reason = "one table of short cases")]
     fn mutate_message(
         self,
@@ -463,7 +466,7 @@ fn has_open_slot(durable: &Durable) -> bool {
         .any(|it| it.stage != Stage::Committed)
 }
 
-/// Makes a vote one for the accepted order.
+/// Rewrites a vote so that it has the digest of the accepted pre-prepare.
 fn adopt_digest(durable: &Durable, vote: &mut Assignment) {
     if let Some(slot) = durable.slots.get(&vote.sequence) {
         vote.digest = slot.digest;
@@ -475,7 +478,7 @@ fn has_voted(volatile: &Volatile, sequence: Sequence, backup: NodeId) -> bool {
     votes.is_some_and(|votes| votes.prepares.contains_key(&backup))
 }
 
-/// Counts a prepare as that of a backup that has not voted.
+/// Counts a prepare as if it came from a backup that has not voted.
 fn count_for_another(correct: &Replica, volatile: &Volatile, prepare: &mut Signed<Prepare>) {
     let Assignment { view, sequence, .. } = prepare.value.0;
     let mut replicas = correct.sizes.replicas.iter();

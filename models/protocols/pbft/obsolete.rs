@@ -1,7 +1,8 @@
 //! Obsolete messages.
 //!
-//! The conditions rest on the parts of a replica that only grow: its view; within a view, the accepted orders
-//! and their stages; the stable checkpoint; and, if no replica crashes, the counted votes.
+//! The conditions rest on the parts of a replica that only grow: its view; within a view, the
+//! accepted orders and their stages; the stable checkpoint; and, if no replica crashes, the counted
+//! votes.
 
 use quorate_checker::mutant::Variant;
 use quorate_checker::state::{Envelope, Node};
@@ -24,16 +25,16 @@ pub(super) struct Obsolete {
     pub(super) follows: bool,
     /// No correct replica crashes, so that counted votes stay counted.
     pub(super) keeps_votes: bool,
-    /// No answer comes before its call. One may if calls share a request id, or if a Byzantine primary orders a request
-    /// before the client has made it.
+    /// No answer comes before its call. An answer can come early if calls share a request id, or if
+    /// a Byzantine primary orders a request before the client has made it.
     pub(super) answers_follow_calls: bool,
 }
 
 /// The state of an order at a replica.
 enum Order<'a> {
-    /// May still be accepted.
+    /// The order may still be accepted.
     Open,
-    /// Will never be accepted.
+    /// The order will never be accepted.
     Refused,
     Accepted(&'a Slot),
 }
@@ -142,7 +143,8 @@ impl Obsolete {
             })
     }
 
-    /// True if no certificate and no new view can be made of the message: Byzantine nodes use nothing else.
+    /// True if no certificate and no new view can be built from the message. Byzantine nodes have
+    /// no other use for received messages.
     fn is_useless_to_byzantine(&self, message: &Message) -> bool {
         match message {
             // No view change contains certificates of the last view.

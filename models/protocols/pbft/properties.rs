@@ -1,4 +1,5 @@
-//! Safety properties and their worlds: Byzantine replicas and clients, and a history of correct replicas.
+//! Safety properties and their worlds: Byzantine replicas and clients, and a history of correct
+//! replicas.
 
 use quorate_checker::check::Check;
 use quorate_checker::mutant::Variant;
@@ -33,10 +34,10 @@ pub(super) fn safety(name: &str, config: &Config) -> Model {
         views.all(|view| byzantine.contains(sizes.primary(View(view))))
     };
     if has_byzantine_primaries(0..=last_view) {
-        world = world.never("deliver Request"); // It orders the listed batches.
+        world = world.never("deliver Request"); // A Byzantine primary orders the listed batches.
     }
     if 0 < last_view && has_byzantine_primaries(1..=last_view) {
-        world = world.never("deliver ViewChange"); // It uses them when it forges.
+        world = world.never("deliver ViewChange"); // Only the forger uses them, for new views.
     }
     for property in [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY] {
         world = world.always_observed(property, move |seen| !seen.ghost.violates(property));
@@ -74,8 +75,8 @@ pub(super) fn safety(name: &str, config: &Config) -> Model {
     config.recovering(world, Scope::Safety)
 }
 
-/// The same world with its reductions: obsolete messages are dropped, and correct replicas that are never
-/// primary are symmetric.
+/// A [`safety`] world with reductions: obsolete messages are dropped, and correct replicas that are
+/// never primary are symmetric.
 pub(super) fn reduced(name: &str, config: &Config) -> Model {
     let obsolete = config.obsolete(Scope::Safety);
     let world = safety(name, config).drop_obsolete(
@@ -128,7 +129,7 @@ impl Safety {
         Check::holds(unique, generated, move || self.build())
     }
 
-    /// The same with fused steps, which leave the properties of the history: *agreement* and its like.
+    /// A check with fused steps. It keeps only the properties of the history, such as *agreement*.
     pub(super) fn holds_fused(self, unique: usize, generated: usize) -> Check {
         Check::holds(unique, generated, move || {
             (self.build().only_observed().fuse_invisible_steps())
@@ -137,7 +138,8 @@ impl Safety {
         })
     }
 
-    /// A deep check of all properties, and one with fused steps for every run; each with its states and transitions.
+    /// Two checks: a deep one with all properties, and a default one with fused steps. Each
+    /// argument gives the expected numbers of states and transitions.
     pub(super) fn holds_twice(self, all: (usize, usize), fused: (usize, usize)) -> [Check; 2] {
         [
             self.clone().holds(all.0, all.1).deep(),

@@ -282,7 +282,8 @@ impl Step<'_> {
     fn check_execution(&self, found: &mut Breaches) {
         let (old, new) = (&self.before.durable.service, &self.after.durable.service);
         for event in self.events() {
-            // A later batch of the same step may expire the session of an id from the future.
+            // A later batch of the same step may expire the session of a request whose id claims a
+            // future sequence number.
             if let Event::Executed {
                 sequence, batch, ..
             } = event
@@ -291,7 +292,8 @@ impl Step<'_> {
                 let are_done = batch.0.iter().all(|it| has_had_its_turn(new, it));
                 found.require(TIDY, "an executed request is done", are_done);
             }
-            // Only for the first batch of a step are the sessions known that it met.
+            // The sessions that a batch was executed against are known only for the first batch of
+            // a step.
             if let Event::Executed {
                 sequence,
                 batch,

@@ -55,7 +55,7 @@ const ROUNDS: u32 = 400;
 /// The size of a page: exactly two keys of one letter with values of one letter.
 const PAGE_BYTES_MAX: usize = 132;
 
-/// A node of a deployment with so many replicas, scaled down.
+/// A node of a deployment with the given number of replicas, scaled down.
 fn scaled(me: NodeId, replicas: usize) -> Replica {
     let watermarks = Watermarks {
         interval: 2,
@@ -63,14 +63,15 @@ fn scaled(me: NodeId, replicas: usize) -> Replica {
     };
     Pbft {
         batch_requests_max: 2,
-        // Two puts of one letter.
+        // Room for two puts with one-letter keys and values.
         batch_bytes_max: 4,
         page_bytes_max: PAGE_BYTES_MAX,
         ..Pbft::new(me, Sizes::of(replicas), watermarks, Symbolic::Of(me))
     }
 }
 
-/// A cluster, its past, and the part of its future that a world explores.
+/// A cluster, the run that precedes its world, and the part of its behaviour that the world
+/// explores.
 struct Scenario {
     /// The settings of each node.
     nodes: Vec<Replica>,
@@ -96,7 +97,8 @@ impl Past {
     /// Makes these calls at node 0, one after the other, while all nodes are correct. Messages
     /// arrive in order, unless they are lost on the way to their receiver. No timer fires.
     fn of(nodes: &[Replica], calls: &[Call], is_lost: fn(NodeId, &Message) -> bool) -> Self {
-        /// The number of steps after which a faulty protocol is given up.
+        /// The number of steps after which the run is abandoned, in case a bug keeps it from
+        /// ending.
         const STEPS_MAX: usize = 1_000;
         let boot = |node: &Replica| {
             let mut durable = Durable::default();
@@ -301,7 +303,8 @@ fn with_history_and_audit(mut world: Model) -> Model {
     for property in [REFUSES, SENDS_VALID, PROMPT, REPAIRS, TIDY, TIMERS, REASONS] {
         world = world.always_observed(property, move |it| !audit::violates(it.failure, property));
     }
-    // A failed audit is a panic, too. Asked last, it lets the report name the rule.
+    // A failed audit is also a panic. Checking for panics last lets the report name the violated
+    // rule instead.
     world.except(NO_PANIC).always_observed(NO_PANIC, |seen| {
         seen.failure
             .is_none_or(|it| !matches!(it.bug, Bug::Panic(_)))
@@ -331,7 +334,7 @@ fn since(sequence: u64, mut call: Call) -> Call {
     call
 }
 
-/// The same call once more.
+/// A retry of the call.
 fn retry(call: &Call) -> Call {
     Call {
         call_id: call.call_id + RETRY,
@@ -386,7 +389,7 @@ fn is_commit_at(sequence: u64, message: &Message) -> bool {
     matches!(message, Message::Commit(commit) if commit.value.0.sequence == Sequence(sequence))
 }
 
-/// True for every message but a commit that is early: its receiver has not prepared the batch.
+/// True forevery message except an early commit, whose receiver has not yet prepared the batch.
 fn is_in_turn(state: &State<Replica>, input: &Input<Replica>) -> bool {
     message(input).is_some_and(|message| {
         let certificates = &state.durable.certificates;
@@ -408,7 +411,7 @@ fn false_votes(name: &str, bug: Option<Mutant>) -> Model {
         let mut messages = forgeries::false_votes(to, &batch);
         if to == N1 {
             messages.extend(calls.iter().flat_map(|it| forgeries::false_replies(to, it)));
-            // These two are valid and count, but are too few.
+            // These two replies are valid and are counted, but are too few to complete a call.
             let wrong = |call| forgeries::wrong_answer(to, call);
             messages.push(Message::Answer(signed(N3, wrong(&calls[0]))));
             messages.push(Message::Reading(signed(N3, Reading(wrong(&calls[1])))));
@@ -442,7 +445,8 @@ fn false_orders(name: &str) -> Model {
         node.batch_requests_max = 3;
     }
     let replica = scenario.nodes[0].clone();
-    // The batch is exactly as large as it may be. Its second id is from the future.
+    // The batch is exactly as large as it may be. The id of its second request claims a future
+    // sequence number.
     let mut requests = [forgeries::request(0, 2), forgeries::request(1, 2)];
     requests[1].request_id.since = 1;
     let batch = Batch(requests.map(|request| signed(OUTSIDER, request)).into());
@@ -750,7 +754,8 @@ fn late_batch(name: &str) -> Model {
 
 fn relayed_votes(name: &str) -> Model {
     let mut scenario = Scenario::four(|_, _, _| false, None);
-    // The second id is from the future at sequence number 2, so the request has no effect there.
+    // The id of the second request is still in the future at sequence number 2, so the request has
+    // no effect there.
     let calls = [
         call(1, 1, put("x", "1")),
         since(2, call(2, 1, put("y", "2"))),
@@ -768,7 +773,7 @@ fn relayed_votes(name: &str) -> Model {
         digest: digest(&batch),
     };
     let order = signed(N0, PrePrepare(assignment));
-    // All of these were signed in the past.
+    // These messages were signed in the preceding run, so relaying them is not a forgery.
     let mut relayed = vec![
         Message::Request(request(N0, &calls[1])),
         Message::PrePrepare { order, batch },
@@ -864,7 +869,7 @@ fn flood(name: &str) -> Model {
 
 fn batches(name: &str) -> Model {
     let mut world = Scenario::four(|_, _, _| false, None).world(name);
-    // The first two fill the pipeline. The others form batches, as far as their sizes permit.
+    // The first two puts fill the pipeline. The others form batches, as far as their sizes permit.
     let puts = [(N0, "1"), (N0, "2"), (N0, "long"), (N1, "4"), (N1, "5")];
     for (client, (contact, value)) in (0..).zip(puts) {
         world = world.client_at(contact, [call(client, 1, put("x", value))]);
@@ -891,7 +896,7 @@ fn batches(name: &str) -> Model {
 }
 
 fn limits(name: &str, bug: Option<Mutant>) -> Model {
-    // Node 2 is no replica, and only has clients.
+    // Node 2 is not a replica, and only has clients.
     let mut scenario = Scenario {
         nodes: NodeSet::first(3).iter().map(|me| scaled(me, 2)).collect(),
         past: Past::default(),

@@ -1,4 +1,5 @@
-//! Symbolic cryptography, after Dolev and Yao: nothing is computed, and nothing can be forged by accident.
+//! Symbolic cryptography, after Dolev and Yao: nothing is computed, and nothing can be forged by
+//! accident.
 
 use quorate_checker::value::fingerprint;
 use quorate_machine::{NodeId, NodeSet};

@@ -1,7 +1,7 @@
 //! The specification of a valid message, whatever the state of its receiver.
 //!
 //! This file uses none of the protocol's verification code, so that a mistake there cannot hide
-//! itself. Of a [`Replica`] it reads only the settings. Signatures are those of [`Symbolic::Of`].
+//! itself. It reads only the settings of a [`Replica`]. Signatures are those of [`Symbolic::Of`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

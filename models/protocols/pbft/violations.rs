@@ -1,4 +1,4 @@
-//! Mutants, and the correct protocol without one of its assumptions: each violates a property.
+//! Seeded bugs, and the correct protocol without one of its assumptions: each violates a property.
 
 use quorate_checker::check::{Check, Obligation, Settings};
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
@@ -30,7 +30,7 @@ pub(super) fn checks() -> Vec<Check> {
     lists.into_iter().flatten().collect()
 }
 
-/// Four replicas with other numbers of votes.
+/// Four replicas whose quorum sizes are modified by `change`.
 fn four(change: fn(&mut Sizes), byzantine: u64, views: u64) -> Config {
     let mut config = Config::four(byzantine, views);
     change(&mut config.sizes);
@@ -187,7 +187,8 @@ fn view_changes() -> Vec<Check> {
     ]
 }
 
-/// Checks that a search with fused steps finds each violation of a property that it keeps, the deep ones too.
+/// Checks that a search with fused steps finds each violation of a property that fusing preserves,
+/// including the violations of deep checks.
 pub(super) fn are_found_fused() -> Result<(), String> {
     let options = Options {
         stop: Stop::AtViolation,
@@ -214,8 +215,8 @@ pub(super) fn are_found_fused() -> Result<(), String> {
         .ok_or_else(|| "no seeded bug was searched".to_owned())
 }
 
-/// Two mutants that only three views refute. In two views they have the states of the correct replica,
-/// whichever replica is Byzantine.
+/// Two seeded bugs that only three views refute. In two views they have the states of the correct
+/// replica, whichever replica is Byzantine.
 pub(super) fn obligations() -> Vec<Obligation> {
     let counts = [
         (229_076, 1_256_360),
@@ -226,7 +227,8 @@ pub(super) fn obligations() -> Vec<Obligation> {
         Obligation::new(name, move || {
             for (byzantine, (unique, generated)) in (0..).zip(counts) {
                 let config = Config::four(byzantine, 2).with(mutant);
-                // Recoveries know no last view, so they meet the bug in the third.
+                // Recoveries are not bounded by the last view, so they would hit the bug in the
+                // third view.
                 let world = check(name, config).holds(unique, generated).world();
                 let names = world.properties().iter().map(|property| property.name);
                 let safety: Vec<_> = names.filter(|name| *name != SERVES).collect();

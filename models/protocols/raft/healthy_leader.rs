@@ -1,8 +1,9 @@
-//! Pre-votes (thesis §4.2.3, §9.6): a leader that a majority reaches, and a member that it does not reach.
+//! Pre-votes (thesis §4.2.3, §9.6): a leader that a majority reaches, and a member that it does not
+//! reach.
 //!
-//! Each world begins once node 0 leads and node 1 follows it. From then on the election timers of these two
-//! do not fire, as they receive each other's messages in time. Node 2 may be partitioned, crash, restart or
-//! be removed, and its election timer may fire at any time.
+//! Each world begins once node 0 leads and node 1 follows it. From then on the election timers of
+//! these two nodes do not fire, because they receive each other's messages in time. Node 2 may be
+//! partitioned, crash, restart or be removed, and its election timer may fire at any time.
 
 use quorate_checker::check::Check;
 use quorate_checker::mutant::{Make, Variant};
@@ -38,7 +39,7 @@ const ELECTION: [&str; 6] = [
     "n1 receives from n0: AppendEntries",
 ];
 
-/// The same without pre-votes.
+/// The election of node 0 without pre-votes.
 const DIRECT_ELECTION: [&str; 4] = [ELECTION[0], ELECTION[3], ELECTION[4], ELECTION[5]];
 
 fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_, Raft>) -> Model {

@@ -1,4 +1,5 @@
-//! The history variables: Figure 3 of the paper states properties of the whole history, not of one moment.
+//! The history variables: Figure 3 of the paper states properties of the whole history, not of one
+//! moment.
 
 use std::fmt;
 
@@ -27,19 +28,19 @@ pub(super) const OWN_TERM: &str = "only entries of its own term are counted";
 pub(super) struct TermLeader {
     pub(super) term: Term,
     pub(super) node: NodeId,
-    /// The last entry of its log when it was elected.
+    /// The last entry of the leader's log when it was elected.
     pub(super) last: Position,
-    /// The last index of its log after its own proposals.
+    /// The last index of the leader's log, including the entries that it has proposed.
     pub(super) end: Index,
 }
 
 /// The history of a cluster.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct History<A: Application = KeyValues> {
-    /// By term.
+    /// The leaders so far, ordered by term.
     pub(super) leaders: Vec<TermLeader>,
-    /// The committed entries, from index 1 on. Each with the lowest term of a node that knew it to be
-    /// committed.
+    /// The committed entries, starting at index 1. Each entry is paired with the lowest term in
+    /// which a node knew it to be committed.
     pub(super) committed: Vec<(Entry<A>, Term)>,
     pub(super) violated: Violations,
     pub(super) has_installed: bool,
@@ -48,8 +49,8 @@ pub(super) struct History<A: Application = KeyValues> {
 }
 
 impl<A: Application> History<A> {
-    /// The store that the entries up to `commit` make, with the sessions of at least `clients_max` clients.
-    /// Nothing if not all of these are committed.
+    /// The store that results from applying the entries up to `commit`, with the sessions of at
+    /// least `clients_max` clients. Returns `None` if any of those entries is not committed.
     pub(super) fn store(&self, commit: Index, clients_max: u32) -> Option<Store<A>> {
         let entries = usize::try_from(commit.0).ok()?;
         let mut store = Store::default();
@@ -122,7 +123,7 @@ impl<A: Application> AsRef<Self> for History<A> {
 }
 
 impl<A: Application, M: Machine<Call = Call<A>, Event = Event<A>>> Ghost<M> for History<A> {
-    /// Nothing: clients do not wait for replies, which saves states.
+    /// Returns `None`, so that clients do not wait for replies. This saves states.
     fn call_id(_: &Call<A>) -> Option<CallId> {
         None
     }
@@ -202,19 +203,19 @@ pub(super) const OPERATOR: u64 = 7;
 const CALLS_MAX: u64 = 16;
 const ATTEMPTS_MAX: u64 = 8;
 
-/// The id of the call by which a client sends its command of this number for the `attempt`th time.
+/// The call id of one attempt at a client's `number`th command.
 pub(super) fn call_id(client: u64, number: u64, attempt: u64) -> CallId {
     (client * CALLS_MAX + number) * ATTEMPTS_MAX + attempt
 }
 
-/// The operation that a call belongs to: one for all attempts of a command.
+/// The operation that a call belongs to. All attempts of a command share one operation.
 pub(super) fn operation_id(call_id: CallId) -> OperationId {
     OperationId(u32::try_from(call_id / ATTEMPTS_MAX).unwrap_or(u32::MAX))
 }
 
 /// An application that [`kv::ClientHistory`] can judge.
 pub(super) trait KeyValueStore: Application<Operation = Operation, Reply = Reply> {
-    /// The operation that reads what a query does.
+    /// Converts a query to the equivalent read operation.
     fn operation(query: &Self::Query) -> Operation;
 }
 
@@ -256,7 +257,7 @@ impl<A: KeyValueStore, M: Machine<Call = Call<A>, Event = Event<A>>> Ghost<M> fo
                 call_id, operation, ..
             } => (call_id, operation.clone()),
             Call::Read { call_id, key } => (call_id, A::operation(key)),
-            // These do not concern the store.
+            // These calls do not concern the store.
             Call::Members { .. } | Call::Transfer { .. } => return,
         };
         self.calls.asked(operation_id(*call_id), operation);

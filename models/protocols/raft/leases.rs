@@ -1,13 +1,14 @@
-//! Reads by a lease, and clocks (thesis §6.4.1).
+//! Lease-based reads, with clocks that may drift (thesis §6.4.1).
 //!
-//! Two timers of a node are [timed](quorate_checker::timed): the election timer fires after [`TIMEOUT`] ticks
-//! of its clock or at any time later, and that of a lease after [`DRIFT`] fewer. All others fire at any time,
-//! and each clock ticks at any pace. The [`LeaseHistory`] measures how far the clocks differ: the properties
-//! assume that a leader's clock ticks at least as often as its lease lasts while a follower's counts an
-//! election timeout.
+//! Two timers of a node are [timed](quorate_checker::timed): the election timer fires after
+//! [`TIMEOUT`] ticks of its clock or at any time later, and the lease timer fires [`DRIFT`] ticks
+//! sooner. All other timers fire at any time, and each clock ticks at any pace. The
+//! [`LeaseHistory`] measures how far the clocks differ. The properties assume that the leader's
+//! clock counts at least a whole lease while a follower's clock counts an election timeout.
 //!
-//! Each world begins once node 0 leads the first term, and knows that its first entry is committed by one
-//! other member. From then on it may begin rounds, and others campaign for the second and last term.
+//! Each world begins once node 0 leads the first term and has committed its first entry with the
+//! acknowledgement of one other member. From then on node 0 may begin heartbeat rounds, and other
+//! nodes campaign for the second and last term.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -35,9 +36,9 @@ use mutants::Mutant;
 
 /// The shortest election timeout, in ticks.
 const TIMEOUT: u64 = 3;
-/// The permitted drift: the ticks that a leader's clock may lose in that time.
+/// The permitted drift: the ticks that a leader's clock may lose during one election timeout.
 pub(super) const DRIFT: u64 = 1;
-/// The length of a tick for the machine.
+/// The length of a tick in the machine's milliseconds.
 pub(super) const TICK_MS: u32 = ELECTION_MIN_MS / 3;
 
 const SUCCESSOR: &str = "another leads after a lease";
@@ -55,7 +56,7 @@ pub(super) struct Timeouts {
 
 /// A machine whose timers include those of Raft.
 pub(super) trait HasTimers: Machine {
-    /// The timer of Raft that this is, if it is one.
+    /// Returns the Raft timer that `timer` stands for, if any.
     fn raft_timer(timer: &Self::Timer) -> Option<Timer>;
 }
 
@@ -96,11 +97,11 @@ impl<M: HasTimers> Timing<M> for Timeouts {
     }
 }
 
-/// The campaigns for the second term.
+/// The nodes that campaign for the second term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rival {
-    /// Node 1 campaigns, which has promised the leader not to vote. Node 2 may vote, as it receives nothing
-    /// from the leader.
+    /// Node 1 campaigns, after promising the leader not to vote. Node 2 is free to vote, because it
+    /// receives nothing from the leader.
     Follower,
     /// Nodes 1 and 2 campaign, and may vote for each other.
     Another,
@@ -110,9 +111,9 @@ enum Rival {
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     rival: Rival,
-    /// The rounds that heartbeats begin.
+    /// The number of rounds that heartbeats may begin.
     rounds: u64,
-    /// The crashes of node 1.
+    /// The number of times that node 1 may crash.
     crashes: u32,
     /// True if a client puts at node 1, and another one reads at the leader.
     has_clients: bool,
@@ -173,8 +174,8 @@ impl Bound<Raft> for NodeBounds {
         *timer == Timer::Heartbeat && is_over
     }
 
-    /// The leader and node 2 receive nothing from each other, but for the leader's first entry if node 2
-    /// campaigns.
+    /// The leader and node 2 receive nothing from each other, except for the leader's first entry
+    /// if node 2 campaigns.
     fn is_lost(&self, from: NodeId, message: &Message) -> bool {
         let is_first_entry = matches!(message, Message::AppendEntries { round: 0, .. });
         let is_needed = self.bounds.rival == Rival::Another && is_first_entry;
@@ -188,8 +189,8 @@ const LEASED: Cluster = Cluster {
     ..NO_OPS
 };
 
-/// The election of node 0, and the commit of its first entry. Node 2 has been up for longer than a lease
-/// lasts, and has promised nothing.
+/// The election of node 0, and the commit of its first entry. Node 2 has been up for longer than a
+/// lease lasts, and has promised nothing.
 const BEGINNING: [&str; 14] = [
     "n0's timer fires: Tick",
     "n0's timer fires: Tick",
@@ -207,7 +208,8 @@ const BEGINNING: [&str; 14] = [
     "n0 receives from n1: Appended",
 ];
 
-/// Node 2 receives the entry, without which it could not be elected, and waits until its promise is over.
+/// Node 2 receives the entry, without which it could not be elected, and waits until its promise is
+/// over.
 const ENTRY_OF_ANOTHER: [&str; 4] = [
     "n2 receives from n0: AppendEntries",
     "n2's timer fires: Tick",
@@ -310,7 +312,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds_by_subsumption(11_116, 19_519, || {
             leased("leases-read", CLIENTS, &Variant::correct)
                 .describe("three members with clocks; a leader with a lease reads a key that another client puts")
-                // It has begun its round.
+                // The leader has already begun its round.
                 .never("fire Heartbeat")
         }),
     ]

@@ -47,8 +47,8 @@ const SHRINK: [MemberChange; 2] = [
     MemberChange::Remove(NodeId(1)),
 ];
 
-/// An even number of members, and two leaders that each remove another one: the conditions of the bug of
-/// 2015.
+/// An even number of members, and two leaders that each remove a different member. These are the
+/// conditions of the bug in single-server changes that was reported in 2015.
 const APART: Cluster = Cluster {
     members: 4,
     spares: 0,
@@ -70,7 +70,7 @@ fn replace() -> [MemberChange; 1] {
     ]))]
 }
 
-/// A world whose clients each make these changes.
+/// A world with one client for each list of membership changes in `clients`.
 pub(super) fn changing(
     name: &str,
     cluster: Cluster,
@@ -146,7 +146,8 @@ impl Mutation<Raft> for ReplacedDisk {
     }
 }
 
-/// Node 1 was removed and has a new disk, and joins again in the same term. All earlier messages may still arrive.
+/// Node 1 was removed and has a new disk, and joins again in the same term. All earlier messages
+/// may still arrive.
 fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
     let cluster = Cluster {
         spares: 0,
@@ -441,8 +442,8 @@ impl Mutation<Raft> for Mutant {
 }
 
 impl Mutant {
-    /// True if the node begins a change that the correct machine would refuse, or would let take effect
-    /// sooner.
+    /// True if the node begins a change that the correct machine would refuse, or would let take
+    /// effect sooner.
     fn begins_change(self, correct: &Raft, state: &State<Raft>) -> bool {
         let (log, commit) = (&state.durable.log, state.volatile.commit);
         let committed = log.position(commit);

@@ -1,9 +1,9 @@
 //! The model of [`quorate_protocols::consensus::raft`].
 //!
-//! Terms have no end, so each world has a last one: an election timer that would begin a later term does not
-//! fire. That bounds the logs, too, since entries come from calls, which are counted, and from no-ops, one
-//! for each term. All states within the bound are reached, and the search is EXHAUSTED. Recoveries go on in
-//! later terms.
+//! Terms are unbounded, so each world has a last term: an election timer that would begin a later
+//! term does not fire. This also bounds the logs, because entries come only from a finite number of
+//! calls and from one no-op per term. The search reaches all states within the bound, so its
+//! verdict is EXHAUSTED. Recoveries may continue into later terms.
 
 use std::ops::RangeInclusive;
 
@@ -47,7 +47,7 @@ const COMMITTED: &str = "an entry is committed";
 const OVERWRITTEN: &str = "a leader's entry is overwritten";
 const INDIRECTLY: &str = "an entry is committed in a later term than its own";
 
-/// A member, correct or a mutant, within the bounds of its world.
+/// A member, with or without a seeded bug, that stays within the bounds of its world.
 type Member = Variant<Raft>;
 type Model<G = History> = World<Member, G>;
 
@@ -125,8 +125,8 @@ const TWO_READ: Cluster = Cluster {
 
 const FOUR_TERMS: Cluster = Cluster { terms: 4, ..THREE };
 
-/// The timers until a leader commits: an election, perhaps another one for a log that is more up to date, and
-/// the heartbeats meanwhile.
+/// The rounds of timers that a recovery may take until a leader commits. They cover an election, a
+/// second election if another log is more up to date, and the heartbeats in between.
 const ROUNDS: u32 = 24;
 
 impl Cluster {
@@ -166,7 +166,7 @@ impl Cluster {
             Candidates::InTurn => me.0 + 1..=self.terms.min(me.0 + 1),
             Candidates::FirstAndLast if me.0 == 0 => 1..=1,
             Candidates::FirstAndLast if is_last => 1..=self.terms,
-            // None: the next term is never 0.
+            // This range allows no election, because the next term is never 0.
             Candidates::FirstAndLast => 0..=0,
         })
     }
@@ -179,8 +179,8 @@ impl Cluster {
     }
 }
 
-/// The terms that a node may begin when its election timer fires. A transfer of the leadership may begin a
-/// later one, but the calls for that are counted.
+/// The terms that a node may begin when its election timer fires. A transfer of the leadership may
+/// begin a later term, but a world has only a finite number of transfer calls.
 #[derive(Debug)]
 struct Terms(RangeInclusive<u64>);
 
@@ -190,9 +190,14 @@ impl Bound<Raft> for Terms {
     }
 }
 
-/// The calls of a client. A capital letter puts itself, `+` increments, and `r` reads without a log entry;
-/// `*` sends the command before it again. `^` gives the next command the request id of the one before it, and
-/// a digit is the [`RequestId::since`] of those that follow.
+/// Translates a script into the calls of a client. Each character is one instruction:
+///
+/// - A capital letter puts that letter as the value.
+/// - `+` increments.
+/// - `r` reads without a log entry.
+/// - `*` retries the previous command.
+/// - `^` gives the next command the request id of the previous command.
+/// - A digit sets the [`RequestId::since`] of the commands that follow.
 fn calls(client: u64, script: &str) -> Vec<Call> {
     let (mut request_id, mut number, mut attempt) = (RequestId::new(client, 0), 0, 0);
     let mut calls: Vec<Call> = Vec::new();
@@ -234,8 +239,8 @@ fn calls(client: u64, script: &str) -> Vec<Call> {
     calls
 }
 
-/// A world with the properties of Figure 3, and no faults but those of the network and the crashes of the
-/// cluster.
+/// A world with the properties of Figure 3 of the Raft paper. Its only faults are network faults
+/// and the crashes that `cluster` allows.
 fn world<G: Ghost<Member> + AsRef<History> + Default>(
     name: &str,
     cluster: Cluster,
@@ -289,7 +294,7 @@ fn drop_obsolete<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G
     )
 }
 
-/// The same world with all reductions: obsolete messages are dropped, and the members are symmetric.
+/// Adds all reductions to a world: obsolete messages are dropped, and the members are symmetric.
 fn reduced<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G> {
     drop_obsolete(world, cluster).symmetric(NodeSet::first(cluster.members))
 }
@@ -302,8 +307,11 @@ fn correct_serving(name: &str, cluster: Cluster, clients: &[&str]) -> Model<Clie
     reduced(serving(name, cluster, clients, &Variant::correct), cluster)
 }
 
-/// Adds [`A_LEADER_COMMITS`] for a fixed membership: also without a minority, and a new command is served then.
-/// The messages on their way are lost, and if it `delivers`, they also arrive, which is too slow for large worlds.
+/// Adds [`A_LEADER_COMMITS`] for a fixed membership. The cluster must recover even with a minority
+/// down, and must then serve a new command.
+///
+/// The recovery loses the messages in flight. If `delivers` is set, a recovery that delivers them
+/// is checked as well, which is too slow for large worlds.
 fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
     world: World<M, G>,
     delivers: bool,
@@ -332,7 +340,7 @@ fn is_new_reply(event: &Event) -> bool {
     matches!(event, Event::Replied { call_id: id, .. } if *id == call_id(NEW_CLIENT, 1, 0))
 }
 
-/// The first member of one of these worlds, with its settings and its bug.
+/// The first member of a Raft world, with its settings and its seeded bug.
 pub fn member(world: &AnyWorld) -> Variant<Raft> {
     let timed = world.first_machine::<Timed<Member, leases::Timeouts>>();
     let lagging = world.first_machine::<write_behind::WriteBehind>();
@@ -343,7 +351,7 @@ pub fn member(world: &AnyWorld) -> Variant<Raft> {
         .clone()
 }
 
-/// Raft, its worlds and its mutants.
+/// Raft, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "raft",
@@ -461,8 +469,8 @@ fn core_worlds() -> Vec<Check> {
     ]
 }
 
-/// The beginning of Figure 8 of the paper, with three members: node 0 leads and has an entry that nobody else
-/// has; node 1 leads after it and has another one; node 0 learns of the later term.
+/// The beginning of Figure 8 of the paper, with three members: node 0 leads and has an entry that
+/// nobody else has; node 1 leads after it and has another one; node 0 learns of the later term.
 const FIGURE_8: [&str; 9] = [
     "n0's timer fires: Election",
     "n1 receives from n0: RequestVote",
@@ -484,7 +492,8 @@ const FIRST_COMMIT: [&str; 5] = [
     "n0 receives from n1: Appended",
 ];
 
-/// Two reads at a leader that may be deposed between them, while answers to the first are still on their way.
+/// Two reads at a leader that may be deposed between them, while answers to the first are still in
+/// flight.
 fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
     let cluster = Cluster {
         candidates: Candidates::InTurn,
@@ -496,8 +505,8 @@ fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
         .begins_after(&FIRST_COMMIT)
 }
 
-/// A world with [`FAIR_RUNS`]. No protocol ends its elections on every fair run (Fischer, Lynch and Paterson,
-/// 1985), so it begins with the leader of the last term, which does not crash.
+/// A world with [`FAIR_RUNS`]. No protocol ends its elections on every fair run (Fischer, Lynch and
+/// Paterson, 1985), so the world begins with the leader of the last term, which does not crash.
 fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
     world(name, Cluster { batch: 1, ..THREE }, &["ABC"], make)
         .crashes(NodeSet::from_iter([0, 2].map(NodeId)), 1)
@@ -552,7 +561,7 @@ fn deep_worlds() -> Vec<Check> {
     worlds.into_iter().map(Check::deep).collect()
 }
 
-/// Worlds with one option more each.
+/// Worlds that each enable one more option.
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn option_worlds() -> Vec<Check> {
     vec![
@@ -663,7 +672,8 @@ fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [&'static s
     Obligation::symmetric(name, move || correct(name, cluster, clients))
 }
 
-/// The obligations of the reductions, in small worlds with each of the options that the rules depend on.
+/// The obligations of the reductions, in small worlds with each of the options that the rules
+/// depend on.
 fn obligations() -> Vec<Obligation> {
     let crash = Cluster { crashes: 1, ..TWO };
     let pre_vote = Cluster {
@@ -692,7 +702,7 @@ fn obligations() -> Vec<Obligation> {
             one_term(check_quorum),
             &["A"],
         ),
-        // A follower that has gone on to a later term answers an entry that it has, too.
+        // A follower that has moved to a later term answers even an entry that it already has.
         obsolete(
             "obsolete with quorum checks and two terms",
             check_quorum,
@@ -705,7 +715,7 @@ fn obligations() -> Vec<Obligation> {
             let world = mutants::mutant(Mutant::CommitsOnConflict, "", TWO, &["A"]);
             drop_obsolete(world, TWO)
         }),
-        // A crash takes the commit index, so messages that advance it are not obsolete.
+        // A crash loses the commit index, so messages that advance it are not obsolete.
         Obligation::obsolete("obsolete despite a crash", move || {
             let world: Model = world("", one_term(crash), &["A"], &Variant::correct);
             drop_obsolete(world, PAIR)

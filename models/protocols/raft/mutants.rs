@@ -1,4 +1,4 @@
-//! Mutants of elections, replication, commands and reads.
+//! Seeded bugs of elections, replication, commands and reads.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -61,7 +61,8 @@ pub(super) enum Mutant {
     ReadReusesRound,
 }
 
-/// A world of a mutant. It has no reductions: those are made for the correct machine, and could hide the bug.
+/// A world with a seeded bug. It has no reductions, because reductions are designed for the correct
+/// machine and could hide the bug.
 pub(super) fn mutant(
     bug: impl Mutation<Raft> + Copy,
     name: &str,
@@ -71,7 +72,7 @@ pub(super) fn mutant(
     world(name, cluster, clients, &make(bug))
 }
 
-/// The same with clients that wait for replies.
+/// A world with a seeded bug, no reductions, and clients that wait for replies.
 pub(super) fn serving_mutant(
     bug: impl Mutation<Raft> + Copy,
     name: &str,
@@ -629,7 +630,7 @@ impl Mutant {
         Some(Input::Message { from, message })
     }
 
-    /// Takes the other members to agree if half of the members do.
+    /// Pretends that all other members agree as soon as half of the members do.
     fn count_half(self, correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raft>) {
         let is_half = |count: usize| correct.members.len() <= 2 * count;
         let (term, last) = (state.durable.term, state.durable.log.last().index);

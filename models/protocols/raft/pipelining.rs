@@ -1,4 +1,4 @@
-//! Pipelining: entries that are sent ahead of the answers to earlier ones (thesis §10.2.2).
+//! Pipelining: a leader sends entries before earlier ones are acknowledged (thesis §10.2.2).
 
 use quorate_checker::check::{Check, Obligation};
 use quorate_checker::mutant::Mutation;
@@ -9,7 +9,7 @@ use super::mutants::{change_progress, leader_mut, mutant};
 use super::properties::{A_LEADER_COMMITS, MATCH_INDEX};
 use super::{Cluster, THREE, correct, obsolete, symmetric};
 
-/// Two messages of one entry each.
+/// A cluster that allows two messages in flight, with one entry each.
 const PIPELINED: Cluster = Cluster {
     batch: 1,
     flow: Flow::Pipelined { messages_max: 2 },

@@ -15,9 +15,9 @@ use super::history::{History, TermLeader};
 
 /// A leader only appends to its log.
 pub(super) const LEADER_APPEND_ONLY: &str = "Leader Append-Only";
-/// Two logs that have an entry of one index and term are equal up to it.
+/// If two logs have an entry with the same index and term, they are equal up to that entry.
 pub(super) const LOG_MATCHING: &str = "Log Matching";
-/// The logs of the leaders of later terms have the entries that were committed in a term.
+/// An entry that was committed in a term is in the log of every leader of a later term.
 pub(super) const LEADER_COMPLETENESS: &str = "Leader Completeness";
 /// A majority of disks has every entry that a running node knows to be committed.
 pub(super) const SURVIVES: &str = "committed entries survive";
@@ -25,9 +25,11 @@ pub(super) const SURVIVES: &str = "committed entries survive";
 pub(super) const MATCH_INDEX: &str = "match index is sound";
 /// Clients see one store, and each command takes effect once.
 pub(super) const LINEARIZABLE: &str = "linearizable";
-/// In a recovery, a leader is elected and commits its whole log, and every member that runs receives it.
+/// In a recovery, a leader is elected and commits its whole log, and every running member receives
+/// that log.
 pub(super) const A_LEADER_COMMITS: &str = "a leader commits";
-/// A leader commits its log at all members in whatever order messages arrive and timers fire, once elections have ended.
+/// A leader commits its log at all members in whatever order messages arrive and timers fire, once
+/// elections have ended.
 pub(super) const FAIR_RUNS: &str = "logs converge on every fair run";
 /// The store of a running node, with its sessions, is the result of the committed entries.
 pub(super) const STORES: &str = "stores match the log";
@@ -35,7 +37,7 @@ pub(super) const STORES: &str = "stores match the log";
 pub(super) const SECOND_MAJORITY: &str = "no second majority";
 /// In a recovery, a leader that transfers its leadership completes the transfer or gives it up.
 pub(super) const TRANSFER_ENDS: &str = "a transfer ends";
-/// A node that receives nothing from a leader does not depose it while a majority does.
+/// A node that does not hear from the leader cannot depose it while a majority still hears from it.
 pub(super) const NOT_DEPOSED: &str = "a healthy leader is not deposed";
 /// Nobody else is elected while a leader has a lease.
 pub(super) const LEASE_EXCLUSIVE: &str = "no other leader during a lease";
@@ -46,7 +48,7 @@ pub(super) trait HasRaft:
 {
     type Application: Application;
 
-    /// The memory of the member.
+    /// The volatile state of the Raft member.
     fn raft(volatile: &Self::Volatile) -> &Volatile<Self::Application>;
 
     /// The log of a leader that has sent entries which are not on its disk yet.
@@ -109,7 +111,7 @@ pub(super) fn is_leader<A: Application>(volatile: &Volatile<A>) -> bool {
     matches!(volatile.role, Role::Leader(_))
 }
 
-/// The nodes that run, each with its disk and the memory of its member.
+/// The running nodes, each with its durable state and the volatile state of its Raft member.
 pub(super) fn running<'a, M: HasRaft, G: Ghost<M>>(
     snapshot: &Snapshot<'a, M, G>,
 ) -> impl Iterator<Item = (NodeId, &'a M::Durable, &'a Volatile<M::Application>)> + use<'a, M, G> {
@@ -137,7 +139,8 @@ fn are_matching<A: Application>(one: &Log<A>, other: &Log<A>) -> bool {
     let last = one.last().index.min(other.last().index);
     let base = one.base().index.max(other.base().index);
     let mut are_equal = one.position(base) == other.position(base);
-    // From the front: once the logs differ, no later entry may have one position in both.
+    // Compare from the front. Once the logs differ, they must not agree on the term of any later
+    // index.
     (base.0 + 1..=last.0).map(Index).all(|index| {
         let is_shared = one.position(index) == other.position(index);
         let is_sound = !is_shared || (are_equal && one.get(index) == other.get(index));
@@ -156,7 +159,7 @@ fn match_index_is_sound<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
             let Some(disk) = place.and_then(|place| nodes.get(place)?.durable()) else {
                 return true;
             };
-            // In a later term it may follow another leader.
+            // In a later term the follower may follow another leader.
             let position = state.durable.log.position(progress.matching);
             disk.term != state.durable.term
                 || progress.matching < state.durable.log.base().index
@@ -165,8 +168,8 @@ fn match_index_is_sound<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
     })
 }
 
-/// True if the disk has the entry, or a snapshot that includes it. Compacted entries are committed, and
-/// [`STATE_MACHINE_SAFETY`] is that they are equal everywhere.
+/// True if the disk has the entry, or a snapshot that includes it. Compacted entries are committed,
+/// and [`STATE_MACHINE_SAFETY`] checks that they are equal everywhere.
 fn has<A: Application>(disk: &Durable<A>, position: Position) -> bool {
     position.index < disk.log.base().index || disk.log.contains(position)
 }
@@ -184,8 +187,8 @@ fn survives<M: HasRaft>(nodes: &[&Node<M>], first: NodeSet) -> bool {
     })
 }
 
-/// True if a quorum of the members as of the entry at `commit` have it on disk. `first` are the initial
-/// members.
+/// True if the entry at `commit` is on the disks of a quorum of the membership in force at that
+/// index. `first` is the initial membership.
 pub(super) fn is_on_quorum<A: Application>(
     disks: &[Option<&Durable<A>>],
     first: NodeSet,
@@ -226,8 +229,8 @@ fn leader_completeness<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, 
     })
 }
 
-/// True if a voter leads, and all its members that run are in its term and have its log and its commit index.
-/// The log is committed and all reads are answered, unless it ends in an earlier term.
+/// True if a voter leads, and all running members have that leader's term, log and commit index.
+/// Unless the log ends in an earlier term, it must be fully committed and all reads answered.
 pub(super) fn has_converged<'a, A: Application>(
     running: impl Iterator<Item = (NodeId, &'a Durable<A>, &'a Volatile<A>)>,
 ) -> bool {
@@ -243,7 +246,8 @@ pub(super) fn has_converged<'a, A: Application>(
         let is_settled = !members.is_joint() && !is_transferring(memory) && members.has_voter(*id);
         let is_done =
             last.term < disk.term || last.index == memory.commit && leader.reads.is_empty();
-        // A follower may have more: entries of a deposed leader stay until new ones replace them.
+        // A follower may have a longer log: entries of a deposed leader stay until new ones replace
+        // them.
         let has_log = |(_, other, known): &(_, &Durable<A>, &Volatile<A>)| {
             other.term == disk.term && has(other, last) && memory.commit <= known.commit
         };
@@ -251,13 +255,13 @@ pub(super) fn has_converged<'a, A: Application>(
     })
 }
 
-/// [`has_converged`], of the nodes of a world.
+/// Applies [`has_converged`] to the running nodes of a world.
 pub(super) fn a_leader_committed<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
     has_converged(running(snapshot))
 }
 
-/// True if more nodes have failed than the membership tolerates: those that run are no quorum for the candidate with the
-/// most up-to-date log.
+/// True if more nodes have failed than the membership tolerates: the running nodes are not a quorum
+/// for the candidate with the most up-to-date log.
 pub(super) fn lacks_quorum<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
     let up = snapshot.running().map(|(id, _)| id).collect();
     let candidates = running(snapshot).filter(|(id, _, memory)| may_campaign(*id, memory));
@@ -265,7 +269,7 @@ pub(super) fn lacks_quorum<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G
     best.is_none_or(|(.., memory)| !memory.members.membership.is_quorum(up))
 }
 
-/// True of a voter, and of a node that does not know its removal to be committed.
+/// True for a voter, and for a removed node that does not yet know that its removal is committed.
 fn may_campaign<A: Application>(id: NodeId, volatile: &Volatile<A>) -> bool {
     let members = volatile.members.membership;
     members.has_voter(id)
@@ -286,8 +290,9 @@ pub(super) fn stores<M: HasRaft, G: HasHistory<M>>(
 
 /// True if any two nodes that could be elected now, given all logs, have majorities that intersect.
 ///
-/// This is stronger than that two leaders never decide independently, and is violated sooner. A node whose
-/// members have gone on without it is harmless: no majority of the members that it knows would vote for it.
+/// This condition is stronger than "two leaders never decide independently", so a bug violates it
+/// sooner. A node that the other members have left behind is harmless: no majority of the
+/// membership that it knows would vote for it.
 pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
     let last = |node: &&Node<M>| node.durable().map(|disk| disk.log.last());
     let ends: Vec<_> = nodes
@@ -310,7 +315,8 @@ pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
     })
 }
 
-/// True if no majority among the voters of the one leaves a majority to the other.
+/// True if two candidates cannot win with disjoint quorums. Each candidate is given as its
+/// membership and the nodes that would vote for it.
 fn intersect(one: (Membership, NodeSet), other: (Membership, NodeSet)) -> bool {
     let voters: Vec<NodeId> = one.1.intersection(one.0.everyone()).iter().collect();
     (0..1_u32 << voters.len()).all(|subset| {

@@ -1,7 +1,7 @@
-//! The duties of one [step](crate::trials::steps) of a member.
+//! The rules for a single [step](crate::trials::steps) of a member.
 //!
-//! Heartbeats make up for almost any message that a leader fails to send, and followers ignore those
-//! that it sends in vain. So no property of states notices such a mistake, although it may cost most
+//! Heartbeats make up for almost any message that a leader fails to send, and followers ignore
+//! redundant messages. So no property of states notices such a mistake, although it may cost most
 //! of the throughput.
 
 use std::collections::BTreeSet;
@@ -19,12 +19,13 @@ use super::NEW_CLIENT;
 use super::properties::HasRaft;
 use crate::trials::steps::{Inputs, Rule, Step, with_rules};
 
-/// A leader keeps its pipelines full, sends nothing twice or for an answer without news, backs off as
-/// far as a conflict allows, and lets reads share rounds. A follower gives the best hint that it
-/// can, and keeps early chunks.
+/// A leader keeps its pipelines full, sends nothing twice, and sends nothing in response to an
+/// answer that carries no new information. It backs off as far as a conflict allows, and lets reads
+/// share rounds. A follower gives the best hint that it can, and keeps snapshot chunks that arrive
+/// early.
 pub(super) const DUE: &str = "each step sends what is due";
 
-/// Raft, or a machine around it that has its messages.
+/// Raft itself, or a machine that wraps Raft and uses the same messages.
 pub(super) trait Ruled: Machine<Message = Message<<Self as Ruled>::Application>> {
     type Application: Application;
     const RULES: &[Rule<Self>];
@@ -120,7 +121,7 @@ where
         && leading.has_full_pipelines()
         && leading.reacts_to_answer()
         && leading.serves_reads()
-        // Frequent reads would otherwise restart the round for ever.
+        // Frequent reads would otherwise restart the round forever.
         && !(is_read && (has_lease || is_waiting) && old.round != new.round)
 }
 
@@ -131,8 +132,8 @@ fn messages_max<A: Application>(settings: &Raft<A>) -> usize {
     }
 }
 
-/// True unless the message is a conflict whose hint is not the end of a log that is too short, or
-/// the last entry before the conflicting term.
+/// Checks the hint of a conflict message. The best hint is the end of the log if the log is too
+/// short, and otherwise the last entry before the conflicting term. Other messages always pass.
 fn is_best_hint<A: Application>(log: &Log<A>, message: &Message<A>) -> bool {
     let Message::Conflict { at, hint, .. } = message else {
         return true;
@@ -210,8 +211,8 @@ impl<A: Application> Leading<'_, A> {
         }
     }
 
-    /// An old confirmation brings no entries. A new one ends probing, and if it completes the log of
-    /// a transferee, it brings the request to campaign.
+    /// Checks the reaction to an acknowledgement. An old acknowledgement triggers no entries. A new
+    /// one ends probing, and triggers `TimeoutNow` if it completes the log of a transferee.
     fn reacts_to_match(&self, follower: NodeId, is_new: bool, after: &Progress<A>) -> bool {
         let has_entries = |message: &Message<A>| matches!(message, Message::AppendEntries { entries, .. } if !entries.is_empty());
         let is_transferee = self.after.transfer.is_some_and(|it| it.to == follower);

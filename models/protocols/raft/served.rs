@@ -1,9 +1,9 @@
 //! Raft as `quorate serve` runs it: a [`Server`] from [`Server::new`], with smaller sizes.
 //!
 //! Pre-votes, quorum checks, no-ops, pipelining, snapshots, membership changes, forwarding and
-//! writing behind are on in every world here, and every world asks every property. A [`Scenario`]
-//! decides which of them come into play, since no search can exhaust all at once with three members.
-//! [`large`] is the world with five members and everything, for random walks.
+//! writing behind are on in every world here, and every world checks every property. A [`Scenario`]
+//! decides which features are exercised, since no search can exhaust all at once with three
+//! members. [`large`] is the world with five members and nearly all features, for random walks.
 
 mod cuts;
 mod history;
@@ -48,8 +48,8 @@ pub(super) use worlds::worlds;
 const READ: &str = "a read returns";
 const RESTARTED: &str = "a member restarts";
 
-/// The features of a served cluster that come into play in some worlds only. Each comes with the
-/// `sometimes` property by which a world shows that it does.
+/// The features of a served cluster that only some worlds exercise. Each feature is paired with the
+/// `sometimes` property that shows it being exercised.
 pub const FEATURES: [(&str, &str); 6] = [
     ("reads", READ),
     ("leases", leases::READ_BY_LEASE),
@@ -59,7 +59,8 @@ pub const FEATURES: [(&str, &str); 6] = [
     ("crashes", RESTARTED),
 ];
 
-/// A call is given up after three seconds, which only a removed member may have to wait for.
+/// The usual time limit of a recovery. It is below the three seconds after which a call is
+/// abandoned, because only a removed member may have to wait that long.
 const SOON: Duration = Duration::from_secs(2);
 
 type Member = Variant<Server>;
@@ -92,12 +93,12 @@ impl HasTimers for Member {
 struct Scenario {
     members: usize,
     spares: usize,
-    /// The least number of voters that the changes of the members lead to.
+    /// The smallest number of voters that the membership changes can lead to.
     voters_min: usize,
     /// For each term from the first, the nodes whose election timer may begin it.
     candidates: &'static [&'static [u64]],
     /// The rounds of heartbeats that a leader may begin for leases and for forwarded reads. A
-    /// forwarded read begins another round each time that it arrives, so they would have no end.
+    /// forwarded read begins another round each time that it arrives, so the rounds need a bound.
     rounds: u64,
     /// Whether a quorum check may come at any time. Otherwise it comes only in recoveries.
     checks_quorum: bool,
@@ -146,7 +147,8 @@ const THREE: Scenario = Scenario {
     unserved: |_| {},
 };
 
-/// A snapshot after so many `entries`, sent one piece at a time, with `kept` entries before it.
+/// Settings that take a snapshot every `entries` entries, send it one piece at a time, and keep
+/// `kept` entries before it in the log.
 const fn snapshots(entries: u32, kept: u32) -> Snapshots {
     Snapshots::Every {
         entries,
@@ -169,7 +171,8 @@ impl Scenario {
             timeouts,
             ..
         } = Server::new(me, members, 1, self.lease_drift_ms);
-        // A leader with a window counts the heartbeats until then, and each count is a state.
+        // A leader with a window counts the heartbeats until it resends a snapshot. Each value of
+        // the count is another state, so the interval is kept short.
         served.timeouts.snapshot_resend_ms = 2 * served.timeouts.heartbeat_ms;
         (self.unserved)(&mut served);
         let flow = match served.flow {
@@ -222,7 +225,7 @@ impl Scenario {
         self.with_properties(world, is_new_reply)
     }
 
-    /// The same with clocks, on which leases rely: see [`leases`].
+    /// A world without clients whose nodes have the clocks that leases rely on. See [`leases`].
     fn timed_world(self, name: &str, make: Make<'_, Server>) -> TimedModel {
         let scenario = Self {
             lease_drift_ms: Some(leases::TICK_MS),
@@ -230,7 +233,7 @@ impl Scenario {
         };
         let with_clocks = |members: Vec<Member>| {
             let timed = |machine: Member| {
-                // A node that hears nothing from the first leader promises it nothing.
+                // A node that hears nothing from the first leader makes no lease promise.
                 let campaigns = !self.lossy_links.contains(&(0, machine.machine().raft.me.0));
                 let timing = Timeouts { campaigns };
                 Timed { machine, timing }
@@ -301,7 +304,7 @@ pub fn timed_server(world: &AnyWorld) -> Option<&Server> {
     Some(timed.machine.machine())
 }
 
-/// Adds the `sometimes` properties that show these [`FEATURES`] in play.
+/// Adds the `sometimes` properties in `shown`, which prove that their [`FEATURES`] are exercised.
 fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str]) -> World<M, G> {
     if shown.contains(&INSTALLED) {
         world = world.sometimes_observed(INSTALLED, |seen| seen.ghost.as_ref().has_installed);
@@ -393,7 +396,8 @@ impl Bound<Server> for Bounds {
             Timer::Raft(raft::Timer::Election | raft::Timer::LongElection(_)) => {
                 let term = usize::try_from(state.durable.term.0).unwrap_or(usize::MAX);
                 let next = scenario.candidates.get(term);
-                // The timer also ends the promise that a lease rests on, which begins no term.
+                // The election timer also ends the promise that a lease rests on. Ending that
+                // promise does not begin a term.
                 let only_ends_promise = state.volatile.raft.promised && term == 0;
                 !only_ends_promise && next.is_none_or(|nodes| !nodes.contains(&self.me.0))
             }
@@ -414,8 +418,8 @@ impl Bound<Server> for Bounds {
     }
 }
 
-/// Loses the forwarded reads that would begin a round too many. [`Bound::is_lost`] cannot, because
-/// it does not see the state.
+/// Drops the forwarded reads that would exceed the bound on rounds. [`Bound::is_lost`] cannot do
+/// this, because it does not see the state.
 impl Mutation<Server> for Bounds {
     fn mutates_outputs(&self) -> bool {
         false

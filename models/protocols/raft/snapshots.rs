@@ -1,5 +1,5 @@
-//! Snapshots (§7): the store equals the result of the committed entries, applied one by one or installed at
-//! once.
+//! Snapshots (§7): the store equals the result of the committed entries, applied one by one or
+//! installed at once.
 
 use quorate_checker::check::{Check, Obligation};
 use quorate_checker::ghost::Ghost;
@@ -18,7 +18,7 @@ use super::{
     correct_serving, drop_obsolete, obsolete, symmetric, world,
 };
 
-/// A leader has the entries that follow a snapshot which it sends.
+/// A leader keeps the entries that follow a snapshot while it sends that snapshot.
 const OUTLASTS: &str = "the log outlasts a snapshot transfer";
 pub(super) const INSTALLED: &str = "a snapshot is installed";
 
@@ -44,7 +44,7 @@ const TWO_AND_CRASH: Cluster = Cluster {
     ..COMPACTED
 };
 
-/// The same world with the property of stores that remember at least `clients_max` clients.
+/// Adds [`STORES`] and [`INSTALLED`], for stores that remember at least `clients_max` clients.
 pub(super) fn with_stores<G: Ghost<Member> + AsRef<History>>(
     world: Model<G>,
     clients_max: u32,
@@ -56,8 +56,8 @@ pub(super) fn with_stores<G: Ghost<Member> + AsRef<History>>(
         .sometimes_observed(INSTALLED, |seen| seen.ghost.as_ref().has_installed)
 }
 
-/// Node 2 lacks a snapshot of three pieces, which are sent ahead, and may crash. Meanwhile the others commit one more
-/// command.
+/// Node 2 lacks a snapshot of three pieces, which are pipelined, and may crash. Meanwhile the
+/// others commit one more command.
 fn under_load(name: &str, kept_max: u32) -> Model {
     let cluster = Cluster {
         crashes: 1,
@@ -211,7 +211,8 @@ pub(super) fn obligations() -> Vec<Obligation> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutant {
     SnapshotForgetsSessions,
-    /// A leader sends the latest snapshot from where it was in an older one, and followers do not notice.
+    /// A leader switches to the latest snapshot but keeps its offset from an older snapshot, and
+    /// followers do not notice.
     MixesSnapshots,
     InstallsOlder,
     KeepsTheLog,

@@ -1,13 +1,15 @@
-//! Refusals that are sent before the disk has the state that they rest on.
+//! Refusals that are sent before the state that they depend on is durable.
 //!
-//! A node sends nothing before its disk has what the message rests on. Votes and acknowledgements require
-//! that. For refusals, implementations differ: etcd delays them too, and a comment there says that it is not
-//! known whether it must. So this node writes behind: its disk may lag behind its memory until it sends a
-//! message that has to wait, and a crash takes the difference.
+//! Normally a node sends a message only once the state that the message depends on is durable.
+//! Votes and acknowledgements require this. For refusals, implementations differ: etcd delays them
+//! too, and a comment there says that it is not known whether the delay is necessary. To find out,
+//! the node in this model writes behind. Its disk may lag behind its memory until it sends a
+//! message that must wait for the disk, and a crash loses the unwritten changes.
 //!
-//! The answer is that refusals of entries need not wait. If the log in memory lacks the previous entry, so
-//! does the one on disk; and the term that came with the refused message binds the node to nothing until it
-//! votes or acknowledges entries in it, which waits. Refusals of votes are not sent at all.
+//! The answer is that refusals of entries need not wait. If the log in memory lacks the previous
+//! entry, so does the log on disk. The term that came with the refused message binds the node to
+//! nothing until it votes or acknowledges entries in that term, and those messages wait for the
+//! disk. Refusals of votes are not sent at all.
 
 use std::fmt::{self, Debug};
 use std::ops::Range;
@@ -119,7 +121,7 @@ impl WriteBehind {
         state.volatile = Memory { volatile, durable };
     }
 
-    /// Passes outputs on. True if any has to wait for the disk.
+    /// Forwards the member's outputs. Returns true if any of them must wait for the disk.
     fn pass(&self, from: &mut Outbox<Member>, to: &mut Outbox<Self>) -> bool {
         let mut waits = false;
         for output in from.drain() {
@@ -196,7 +198,8 @@ impl Machine for WriteBehind {
     }
 }
 
-/// True if a majority of disks, not of memories, has what a running node knows to be committed.
+/// True if every entry that a running node knows to be committed is on a majority of disks. Copies
+/// that are only in memory do not count.
 fn survives(nodes: &[&Node<WriteBehind>], first: NodeSet) -> bool {
     let disks: Vec<_> = nodes.iter().map(|node| node.durable()).collect();
     let mut running = nodes.iter().filter_map(|node| node.up());
@@ -206,7 +209,8 @@ fn survives(nodes: &[&Node<WriteBehind>], first: NodeSet) -> bool {
     })
 }
 
-/// A world in which the last member writes behind. It alone may crash, since a lag has no other effect.
+/// A world in which the last member writes behind. Only that member may crash, since a lagging disk
+/// matters only in a crash.
 fn world(
     early: Early,
     name: &str,

@@ -1,4 +1,4 @@
-//! Ablation: ring changes without some of their rules, for each set of them.
+//! Ablation: checks ring changes with each subset of their rules left out.
 
 use quorate_checker::action::Action;
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
@@ -21,11 +21,12 @@ pub struct Effect {
     pub states: usize,
 }
 
-/// The effects of all ablations, beginning with the one that leaves out nothing. One of `factor + 1` nodes
-/// joins, and a client writes and reads twice, at any of two nodes.
+/// The effects of all ablations, beginning with the one that leaves out nothing. One of
+/// `factor + 1` nodes joins, and a client writes and reads twice, at any of two nodes.
 ///
-/// A trace that violates a property mostly does so with fewer rules, too. So the traces of smaller
-/// ablations are replayed first, and the states are searched only where none of them violates anything.
+/// A trace that violates a property usually still does so when more rules are left out. So the
+/// traces of smaller ablations are replayed first, and the states are searched only where none of
+/// them violates anything.
 pub fn effects(factor: u32) -> impl Iterator<Item = Effect> {
     let mut traces: Vec<(u8, Vec<Action>)> = Vec::new();
     (0..=Ablation::EVERYTHING.0).map(move |number| {

@@ -17,16 +17,17 @@ use crate::prelude::*;
 pub(super) const AGREE: &str = "nodes learn the same steps";
 /// A call is acknowledged if its change is chosen, and only then.
 pub(super) const TRUE: &str = "answers to changes are true";
-/// Once faults end a node can join, even if a member fails for good.
+/// Once faults end a node can join, even if a member fails permanently.
 const CAN_CHANGE: &str = "the ring can change";
-/// Once faults end the join of a dead node can be aborted, even if a member fails for good.
+/// Once faults end the join of a dead node can be aborted, even if a member fails permanently.
 const CAN_ABORT: &str = "a change can be aborted";
 
 const MEMBERS: NodeSet = NodeSet::first(3);
 const CALLED: NodeId = NodeId(1);
 const SPARE: NodeId = NodeId(3);
 
-/// All nodes know of the join. Node 3 has its keys and proposes the switch, while node 1 proposes to abort.
+/// All nodes know of the join. Node 3 has its keys and proposes the switch, while node 1 proposes
+/// to abort.
 const RACE: &[&str] = &[
     "client 0 calls n1",
     "n0 receives from n1: Prepare",
@@ -43,7 +44,7 @@ const RACE: &[&str] = &[
     "client 1 calls n1",
 ];
 
-/// A timer begins no ballot with a greater number.
+/// A bound on the ballot numbers that a timer may begin.
 #[derive(Debug)]
 struct Ballots(u64);
 
@@ -54,7 +55,8 @@ impl Bound<Rebalance> for Ballots {
     }
 }
 
-/// Steps that wait for other nodes to be ready are left to the recovery.
+/// A bound that loses all `Ready` messages, so that the steps which wait for them happen only in
+/// the recovery.
 #[derive(Debug)]
 struct ReadyIsLost;
 
@@ -100,7 +102,8 @@ fn replicated(change: Change, clients: &'static [&'static str]) -> Scenario {
     }
 }
 
-/// A world in which node 1 begins so many ballots in each stage, and the others one.
+/// A world in which node 1 may begin `ballots` ballots in each stage, and every other node one
+/// ballot.
 fn world(
     name: &str,
     scenario: Scenario,
@@ -141,7 +144,8 @@ pub(super) fn agree(nodes: &[&Node<Variant<Rebalance>>]) -> bool {
         })
 }
 
-/// Adds the property that after a recovery this proposal leads to a settled ring with node 3, or without it.
+/// Adds the property that after a recovery this proposal leads to a settled ring, which contains
+/// node 3 exactly if the proposal is a join.
 fn can_propose(world: Model<History>, name: &'static str, proposal: Proposal) -> Model<History> {
     let joins = matches!(proposal, Proposal::Join { .. });
     let is_wanted = move |view: &View| {
@@ -161,7 +165,7 @@ fn can_propose(world: Model<History>, name: &'static str, proposal: Proposal) ->
     })
 }
 
-/// The switch competes with an abort, and node 0 crashes so often.
+/// The switch competes with an abort, and node 0 crashes up to `crashes` times.
 fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Model<History> {
     let scenario = Scenario {
         can_crash: NodeSet::first(1),
@@ -192,7 +196,7 @@ fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {
         }
     };
     let world = world(name, replicated(Change::JoinAndLeave, &["wr"]), 1, &make);
-    // These need node 3, or the abort that only an operator asks for.
+    // These properties need node 3, or the abort that only an operator asks for.
     let world = [ENDS, OVER, SERVED, CAN_CHANGE]
         .into_iter()
         .fold(world, Model::except);

@@ -1,10 +1,12 @@
 //! Model of [`quorate_protocols::storage::rebalance`].
 //!
-//! There is one key, and the change moves it: one of the first three nodes loses it, the joining node gains
-//! it, and the others keep it. [`ablation`] leaves out every set of the rules of a change.
+//! There is one key, and the change moves it: one of the first three nodes loses it, the joining
+//! node gains it, and the others keep it. [`ablation`] tries leaving out each subset of the rules
+//! of a change.
 //!
-//! In most worlds one node stands for the log. Those of `log` have the replicated one that is deployed.
-//! Those of `served` have all settings of a deployment, and several keys.
+//! In most worlds a single node stands in for the log of steps. The worlds in `log` use the
+//! replicated log that is deployed. The worlds in `served` have all settings of a deployment, and
+//! several keys.
 
 use quorate_protocols::storage::database::{
     self, Conflicts, Database, Hints, Level, Limits, Placement, Promises, QuorumMode, ReadRepair,
@@ -34,10 +36,10 @@ use history::History;
 use mutants::Mutant;
 use obsolete::Droppable;
 
-/// Every node learns the steps in their order, crash or not.
+/// Every node learns the steps in their order, even across crashes.
 const IN_ORDER: &str = "steps are learned in order";
-/// Once faults end, all nodes learn that the ring is settled, and no node keeps a key that it does not
-/// replicate.
+/// Once faults end, all nodes learn that the ring is settled, and no node keeps a key that it does
+/// not replicate.
 const ENDS: &str = "a change ends";
 /// Once faults end, every call at a live node returns.
 const CALLS_RETURN: &str = "calls return";
@@ -51,13 +53,13 @@ const FIRST: Stage = Stage {
     step: Step::Settled,
 };
 
-/// The most timers that fire in a recovery: each node polls for each step, and for everything that it waits
-/// for.
+/// The maximum number of timers that fire in a recovery: each node polls for each step, and
+/// foreverything that it waits for.
 const ROUNDS: u32 = 60;
 
 /// The id of the first call that proposes a change.
 const FIRST_CHANGE: u64 = 1_000;
-/// The end of every change.
+/// A state is reachable in which all nodes know that the last change has ended.
 const OVER: &str = "all know that the last change is over";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,10 +74,10 @@ enum Change {
 /// A ring change, the calls during it, and the faults.
 #[derive(Clone, Copy, Debug)]
 struct Scenario {
-    /// Replicas of a key. There is one more node that is or becomes a member.
+    /// The replication factor. There is one more node that is or becomes a member.
     factor: u32,
     change: Change,
-    /// The calls of each client. The first client proposes the first change before them.
+    /// The calls of each client. The first client proposes the first change before its own calls.
     clients: &'static [&'static str],
     retries_max: Option<u32>,
     level: Level,
@@ -84,7 +86,7 @@ struct Scenario {
     /// The log, if members keep it.
     log: Option<Log>,
     contacts: NodeSet,
-    /// The node that the first client calls, if it is another one.
+    /// The node that the first client calls, if that differs from `contacts`.
     first_contact: Option<NodeId>,
     can_crash: NodeSet,
     crashes: u32,
@@ -117,7 +119,7 @@ impl Scenario {
         }
     }
 
-    /// The same with all calls at one node.
+    /// Directs all calls to one node.
     fn at(self, contact: u64) -> Self {
         Self {
             contacts: NodeSet::from_iter([NodeId(contact)]),
@@ -125,7 +127,7 @@ impl Scenario {
         }
     }
 
-    /// The same with one crash of any of these nodes.
+    /// Allows one crash of any of these nodes.
     fn with_crash(self, can_crash: NodeSet) -> Self {
         Self {
             can_crash,
@@ -255,16 +257,16 @@ impl Scenario {
     /// Drops obsolete messages in a world of the correct machine.
     fn reduce<G: Ghost<Variant<Database>>>(self, world: Model<G>) -> Model<G> {
         let droppable = Droppable::with_crashes(self.crashes);
-        // Repetitions are in the network already.
+        // Polls and retries only repeat messages that are already in the network.
         let world = droppable.drop_from(world, true).never("deliver Poll");
         match self.retries_max {
             None => world.never("fire Database Retry"),
-            // The timer ends the call.
+            // With limited retries the retry timer has an effect: it ends the call.
             Some(_) => world,
         }
     }
 
-    /// Drops obsolete messages in a world of a mutant.
+    /// Drops obsolete messages in a world with a seeded bug.
     fn reduce_mutant<G: Ghost<Variant<Database>>>(self, world: Model<G>, bug: Mutant) -> Model<G> {
         let droppable = match bug {
             Mutant::OlderStep | Mutant::ViewForgotten => Droppable::Database,
@@ -288,8 +290,8 @@ impl Scenario {
     }
 }
 
-/// A world in which the ring changes while clients make these calls. Each later change has a client of its
-/// own, since it is refused until the earlier one has ended.
+/// A world in which the ring changes while clients make these calls. Each later change has a client
+/// of its own, since it is refused until the earlier one has ended.
 fn changing<G: Ghost<Variant<Database>>>(
     name: &str,
     scenario: Scenario,
@@ -306,7 +308,7 @@ fn changing<G: Ghost<Variant<Database>>>(
     let mut world = World::new(name, scenario.machines(make), history)
         .contacts(scenario.contacts)
         .crashes(scenario.can_crash, scenario.crashes)
-        // A poll asks for messages that may arrive anyhow.
+        // A poll asks for messages that may arrive anyway.
         .fires_only_in_recovery(|timer| *timer == Timer::Poll);
     let changes = scenario.proposals().into_iter().zip(FIRST_CHANGE..);
     let mut changes = changes.map(|(proposal, call_id)| Call::Change { call_id, proposal });
@@ -360,7 +362,7 @@ fn stages<G: Ghost<Variant<Database>>>(snapshot: &State<'_, G>) -> impl Iterator
     snapshot.disks().map(|(_, disk)| stage_on(disk))
 }
 
-/// True if no call or ballot is under way, and all nodes that take part are in the same stage.
+/// True if no call or ballot is in progress, and all nodes that take part are in the same stage.
 fn is_quiet<G: Ghost<Variant<Database>>>(snapshot: &State<'_, G>) -> bool {
     let nodes = || {
         snapshot
@@ -384,7 +386,7 @@ fn is_settled<G: Ghost<Variant<Database>>>(snapshot: &State<'_, G>) -> bool {
     first.is_some_and(|first| first.step == Step::Settled && stages.all(|stage| stage == first))
 }
 
-/// True if no other node has the key, by the view of each.
+/// True if every node that stores the key is a replica of it in that node's own view.
 fn only_replicas_have_it<G: Ghost<Variant<Database>>>(
     snapshot: &State<'_, G>,
     scenario: Scenario,
@@ -396,7 +398,7 @@ fn only_replicas_have_it<G: Ghost<Variant<Database>>>(
     })
 }
 
-/// Ring changes, their worlds and their mutants.
+/// Ring changes, their worlds and their seeded bugs.
 pub fn protocol() -> Protocol {
     let mutants = [
         worlds::mutants(),

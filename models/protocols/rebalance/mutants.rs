@@ -1,4 +1,4 @@
-//! Mutants of ring changes.
+//! Seeded bugs of ring changes.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -31,7 +31,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// All of them.
+    /// All rules.
     pub const ALL: [Self; 6] = [
         Self::FencedWrites,
         Self::FencedReads,
@@ -88,9 +88,10 @@ pub(super) enum Mutant {
     PromisesNotStreamed,
     /// A replica takes part in ballots of an earlier stage.
     UnfencedBallots,
-    /// A transaction needs a majority of the replicas that are read alone.
+    /// A transaction needs only a majority of the replicas that serve reads, ignoring the pending
+    /// replicas.
     OldMajorityAlone,
-    /// A hint stays addressed to the replicas of its time.
+    /// A hint stays addressed to the nodes that were replicas when it was created.
     HintsNotRedirected,
     /// A node keeps the cells that it no longer replicates.
     NotHandedOver,
@@ -98,7 +99,7 @@ pub(super) enum Mutant {
     DropsOnlyCopy,
     /// A node goes back to an earlier step that arrives again.
     OlderStep,
-    /// A node that restarts knows the initial ring.
+    /// A node that restarts falls back to the initial ring.
     ViewForgotten,
     /// A pending replica that crashed does not stream again.
     StreamNotRestarted,
@@ -232,7 +233,7 @@ impl Mutant {
         matches!(self, Self::Without(ablation) if ablation.contains(rule))
     }
 
-    /// True if the mutant handles such a message of an earlier stage.
+    /// True if a node with this bug handles such a message of an earlier stage.
     fn admits(self, message: &database::Message) -> bool {
         match message {
             database::Message::Write { .. } => self.is_without(Rule::FencedWrites),
@@ -256,7 +257,8 @@ impl Mutant {
         self.mutate_output(correct, &before, state, out.drain().collect())
     }
 
-    /// Changes what a node does with a step about hints, and about cells that it no longer replicates.
+    /// Changes how a node treats its hints, and the cells that it no longer replicates, when it
+    /// learns a step.
     fn mutate_cleanup(
         self,
         correct: &Rebalance,
@@ -274,7 +276,8 @@ impl Mutant {
         }
     }
 
-    /// A message that nobody sent, and that the mutant does not wait for. None if it must wait.
+    /// Fabricates a message that the buggy node does not wait for, so that the correct machine
+    /// proceeds without the real one. Returns `None` if the buggy node waits too.
     fn imagine(self, correct: &Rebalance, state: &State<Rebalance>) -> Option<(NodeId, Message)> {
         let view = correct.view(&state.durable);
         let (me, stage) = (correct.database.me, view.stage());
@@ -310,7 +313,8 @@ impl Mutant {
         })
     }
 
-    /// The answer of another replica, once enough of the replicas that are read have answered.
+    /// Fabricates the answer of a further replica, once enough of the replicas that serve reads
+    /// have answered.
     fn imagine_answer(
         self,
         view: &View,
@@ -359,7 +363,8 @@ impl Mutant {
     }
 }
 
-/// The output, with its database message at this stage: the answer to a node that is at it.
+/// Relabels the database message in an output with the stage `theirs`, so that a node at that stage
+/// accepts it as an answer.
 fn at_stage(mut output: Output<Rebalance>, theirs: Stage) -> Output<Rebalance> {
     if let Output::Send {
         message: Message::Database { stage, .. },
@@ -371,7 +376,7 @@ fn at_stage(mut output: Output<Rebalance>, theirs: Stage) -> Output<Rebalance> {
     output
 }
 
-/// True if the output repairs a replica that is not read yet.
+/// True if the output repairs a replica that does not serve reads yet.
 fn is_repair_of_pending(
     correct: &Rebalance,
     state: &State<Rebalance>,

@@ -11,18 +11,20 @@ use crate::prelude::*;
 
 type Node = state::Node<Variant<Rebalance>>;
 
-/// Messages that can become obsolete, in a world or with a mutant.
+/// The kinds of messages that can become obsolete. They depend on the world's faults and its seeded
+/// bug.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Droppable {
-    /// Those between databases. Nodes may forget steps.
+    /// Only messages between databases, because nodes may forget steps.
     Database,
-    /// Steps too. Nodes may crash, and then stream again.
+    /// Also messages about steps, but not those of streaming, because a node that crashes streams
+    /// again.
     Steps,
     All,
 }
 
 impl Droppable {
-    /// The droppable messages of a world with so many crashes.
+    /// The droppable messages of a world with the given number of crashes.
     pub(super) fn with_crashes(crashes: u32) -> Self {
         match crashes {
             0 => Self::All,
@@ -46,8 +48,8 @@ impl Droppable {
         least <= self
     }
 
-    /// Drops these messages once they are obsolete. Some mutants do not fence earlier stages: `is_fenced` is
-    /// false for them.
+    /// Drops these messages once they are obsolete. Some seeded bugs do not fence earlier stages:
+    /// `is_fenced` is false for them.
     pub(super) fn drop_from<G: Ghost<Variant<Database>>>(
         self,
         world: Model<G>,
@@ -89,7 +91,8 @@ fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> bool {
     match sent.message {
         Message::Database { stage, message } => {
             let (inner, database) = as_database(sent, message, from);
-            // With each step the sender restarts its operations, and ignores answers to earlier ones.
+            // With each step the sender restarts its operations, and ignores answers to earlier
+            // ones.
             stage_of(from) > Some(*stage) || database.is_obsolete_sent(&inner)
         }
         Message::Pull { stage, .. } => has_streamed(from, *stage),
@@ -104,7 +107,7 @@ fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> bool {
     }
 }
 
-/// True if the receiver ignores the message for ever, or only answers it.
+/// True if the receiver ignores the message forever, or only answers it.
 fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node, is_fenced: bool) -> bool {
     let known = stage_of(to);
     match sent.message {
@@ -142,7 +145,7 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node, is_fenced: bool
     }
 }
 
-/// True of an answer to a coordinator.
+/// True for an answer to a coordinator.
 fn is_answer(message: &database::Message) -> bool {
     match message {
         database::Message::Written { .. }

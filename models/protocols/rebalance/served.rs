@@ -1,9 +1,9 @@
 //! Worlds of the machine that `quorate serve` runs: [`Rebalance::new`], with smaller sizes.
 //!
 //! With hints, anti-entropy and collection all on, no cluster can be exhausted from empty disks. So
-//! each world leaves the adversary the messages and timers of one subject, and its description says
-//! which. All the others still run, in the recovery from every state: the scripts go on there, each
-//! answer is judged, and the cluster must come to rest with the right data.
+//! each world explores only the messages and timers of one mechanism, which its description names.
+//! All other mechanisms still run in the recovery from every state. There the scripts continue,
+//! each answer is checked, and the cluster must become quiescent with the right data.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Mutex;
@@ -52,7 +52,8 @@ use placement::{PLACED, is_placed};
 use probes::{IGNORED, LIMITED, Probed, REFUSED};
 use properties::{AS_ONE_MAP, KEPT, PROMPT, RESTS, TIMED};
 
-/// The longest recovery: the time for three collections of tombstones, and for the repair before.
+/// The longest recovery: the time for three collections of tombstones, and for the repair that
+/// precedes them.
 const RECOVERY: Duration = Duration::from_secs(20);
 
 const COLLECT: Timer = Timer::Database(database::Timer::Collect);
@@ -76,7 +77,7 @@ fn client(contacts: &'static [u64], calls: impl IntoIterator<Item = Call>) -> Cl
     Client { contacts, calls }
 }
 
-/// The settings of node 0, which differ from those of the others in `me` alone.
+/// The settings of node 0. The settings of the other nodes differ only in `me`.
 fn settings<G: Ghost<Variant<Database>>>(world: &Model<G>) -> Rebalance {
     let first = world.machines().next().expect("there is a member");
     first.machine().clone()
@@ -208,7 +209,7 @@ fn of_each_node<T: Hash>(
         let running = machines.iter().zip(nodes);
         let mut running = running.filter_map(|(machine, node)| Some((machine, node.up()?)));
         running.all(|(machine, state)| {
-            // The probes are of a node that hears all others: `members_down` has the silent ones.
+            // Probe a node that hears from all other nodes. `members_down` covers silent nodes.
             let mut state = state.clone();
             state.volatile.missed_polls = Map::new();
             let state = &state;
@@ -223,7 +224,7 @@ fn of_each_node<T: Hash>(
     })
 }
 
-/// Adds the properties that are too slow for every world: those of [`probes`], and [`PLACED`].
+/// Adds the properties that are too slow forevery world: those of [`probes`], and [`PLACED`].
 fn probed(world: Model<Ledger>) -> Model<Ledger> {
     let state = |node: Probed<'_>| (node.machine.machine().database.me, node.state.clone());
     let world = of_each_node(world, REFUSED, state, probes::refuses_rightly);
@@ -256,7 +257,8 @@ fn logged(world: Model<Ledger>) -> Model<Ledger> {
         })
 }
 
-/// Adds [`CONVERGE`] to a world of two members, in the time in which only node 0 compares, once.
+/// Adds [`CONVERGE`] to a world of two members. The time limit allows just one comparison of trees,
+/// by node 0.
 fn compared_once(world: Model<Ledger>) -> Model<Ledger> {
     let machine = settings(&world);
     world.recovers_with(
@@ -272,7 +274,7 @@ fn compared_once(world: Model<Ledger>) -> Model<Ledger> {
     )
 }
 
-/// Adds that some disk is sometimes like this.
+/// Adds a `sometimes` property: the disk of some node satisfies `is_so`.
 fn some_disk<G: Ghost<Variant<Database>>>(
     world: Model<G>,
     name: &'static str,
@@ -555,7 +557,7 @@ fn groups() -> Model<Ledger> {
 }
 
 fn slow_clock() -> Model<Ledger> {
-    // Node 0 is no replica of the key, so only a rejection tells it of the fence.
+    // Node 0 is not a replica of the key, so only a rejection tells it of the fence.
     let deployment = Deployment {
         collected: Some(("a", stamp(500))),
         arrives: |route| !route.involves(3),
@@ -612,7 +614,8 @@ fn undecided() -> Model<Ledger> {
     .describe("two members; one runs a transaction while the other collects a later tombstone")
 }
 
-/// Node 1 has accepted the change of node 0, which never hears so, and begins to delete its value.
+/// Node 1 has accepted the change of node 0, but node 0 never learns of that. Node 1 then begins to
+/// delete the value.
 const CHOSEN_UNHEARD: &[&str] = &[
     "client 0 calls n0",
     "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
@@ -623,7 +626,7 @@ const CHOSEN_UNHEARD: &[&str] = &[
 
 fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
     use database::Message::{Accepted, Commit, Prepare, Propose};
-    // Of the other transaction node 0 learns only the end, and it retries only after that.
+    // Node 0 learns only the outcome of the other transaction, and retries only afterwards.
     let deployment = Deployment {
         sizes: |database| Database {
             retries_max: Some(2),
@@ -995,7 +998,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(2_459, 7_589, || redirected().never("deliver Prepare")),
         Check::holds(133, 275, || {
-            // All that node 1 sends is about steps that the others have long taken.
+            // All that node 1 sends is about steps that the others took long ago.
             missed_join()
                 .never("deliver Prepare")
                 .never("deliver Ready")
@@ -1011,8 +1014,8 @@ pub(super) fn worlds() -> Vec<Check> {
     worlds
 }
 
-/// The check that a bug violates a property in so many steps. The world asks no other property,
-/// since most of these bugs violate several.
+/// A check that `bug` violates `property` with a trace of `steps` steps. The world checks no other
+/// property, since most of these bugs violate several.
 fn seeded<G: Ghost<Variant<Database>>>(
     bug: Mutant,
     property: &'static str,

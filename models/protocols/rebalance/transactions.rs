@@ -1,4 +1,5 @@
-//! Worlds of transactions during ring changes: node 3 joins, node 1 loses the key, and node 2 has the log.
+//! Worlds of transactions during ring changes: node 3 joins, node 1 loses the key, and node 2 has
+//! the log.
 
 use quorate_protocols::storage::rebalance::{Log, Rebalance};
 
@@ -40,8 +41,8 @@ const STREAMED: &[&str] = &[
     "n3 receives from n2: Chunk",
 ];
 
-/// Node 2 alone has accepted a proposal. A later ballot finishes an earlier proposal of node 1, and a client
-/// reads its value. Then a node joins.
+/// Node 2 alone has accepted a proposal. A later ballot finishes an earlier proposal of node 1, and
+/// a client reads its value. Then a node joins.
 const SUPERSEDED: &[&str] = &[
     "client 0 calls n1",
     "client 0 calls n1",
@@ -65,7 +66,8 @@ const SUPERSEDED: &[&str] = &[
 
 const READY: &[&str] = &["n2 receives from n3: Ready"];
 
-/// A proposal that the old replicas chose, but no client saw, meets transactions of the new replicas.
+/// A proposal that the old replicas chose, but no client saw, meets transactions of the new
+/// replicas.
 const CHOSEN_BEFORE: Contention = Contention {
     clients: &["A", "Bs"],
     contacts: [1, 3],
@@ -84,14 +86,15 @@ const OVERTAKEN: Contention = Contention {
     prefix: &[SUPERSEDED, STREAMED, READY],
 };
 
-/// A node that knows of no change continues its transaction, while the new replicas get another one.
+/// A node that knows of no change continues its transaction, while the new replicas get another
+/// one.
 const GOES_ON: Contention = Contention {
     clients: &["A", "B"],
     contacts: [1, 2],
     prefix: &[PREPARED, &["n2 receives from n1: Propose"], STREAMED],
 };
 
-/// A transaction runs when the joining node has its keys, and is not read yet.
+/// A transaction runs when the joining node has its keys, but does not serve reads yet.
 const MEANWHILE: Contention = Contention {
     clients: &["A", "s"],
     contacts: [0, 2],
@@ -111,7 +114,7 @@ impl Contention {
     fn correct(self, name: &str) -> Model<History> {
         correct(name, self.scenario())
             .begins_after(&self.prefix.concat())
-            // The prefix has the call.
+            // The change is already proposed in the prefix.
             .never("call Change")
     }
 

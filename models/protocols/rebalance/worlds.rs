@@ -37,7 +37,7 @@ fn level_one(contact: u64) -> Scenario {
     }
 }
 
-/// The reads and writes of each client. Each write has another value.
+/// The reads and writes of each client. Each write has a different value.
 fn scripts(scenario: Scenario) -> Vec<Vec<database::Call>> {
     let call = |call_id: u64, letter| {
         let (key, token, level) = (KEY.into(), database::Token::default(), scenario.level);
@@ -78,8 +78,8 @@ pub(super) fn world(name: &str, scenario: Scenario, make: Make<'_, Rebalance>) -
         })
 }
 
-/// A world in which a write at level ONE reaches all new replicas once faults end, by hints alone or by
-/// anti-entropy alone.
+/// A world in which a write at level ONE reaches all new replicas once faults end, by hints alone
+/// or by anti-entropy alone.
 fn repairing(
     name: &str,
     property: &'static str,
@@ -93,7 +93,7 @@ fn repairing(
             let is_over = stages(snapshot).all(|stage| stage == last);
             !is_over || have_newest(snapshot, scenario)
         })
-        // Hints do not expire before.
+        // Hints do not expire before the recovery.
         .fires_only_in_recovery(|timer| {
             matches!(
                 timer,
@@ -106,7 +106,7 @@ fn repairing(
         })
 }
 
-/// True if all replicas by the last ring have the newest write that was ever given a stamp.
+/// True if all replicas in the last ring have the newest write that was ever given a stamp.
 fn have_newest(snapshot: &State<'_, History>, scenario: Scenario) -> bool {
     let newest = snapshot.disks().map(|(_, disk)| disk.database.time).max();
     let replicas = scenario.replicas(scenario.last());
@@ -268,7 +268,7 @@ fn ablations() -> Vec<Check> {
     ]
 }
 
-/// Mutants that forget steps or lose messages.
+/// Seeded bugs that forget steps or lose messages.
 fn steps() -> Vec<Check> {
     let crash = scenario(Change::Join, WRITE_AND_READ).with_crash(node(0));
     vec![
@@ -303,7 +303,7 @@ fn steps() -> Vec<Check> {
     ]
 }
 
-/// Mutants that keep or lose cells and hints.
+/// Seeded bugs that keep or lose cells and hints.
 fn cleanup() -> Vec<Check> {
     vec![
         Check::violates(HINTED, 6, || {

@@ -1,15 +1,18 @@
-//! Causal broadcast, in an abstraction with published counts of states: 5,131 for three nodes and three
-//! broadcasts, and 155,505 for four and three. Where copies are repeated, 4,900 for three nodes and two
-//! broadcasts, and 732,262 for three and three.
+//! Causal broadcast, in an abstraction whose state counts are published.
 //!
-//! Broadcasts are numbered in the order in which they are made, at any nodes. A node has a clock, a hold-back
-//! queue and the list of its deliveries, its own broadcasts included. A receipt delivers all updates that are
-//! ready. Nothing is lost, and nobody crashes. A copy in flight that is repeated may be received once and
-//! stay in flight. A node ignores a copy of a delivered broadcast, and holds back a second copy of a held one
-//! forever.
+//! There are 5,131 states for three nodes and three broadcasts, and 155,505 for four nodes and
+//! three broadcasts. If copies may be duplicated, there are 4,900 states for three nodes and two
+//! broadcasts, and 732,262 for three nodes and three broadcasts.
 //!
-//! The network of a world keeps all messages. So a node remembers the copies that it has received, and
-//! ignores them from then on. The copies in flight follow from this, so the states are the same.
+//! Broadcasts are numbered in the order in which they are made, at any nodes. A node has a clock, a
+//! hold-back queue and the list of its deliveries, its own broadcasts included. A receipt delivers
+//! all updates that are ready. Nothing is lost, and nobody crashes. A copy in flight that is
+//! repeated may be received once and stay in flight. A node ignores a copy of a delivered
+//! broadcast, and holds back a second copy of a held one forever.
+//!
+//! The network of a world keeps all messages. So a node remembers the copies that it has received,
+//! and ignores them from then on. The copies in flight follow from this, so the states match those
+//! of the published abstraction.
 
 use quorate_machine::Never;
 use quorate_protocols::storage::causal::Version;
@@ -22,7 +25,7 @@ use crate::prelude::*;
 /// The fate of a copy that is received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Fate {
-    /// Stays in flight, once.
+    /// The copy stays in flight, and can be received once more.
     Stays,
     Goes,
 }
@@ -137,12 +140,12 @@ impl Volatile {
 /// Nodes deliver each broadcast once, after its causes.
 pub const CAUSAL: &str = "causal delivery";
 
-/// A world of so many nodes, and so many broadcasts in all.
+/// A world of `nodes` nodes that make `broadcasts` broadcasts in total.
 pub fn causal_broadcast(nodes: usize, broadcasts: usize) -> World<Broadcaster, NoGhost> {
     world(nodes, broadcasts, &[Fate::Goes])
 }
 
-/// The same where each copy may be repeated once.
+/// A world of causal broadcast in which each copy may be duplicated once.
 pub fn repeated_broadcast(nodes: usize, broadcasts: usize) -> World<Broadcaster, NoGhost> {
     world(nodes, broadcasts, &[Fate::Stays, Fate::Goes])
 }

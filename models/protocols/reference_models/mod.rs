@@ -1,10 +1,10 @@
-//! Reference models: published protocols in the abstraction of their authors, whose states others have
-//! counted.
+//! Reference models: published protocols in the abstraction of their authors, whose states others
+//! have counted.
 //!
-//! They test the checker and measure it, and quorate does not offer them. This one is two-phase commit:
-//! `TwoPhase` of Gray and Lamport, *Consensus on Transaction Commit*, ACM TODS 31(1), 2006, appendix, without
-//! time-outs, disks and clients. TLC finds 288, 1,568, 8,832 and 50,816 states for three to six resource
-//! managers.
+//! They test the checker and measure it, and are not among the protocols that quorate offers. The
+//! model in this file is two-phase commit: `TwoPhase` of Gray and Lamport, *Consensus on
+//! Transaction Commit*, ACM TODS 31(1), 2006, appendix, without time-outs, disks and clients. TLC
+//! finds 288, 1,568, 8,832 and 50,816 states for three to six resource managers.
 
 use quorate_checker::ghost::NoGhost;
 
@@ -26,22 +26,24 @@ pub enum TwoPhase {
 /// Messages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
-    /// From a resource manager.
+    /// A resource manager reports that it is prepared.
     Prepared,
-    /// From the transaction manager.
+    /// The transaction manager announces a commit.
     Commit,
-    /// From the transaction manager.
+    /// The transaction manager announces an abort.
     Abort,
 }
 
 /// The state of a participant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Stage {
-    /// The transaction manager before its decision, with the resource managers known to be prepared.
+    /// The transaction manager before its decision, with the resource managers known to be
+    /// prepared.
     Deciding(NodeSet),
-    /// The transaction manager after its decision, with the same.
+    /// The transaction manager after its decision, with the resource managers known to be prepared
+    /// and the decision.
     Decided(NodeSet, Message),
-    /// A resource manager.
+    /// A resource manager that has not yet prepared or aborted.
     Working,
     Prepared,
     Committed,
@@ -53,7 +55,7 @@ pub enum Stage {
 pub enum Timer {
     /// A resource manager prepares.
     Prepare,
-    /// The transaction manager commits, once all are prepared.
+    /// The transaction manager commits, once all resource managers are prepared.
     Commit,
     /// A participant that has not decided aborts.
     Abort,
@@ -142,7 +144,7 @@ fn cancel_all(out: &mut Outbox<TwoPhase>) {
 /// No resource manager commits if another one aborts.
 pub const CONSISTENT: &str = "consistent";
 
-/// A world of so many resource managers, and the transaction manager as the last node.
+/// A world of the given number of resource managers, and the transaction manager as the last node.
 pub fn two_phase(resources: usize) -> World<TwoPhase, NoGhost> {
     let manager = NodeId(resources as u64);
     let mut machines = vec![TwoPhase::Resource { manager }; resources];

@@ -1,7 +1,7 @@
 //! Single-decree Paxos with one round for each proposer, to measure reductions.
 //!
-//! Lamport, *Paxos Made Simple*, 2001, without learners: a proposer learns that its value is chosen when a
-//! majority of the acceptors has accepted it.
+//! Lamport, *Paxos Made Simple*, 2001, without learners: a proposer learns that its value is chosen
+//! when a majority of the acceptors has accepted it.
 
 use crate::prelude::*;
 
@@ -23,7 +23,7 @@ pub struct Paxos {
 pub enum Proposers {
     /// The last value accepted by any acceptor of the quorum.
     Correct,
-    /// The own one, always.
+    /// A seeded bug: a proposer always chooses its own value.
     Mutant,
 }
 
@@ -46,7 +46,8 @@ pub enum Message {
 /// The state of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Stage {
-    /// A proposer in phase 1: the acceptors that promised, and the last accepted value that they reported.
+    /// A proposer in phase 1: the acceptors that promised, and the last accepted value that they
+    /// reported.
     Preparing(NodeSet, Option<(Round, NodeId)>),
     /// A proposer in phase 2: its value, and the acceptors that accepted it.
     Proposing(NodeId, NodeSet),
@@ -146,7 +147,7 @@ impl Ghost<Paxos> for Chosen {
     }
 }
 
-/// A world of so many proposers and acceptors.
+/// A world of `count` proposers and `acceptors` acceptors.
 pub fn paxos(count: usize, acceptors: usize, proposers: Proposers) -> World<Paxos, Chosen> {
     let (first, all) = (NodeSet::first(count), NodeSet::first(count + acceptors));
     let node = |me| Paxos {

@@ -1,15 +1,16 @@
-//! Paxos Commit: `PaxosCommit` of Gray and Lamport, *Consensus on Transaction Commit*, ACM TODS 31(1), 2006,
-//! appendix.
+//! Paxos Commit: `PaxosCommit` of Gray and Lamport, *Consensus on Transaction Commit*, ACM TODS
+//! 31(1), 2006, appendix.
 //!
-//! TLC finds 1,321,761 states for two resource managers, three acceptors and the ballots 0 and 1. To have the
-//! same states:
+//! TLC finds 1,321,761 states for two resource managers, three acceptors and the ballots 0 and 1.
+//! This model reaches the same states by three choices:
 //!
-//! - **The leader has no state.** It may send whatever the messages sent so far allow. So it is a
-//!   [`Byzantine`] node here that keeps to the rules: a function of all messages sent to it.
-//! - **Its messages reach everyone.** Messages of a Byzantine node are delivered at once and not kept, so it
-//!   sends them to a relay, which has no state either and sends them to all their receivers.
-//! - **Ballots belong to instances.** An acceptor has a promise and an accepted value for each resource
-//!   manager.
+//! - **The leader has no state.** It may send whatever the messages sent so far allow. So here it
+//!   is a [`Byzantine`] node that keeps to the rules: a function of all messages sent to it.
+//! - **The leader's messages reach everyone.** Messages of a Byzantine node are delivered at once
+//!   and not kept. So the leader sends them to a stateless relay, which forwards them to all their
+//!   receivers.
+//! - **Ballots belong to instances.** An acceptor has a promise and an accepted value for each
+//!   resource manager.
 
 use super::CONSISTENT;
 use crate::prelude::*;
@@ -50,7 +51,8 @@ pub enum Value {
     Aborted,
 }
 
-/// Messages, with the names of the specification. The id of an instance is that of its resource manager.
+/// Messages, with the names of the specification. The id of an instance is that of its resource
+/// manager.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
     /// From a leader: an instance and a ballot.
@@ -70,12 +72,13 @@ pub enum Message {
 /// The state of a participant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Stage {
-    /// A resource manager.
+    /// A resource manager that has not yet prepared or aborted.
     Working,
     Prepared,
     Committed,
     Aborted,
-    /// An acceptor: for each instance the promised ballot, and the last accepted value with its ballot.
+    /// An acceptor: for each instance the promised ballot, and the last accepted value with its
+    /// ballot.
     Accepting(Vec<(u64, Option<(u64, Value)>)>),
     /// The relay.
     Relaying,
@@ -191,8 +194,8 @@ impl PaxosCommit {
         }
     }
 
-    /// Sends a message of the leader to its receivers, and a proposal to the leader too, which makes one in
-    /// each ballot.
+    /// Forwards a message of the leader to its receivers. A proposal also goes back to the
+    /// stateless leader, so that it makes only one proposal in each ballot.
     fn relay(&self, message: Message, out: &mut Outbox<Self>) {
         let Cluster {
             resources,
@@ -279,8 +282,8 @@ impl Leader {
     }
 }
 
-/// The values that a leader may propose with a majority of these promises: the last accepted one in it, or
-/// else [`Value::Aborted`].
+/// The values that a leader may propose with a majority of these promises: the last value that this
+/// majority accepted, or else [`Value::Aborted`].
 fn allowed_values(promises: &[Option<(u64, Value)>], majority: usize) -> Vec<Value> {
     let mut values = Vec::new();
     for chosen in 0_u32..1 << promises.len() {
@@ -295,7 +298,8 @@ fn allowed_values(promises: &[Option<(u64, Value)>], majority: usize) -> Vec<Val
     values
 }
 
-/// A world of so many resource managers and acceptors, and ballots from 0 to this one.
+/// A world with the given numbers of resource managers and acceptors, and the ballots from 0 to
+/// `ballots`.
 pub fn paxos_commit(
     resources: usize,
     acceptors: usize,

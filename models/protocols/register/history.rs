@@ -9,7 +9,7 @@ use crate::prelude::*;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct History {
     calls: histories::History<RegisterCall<Option<String>>, RegisterReply<Option<String>>>,
-    // Both follow from the calls, and are checked when these change.
+    // Both verdicts follow from the calls, and are recomputed when the calls change.
     pub(crate) linearizable: bool,
     pub(super) regular: bool,
     /// No call returned twice.

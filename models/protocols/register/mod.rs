@@ -1,4 +1,4 @@
-//! Worlds, properties and mutants of [`quorate_protocols::storage::register`].
+//! Worlds, properties and seeded bugs of [`quorate_protocols::storage::register`].
 
 use quorate_checker::{obsolete as reduction, symmetry};
 use quorate_machine::Quorums;
@@ -25,7 +25,8 @@ pub const REGULAR: &str = "regular";
 pub const ONE_VALUE: &str = "a tag names one value";
 /// No call returns twice.
 pub const RETURN_ONCE: &str = "calls return at most once";
-/// In a recovery, every call returns and a new put succeeds, also with no more than a quorum left.
+/// In a recovery, every call returns and a new put succeeds, even if only a quorum of replicas is
+/// left.
 pub const CALLS_RETURN: &str = "calls return";
 /// The calls in progress return, in whatever order messages arrive and timers fire.
 pub const FAIR_RUNS: &str = "calls return on every fair run";
@@ -36,7 +37,8 @@ type Model = World<Variant<Register>, History>;
 #[derive(Clone, Copy)]
 struct Cluster {
     replicas: usize,
-    /// Coordinators that are no replicas, as `quorate client` is. If there are any, clients call only these.
+    /// The number of coordinators that are not replicas, like `quorate client`. If there are any,
+    /// clients call only these coordinators.
     coordinators: usize,
     read: usize,
     write: usize,
@@ -56,7 +58,8 @@ const TWO: Cluster = Cluster {
     ..THREE
 };
 
-/// Symmetric replicas: a tag contains the coordinator that wrote it, and here no replica coordinates.
+/// Five replicas and two separate coordinators. A tag names the coordinator that wrote it, so the
+/// replicas are symmetric only because none of them coordinates.
 const FIVE: Cluster = Cluster {
     replicas: 5,
     coordinators: 2,
@@ -182,7 +185,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
     }
 }
 
-/// A world of a mutant. It keeps every message: the conditions for obsolete ones assume the correct machine.
+/// A world with a seeded bug. It keeps every message: the conditions for obsolete ones assume the
+/// correct machine.
 fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
     world(&name_of(mutant), cluster, clients, &with(mutant))
 }
@@ -191,7 +195,7 @@ fn everyone(cluster: Cluster) -> NodeSet {
     NodeSet::first(cluster.replicas)
 }
 
-/// The quorum register, with its worlds and mutants.
+/// The quorum register, with its worlds and seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "register",
@@ -417,7 +421,8 @@ pub fn with_cuts(cuts: u32) -> World<Variant<Register>, History> {
     correct("cuts", THREE, &["A", "r"]).cuts(Cut::all(3), cuts)
 }
 
-/// The obligations of the reductions. Nodes that write are not symmetric: the writer breaks ties of tags.
+/// The obligations of the reductions. Nodes that write are not symmetric: the writer's id breaks
+/// ties between tags.
 fn obligations() -> Vec<Obligation> {
     let obsolete = |name, bug, clients: &'static [&'static str]| {
         Obligation::obsolete(name, move || {
@@ -462,7 +467,7 @@ fn obligations() -> Vec<Obligation> {
             mutant(Mutant::StoreUnconditionally, TWO, &["A", "B"])
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
         }),
-        // A replica that stores every version needs every store.
+        // If a replica stores every version that it receives, no store message is obsolete.
         Obligation::new("unconditional stores are obsolete", || {
             let world = || {
                 mutant(Mutant::StoreUnconditionally, TWO, &["A", "B"])

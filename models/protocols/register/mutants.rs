@@ -1,4 +1,4 @@
-//! Mutants of the register.
+//! Seeded bugs of the register.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -24,7 +24,8 @@ pub(super) enum Mutant {
     VersionNotIncremented,
     /// Tags with equal numbers are equal, whoever wrote them.
     NoTieBreak,
-    /// A coordinator does not store the version that it writes, so the next one may get the same tag.
+    /// A coordinator does not store the version that it writes, so its next write may get the same
+    /// tag.
     CoordinatorSkipsStore,
     /// An answer to an earlier operation counts for the current one.
     LateReplyCounted,
@@ -221,7 +222,7 @@ impl Mutant {
     }
 }
 
-/// Misinterprets a message, or handles it and returns nothing.
+/// Misinterprets a message, or handles it here and returns `None`.
 fn mutate_message(
     mutant: Mutant,
     correct: &Register,

@@ -21,8 +21,8 @@ fn phase(node: &Node<Variant<Register>>, operation: Operation) -> Option<Phase> 
     present.then_some(pending.phase)
 }
 
-/// True if the sender does not need the message to arrive. Assumes that operation ids are unique, and so that
-/// disks keep what they acknowledged.
+/// True if the sender does not need the message to arrive. Assumes that operation ids are unique,
+/// and so that disks keep what they acknowledged.
 pub(super) fn obsolete_at_sender(
     envelope: &Envelope<'_, Message>,
     from: &Node<Variant<Register>>,
@@ -49,7 +49,7 @@ pub(super) fn obsolete_at_receiver(
     }
 }
 
-/// The same for a replica that stores every version that it receives.
+/// Like [`obsolete_at_receiver`], for a replica that stores every version that it receives.
 pub(super) fn obsolete_at_receiver_except_stores(
     envelope: &Envelope<'_, Message>,
     to: &Node<Variant<Register>>,

@@ -15,7 +15,7 @@ use crate::trials::{
 /// Under every cut of one node or one link, each node that is connected to a majority ends its
 /// operations, and serves a new put.
 const UNDER_CUTS: &str = "serves while a cut lasts";
-/// Once faults have ended, no operation stays pending, also with a minority down for good.
+/// Once faults have ended, no operation stays pending, even if a minority stays down.
 const FREED: &str = "pending operations are freed";
 
 /// A world with all properties but [`BUSY`] and [`FAIR_RUNS`].
@@ -179,7 +179,8 @@ fn refuses_exactly(node: &Trial<Register>) -> bool {
     })
 }
 
-/// Takes a thousand steps, so only nodes that have done nothing yet are tried.
+/// True if a full node refuses the next call as busy. Filling a node takes a thousand steps, so
+/// only nodes that have done nothing yet are tried.
 fn is_busy_when_full(node: &Trial<Register>) -> bool {
     if node.state.volatile.next > 0 || !node.state.durable.versions.is_empty() {
         return true;

@@ -1,4 +1,5 @@
-//! The history variable: the calls of clients, the leaders, or the write on which replicas must converge.
+//! The history variable: the calls of clients, the leaders, or the write on which replicas must
+//! converge.
 
 use std::collections::BTreeSet;
 
@@ -74,7 +75,7 @@ impl<M: Replica> Ghost<Host<M>> for History {
             (Self::Calls(calls), (call_id, Reply::Got(value))) => {
                 Ghost::<Register>::on_event(calls, node, &Event::Got { call_id, value });
             }
-            // Of several writers any may win.
+            // If there are several writers, any of their values may win.
             (
                 Self::LastWrite {
                     writers, is_kept, ..

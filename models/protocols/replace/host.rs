@@ -1,7 +1,8 @@
 //! A store together with the runtime's part in a replacement. A crash of n0 destroys its disk.
 //!
-//! The operator's requests go from node to node, in the order in which `quorate replace` asks. A message
-//! carries the journal of n0 that its sender admits, which stands for the session that it was sent in.
+//! The operator's requests go from node to node, in the order in which `quorate replace` contacts
+//! the nodes. Each message carries the number of the journal of n0 that its sender admits. This
+//! number stands for the transport session in which the message was sent.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -43,7 +44,8 @@ pub(super) struct Host<M: Machine> {
 pub(super) enum Call<T> {
     Put(CallId, String),
     Get(CallId),
-    /// Fires a timer. Before a recovery no other fires, which bounds terms and ballots.
+    /// Fires a timer. Before a recovery timers fire only through such calls, which bounds terms and
+    /// ballots.
     Fire(T),
     /// Proposes that n3 joins the ring.
     Join,
@@ -67,7 +69,7 @@ pub(super) enum Timer<T> {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Disk<D> {
-    /// The journal of n0 that this node admits, or that n0 has. The first is 1.
+    /// The number of the journal of n0 that this node admits, or that n0 has. The first is 1.
     pub(super) journal: u8,
     /// Sessions from before the fence for this journal have ended.
     copied: u8,
@@ -78,7 +80,7 @@ impl<D: Value> Data for Disk<D> {}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Memory<V, T: Ord> {
-    /// Nothing while the disk is lost.
+    /// The store's volatile state, or `None` while the disk is lost.
     pub(super) store: Option<V>,
     timers: BTreeSet<T>,
     calls: BTreeSet<CallId>,

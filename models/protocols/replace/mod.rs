@@ -1,4 +1,4 @@
-//! Worlds, properties and mutants of [`quorate_protocols::storage::replace`].
+//! Worlds, properties and seeded bugs of [`quorate_protocols::storage::replace`].
 //!
 //! In every world of a store, n0 of three replicas may lose its disk at any moment.
 
@@ -34,7 +34,8 @@ use stores::{Convergent, DELETED, KEY, Replica, Reply};
 const LINEARIZABLE: &str = "linearizable";
 /// In a recovery the disk is rebuilt, every call returns, and a new put succeeds.
 const SERVES: &str = "the store serves again";
-/// In a recovery all disks come to have the same values: a single writer's last, unless it lost its disk since.
+/// In a recovery all disks converge to the same values. If there is a single writer, they have its
+/// last value, unless that writer has since lost its disk.
 const CONVERGE: &str = "replicas converge";
 
 /// No two nodes are ever elected in the same term.
@@ -51,8 +52,9 @@ type Model<M> = World<Host<M>, History>;
 
 /// A world's name, its clients, the links that lose everything until the recovery, and its bug.
 ///
-/// `"0:AB 12:r"` is a client that puts A and B at n0, and one that gets at n1 or n2. `-` deletes, `+` lets n3
-/// join, and a digit fires that one of the store's listed timers. `"12"` is the link between n1 and n2.
+/// `"0:AB 12:r"` is a client that puts A and B at n0, and one that gets at n1 or n2. `-` deletes,
+/// `+` lets n3 join, and a digit fires the timer with that index in the store's list. `"12"` is the
+/// link between n1 and n2.
 #[derive(Clone, Copy)]
 struct Plan(&'static str, &'static str, &'static str, Option<Mutant>);
 
@@ -84,7 +86,7 @@ fn world<M: Replica>(
     history: History,
 ) -> Model<M> {
     let Plan(name, clients, cuts, mutant) = plan;
-    // A fourth node coordinates and is no replica, or joins.
+    // A fourth node exists if a client uses it as a coordinator, or if it joins.
     let count = 3 + u64::from(clients.contains("3:") || clients.contains('+'));
     let host = |me: NodeId| {
         let cut = cuts.split(' ').map(nodes).filter(|link| link.contains(me));
@@ -130,7 +132,7 @@ fn world<M: Replica>(
         })
 }
 
-/// True if no two pairs begin alike.
+/// True if no two pairs have the same key.
 fn is_function<K: Ord, V>(pairs: &BTreeSet<(K, V)>) -> bool {
     pairs.iter().is_sorted_by(|one, next| one.0 < next.0)
 }
@@ -274,7 +276,9 @@ fn cap_ap(plan: Plan) -> Model<Cap> {
     })
 }
 
-/// Scripts fire the exchanges of a node in the order of its tour, as only one timer is set; 3 sweeps.
+/// A world of gossip. The digits 0 to 2 of a script begin an exchange with that peer, and 3 begins
+/// a sweep. A script must follow the order in which the node visits its peers, because only one
+/// exchange timer is set at a time.
 fn gossip(plan: Plan) -> Model<Gossip> {
     let exchanges = [0, 1, 2].map(NodeId).map(gossip::Timer::Gossip);
     let timers = [&exchanges[..], &[gossip::Timer::Sweep]].concat();
@@ -337,7 +341,8 @@ fn tombstones(plan: Plan) -> Model<Database> {
     })
 }
 
-/// The database as it is served, with hints, on a ring of so many of four nodes. The first three have the key.
+/// The database as it is served, with hints, on a ring of `members` of the four nodes. The first
+/// three have the key.
 fn on_ring(me: NodeId, members: u64, anti_entropy: Option<Shape>) -> Rebalance {
     let ring = |tokens| {
         let member = |node| (node, Member::new(node, Rack(0), tokens));
@@ -385,7 +390,7 @@ fn join(plan: Plan) -> Model<Rebalance> {
     })
 }
 
-/// The replacement of a lost disk, with its worlds and mutants.
+/// The replacement of a lost disk, with its worlds and seeded bugs.
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub fn protocol() -> Protocol {
     Protocol {

@@ -10,12 +10,13 @@ use quorate_machine::{CallId, Machine, Never, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::storage::replace::Mark;
 use serde::{Deserialize, Serialize};
 
-/// No report is rejected before one of a swapped journal has arrived.
+/// No report is rejected before a report of a swapped journal has arrived.
 pub(super) const ADMITTED: &str = "an intact journal is admitted";
-/// Once a report shows another number or too few commits, no report of that journal is admitted.
+/// Once a report shows a different journal number or too few commits, no report of that journal is
+/// admitted.
 pub(super) const REJECTED: &str = "a journal that lost commits is rejected";
 
-/// The rule, or a mutant of it.
+/// The correct rule of the roster, or a seeded bug in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Roster {
     Correct,
@@ -27,7 +28,7 @@ pub(super) enum Roster {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Call {
     Commit,
-    /// Puts a journal of this number without commits in place.
+    /// Replaces the journal with an empty one that has this number.
     Swap(u64),
     OpenSession(u8),
 }
@@ -41,14 +42,14 @@ pub(super) enum Message {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Memory {
-    /// The journal at n0; the knowledge of it at n1.
+    /// At n0, the mark of its journal. At n1, the mark that n1 knows for that journal.
     mark: Mark,
     is_swapped: bool,
     /// The count of commits when each session without a verdict began.
     sessions: BTreeMap<u8, u64>,
 }
 
-/// A verdict, with the facts.
+/// A verdict, with the facts that are needed to check it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Verdict {
     admits: bool,
@@ -161,7 +162,8 @@ impl Ghost<Roster> for History {
     }
 }
 
-/// Three sessions; between two commits the journal is swapped for one of this number. The original has 0.
+/// Three sessions; between two commits the journal is swapped for one of this number. The original
+/// has 0.
 pub(super) fn world(name: &str, roster: Roster, journal: u64) -> World<Roster, History> {
     World::new(name, vec![roster; 2], History::default())
         .client_at(

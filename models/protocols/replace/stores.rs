@@ -1,4 +1,4 @@
-//! Each store as one register.
+//! Adapters that present each store as a single register.
 #![allow(clippy::wildcard_enum_match_arm, reason = "most events answer no call")]
 
 use quorate_machine::{CallId, NodeId};
@@ -20,7 +20,7 @@ pub(super) enum Reply {
     Done,
     Got(Option<String>),
     Unknown,
-    /// The node leads this term. It answers no call.
+    /// The node leads this term. This event answers no call.
     Elected(u64),
 }
 
@@ -28,11 +28,11 @@ pub(super) trait Replica: Rebuild {
     /// A put of this value, or a get.
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call;
     fn reply(event: Self::Event) -> Option<(CallId, Reply)>;
-    /// Seeds a bug: drops something of a rebuilt disk that is no value.
+    /// Seeds a bug: drops some metadata from a rebuilt disk.
     fn forget(_: &mut Self::Durable) {}
     /// Seeds a bug: drops the votes and promises of a rebuilt disk.
     fn forget_vote(_: &mut Self::Durable) {}
-    /// A proposal that n3 joins the ring. No two nodes make the same.
+    /// A proposal that n3 joins the ring. No two nodes make the same proposal.
     fn join(&self) -> Self::Call {
         unreachable!("it has no ring")
     }
@@ -40,7 +40,8 @@ pub(super) trait Replica: Rebuild {
 
 /// A store whose replicas converge.
 pub(super) trait Convergent: Replica {
-    /// The values on a disk; nothing while it has updates to pass on or tombstones to remove.
+    /// The values on a disk, or `None` while the disk has updates to pass on or tombstones to
+    /// remove.
     fn values(disk: &Self::Durable) -> Option<Vec<String>>;
 }
 

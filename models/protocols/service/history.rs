@@ -1,5 +1,5 @@
-//! The history variable of the service: the requests, their executions, and the state of each caller as its
-//! events show it.
+//! The history variable of the service: the requests, their executions, and the state of each
+//! caller as its events show it.
 
 use quorate_protocols::clients::service::{
     Add, Call, Event, Outcome, Refusal, Request, RequestId, Tenant,
@@ -236,7 +236,7 @@ impl History {
         self.violated.note(is_beyond_share, SHARES);
     }
 
-    /// The number of calls in progress at a caller that have the tenant of this one.
+    /// The number of calls in progress at a caller that have the same tenant as this call.
     fn in_progress(&self, node: NodeId, call_id: CallId) -> usize {
         let tenant = |call_id| self.calls.get(call_id).map(|(tenant, _)| *tenant);
         let caller = self.callers.get(&node);

@@ -13,7 +13,7 @@ use mutants::Mutant;
 
 use crate::prelude::*;
 
-/// No request is executed twice, and none that no client made.
+/// No request is executed twice, and every executed request was made by a client.
 const DONE_ONCE: &str = "executed at most once";
 /// Every answer to a request has the result of its one execution.
 const ONE_RESULT: &str = "one result";
@@ -23,7 +23,8 @@ const ONE_REQUEST: &str = "one request per id";
 const DECLINED: &str = "declined requests are not executed";
 /// While the breaker is open, no attempt is sent.
 const OPEN: &str = "open means no attempt";
-/// While the breaker is half open, a bounded number of attempts of the present generation is in progress.
+/// While the breaker is half open, a bounded number of attempts of the present generation is in
+/// progress.
 const FEW_PROBES: &str = "probes are bounded";
 /// Only an attempt of the present generation closes the breaker, and only if it is half open.
 const CLOSED_BY: &str = "closed by its own generation";
@@ -33,18 +34,20 @@ const SHARES: &str = "shares are kept";
 const NOBODY_SHED: &str = "tenants are isolated";
 /// There are no more retries than calls, grants and the initial savings pay for.
 const PAID: &str = "retries are paid for";
-/// In a recovery the budget comes to pay for a retry.
+/// In a recovery the retry budget grows until it can pay for a retry.
 const FILLS: &str = "the budget fills";
 /// In a recovery every call at a live caller ends.
 const CALLS_RETURN: &str = "calls return";
-/// In a recovery no call stays in progress, the bulkhead empties, and the breaker admits an attempt.
+/// In a recovery no call stays in progress, the bulkhead empties, and the breaker admits an
+/// attempt.
 const NOTHING_LEFT: &str = "no permit leaks";
 /// While a cut lasts, all calls end, and a caller that reaches the server gets a result.
 const SERVES: &str = "serves while a cut lasts";
 
 const SERVER: NodeId = NodeId(0);
 
-/// The most timers of a recovery: one for each attempt, and one for each time that the breaker opens.
+/// The maximum number of timers that fire in a recovery: one for each attempt, and one for each
+/// time that the breaker opens.
 const ROUNDS: u32 = 12;
 
 /// The callers and their limits.
@@ -128,7 +131,7 @@ impl Setup {
     }
 }
 
-/// The calls of each client, one after the other. Their ids are given later.
+/// The calls of each client, one after the other. Their ids are assigned later.
 type Scripts = &'static [&'static [Call]];
 
 const fn call(client: u64, serial: u64, by: i64) -> Call {
@@ -295,7 +298,7 @@ fn fills(world: Model) -> Model {
     })
 }
 
-/// Adds the property of declined requests, where there are some.
+/// Adds the property of declined requests, for worlds in which some request is declined.
 fn declines(world: Model) -> Model {
     let world = world
         .with_ghost(|ghost| ghost.declined = Some(BTreeSet::new()))
@@ -338,7 +341,7 @@ fn mutant(mutant: Mutant, setup: Setup, scripts: Scripts) -> Model {
     world(&name_of(mutant), setup, scripts, &with(mutant))
 }
 
-/// The service, its worlds and its mutants.
+/// The service, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "service",
@@ -530,7 +533,7 @@ fn caller_mutants() -> Vec<Check> {
     ]
 }
 
-/// The correct machine without something that it assumes.
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(DONE_ONCE, 5, || {

@@ -1,4 +1,4 @@
-//! Mutants of the service and its callers.
+//! Seeded bugs of the service and its callers.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -19,9 +19,11 @@ pub(super) enum Mutant {
     NoDeduplication,
     /// The server forgets its records in a crash, but not their effects.
     RecordsNotPersisted,
-    /// The server takes requests with one serial for one request, whichever client they come from.
+    /// The server treats requests with the same serial as the same request, even from different
+    /// clients.
     BySerialAlone,
-    /// The server takes requests with one id for one request, whatever their operations are.
+    /// The server treats requests with the same id as the same request, even if their operations
+    /// differ.
     IdConflictIgnored,
     /// The server executes a request again if its record was collected.
     CollectedIsFresh,
@@ -33,7 +35,7 @@ pub(super) enum Mutant {
     NewIdPerAttempt,
     /// A half-open breaker admits every call.
     UnlimitedProbes,
-    /// A lost probe counts as in progress for ever.
+    /// A lost probe counts as in progress forever.
     LostProbe,
     /// The answer to an attempt of an earlier generation closes the breaker.
     StaleReplyCloses,
@@ -41,7 +43,7 @@ pub(super) enum Mutant {
     RetriesBypassBreaker,
     /// A call without an answer stays in the bulkhead.
     PermitLeaks,
-    /// A late answer frees a place in the bulkhead a second time.
+    /// A late answer frees a slot in the bulkhead a second time.
     PermitReleasedTwice,
     /// All tenants have one share in common.
     OnePool,
@@ -49,7 +51,7 @@ pub(super) enum Mutant {
     NoBudget,
     /// A repeated call costs no retry.
     RepeatedCallIsFree,
-    /// An attempt has no time-out.
+    /// An attempt has no timeout.
     NoTimeout,
 }
 

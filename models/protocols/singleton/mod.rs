@@ -1,7 +1,7 @@
 //! The model of [`quorate_protocols::membership::singleton`].
 //!
-//! The detectors are the adversary's: each of their views is a client's call, at any node and at any time. So
-//! every view that SWIM or another detector could have is covered.
+//! The adversary controls the failure detectors: each view is delivered as a client's call, at any
+//! node and at any time. This covers every view that SWIM or another detector could have.
 
 use quorate_protocols::membership::Membership;
 use quorate_protocols::membership::lease::{self, Lease, Outcome};
@@ -24,17 +24,18 @@ use crate::prelude::*;
 use crate::trials::steps::{Inputs, with_rules};
 pub(crate) use mutants::hold_without_lease;
 
-/// The resource accepts writes with one token from one node alone.
+/// All accepted writes with the same token come from the same node.
 pub const ONE_WRITER: &str = "one writer per epoch";
 /// The resource never accepts a smaller token than one that it has accepted.
 pub const NEVER_FALL: &str = "accepted tokens never decrease";
-/// A node that has decided not to run accepts no write.
+/// A node that has decided not to run the service accepts no write.
 const ASIDE: &str = "no service after stepping aside";
-/// Once the detectors see every node, the lowest node runs.
+/// Once the detectors see every node, the lowest node runs the service.
 pub const RUNS_AGAIN: &str = "the service runs again";
-/// Once the second node sees that it is alone, it runs, unless the first still does.
+/// Once the second node sees that it is alone, it runs the service, unless the first still does.
 const TAKES_OVER: &str = "a survivor takes over";
-/// While a cut lasts, a worker that reaches the authority and the resource runs, and keeps running.
+/// While a cut lasts, a worker that reaches the authority and the resource runs the service, and
+/// keeps running it.
 pub const SERVES: &str = "serves while a cut lasts";
 
 type Model = World<Variant<Singleton>, History>;
@@ -42,9 +43,10 @@ type Model = World<Variant<Singleton>, History>;
 const WORKERS: usize = 2;
 const AUTHORITY: NodeId = NodeId(2);
 const RESOURCE: NodeId = NodeId(3);
-/// The timer that matters in recoveries alone: messages that are sent again are in the network already.
+/// The retry timer. It matters only in recoveries, because a retry repeats messages that are
+/// already in the network.
 const RETRY: &str = "fire Lease Retry";
-/// The most timers that fire in a recovery.
+/// The maximum number of timers that fire in a recovery.
 const ROUNDS: u32 = 120;
 
 /// The bounds of a world. Each node may learn that it is alone, once.
@@ -52,7 +54,8 @@ const ROUNDS: u32 = 120;
 struct Bounds {
     /// The number of writes of each client.
     writes: &'static [u64],
-    /// The most requests of one call for the lease. A node makes one such call after each decision.
+    /// The maximum number of requests in one call to acquire the lease. A node makes one such call
+    /// after each decision.
     attempts: u32,
     crashes: u32,
 }
@@ -178,7 +181,7 @@ fn four_workers(name: &str, strategy: &Strategy, make: Make<'_, Singleton>) -> M
             singleton.strategy = strategy.clone();
             singleton.requests_max = requests_max;
             singleton.ping_ms = None;
-            // Attempts multiply the states, so one of the worlds is enough for them.
+            // Attempts multiply the states, so only one world allows a second attempt.
             if *strategy == Strategy::DownAll {
                 singleton.lease.attempts = 2;
             }
@@ -318,7 +321,7 @@ fn strategy_worlds() -> Vec<Check> {
     ]
 }
 
-/// The singleton service, its worlds and its mutants.
+/// The singleton service, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "singleton",
@@ -373,7 +376,8 @@ fn mutant(mutant: Mutant, crashes: u32) -> Model {
     world(&name_of(mutant), bounds, &with(mutant))
 }
 
-/// One client writes twice. The first writes of two nodes with one token are the same to the resource.
+/// One client writes twice. The first writes of two nodes with one token would look identical to
+/// the resource.
 const TWICE: Bounds = Bounds {
     writes: &[1, 2],
     ..SPLIT

@@ -1,4 +1,4 @@
-//! Mutants of the singleton service.
+//! Seeded bugs of the singleton service.
 
 use quorate_checker::mutant::Mutation;
 use quorate_machine::{Input, Machine as _, Outbox, State};
@@ -20,7 +20,7 @@ pub(super) enum Mutant {
     WritesAfterSteppingAside,
     /// A node asks for the lease once.
     AsksOnce,
-    /// A node takes its side for all members.
+    /// A node treats its own side as the whole membership.
     RunsOnAnyView,
     /// A node gives way only if an answer of the authority names it.
     WaitsToBeToldToGiveWay,
@@ -93,7 +93,7 @@ impl Mutation<Singleton> for Mutant {
     }
 }
 
-/// Makes a node the holder of the first token, unless it holds already.
+/// Makes a node the holder of the first token, unless it already holds a lease.
 pub(crate) fn hold_without_lease(holder: &mut Holder) {
     if holder.holding.is_none() {
         holder.acquiring = None;

@@ -101,8 +101,8 @@ fn subsets(nodes: NodeSet) -> Vec<NodeSet> {
     sets
 }
 
-/// True if a side goes on by this strategy, as [`Strategy`] describes it. With a lease, true if the
-/// side asks first.
+/// True if a side stays active under this strategy, as [`Strategy`] describes it. With a lease,
+/// true if the side asks first.
 fn goes_on(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
     let ours = members.intersection(side);
     match strategy {

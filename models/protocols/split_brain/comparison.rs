@@ -5,11 +5,12 @@ use quorate_protocols::membership::split_brain::{Alone, Strategy, View};
 use super::views::{self, Rule, Tally, by};
 use crate::prelude::*;
 
-/// A resolver. Its cells are for partitions, those while a member joins or leaves, graphs, and unsettled views.
+/// The results of one resolver. Its four cells are for partitions, partitions while a member joins
+/// or leaves, arbitrary reachability graphs, and unsettled views.
 #[derive(Serialize)]
 pub struct Row {
     name: &'static str,
-    /// The mutant with this mistake, if the resolver is a wrong one.
+    /// The seeded bug with this mistake, if the resolver is a wrong one.
     mutant: Option<&'static str>,
     cells: [Cell; 4],
 }
@@ -19,7 +20,7 @@ struct Cell {
     cases: u64,
     none: u64,
     several: u64,
-    /// A case with the fewest members in which several sides go on.
+    /// A case with the fewest members in which several sides stay active.
     example: Vec<Decision>,
 }
 

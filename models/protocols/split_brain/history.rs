@@ -1,5 +1,5 @@
-//! The ghost of split-brain prevention: the status of each node, and the answers of nodes that have stepped
-//! aside.
+//! The ghost of split-brain prevention: the status of each node, and the answers of nodes that have
+//! stepped aside.
 
 use quorate_protocols::membership::split_brain::{Answer, Call, Event, Status};
 
@@ -9,7 +9,8 @@ use crate::prelude::*;
 /// The emitted events, as far as the properties need them.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct History {
-    /// The last emitted status of each node. A node without any is aside, as at boot.
+    /// The last emitted status of each node. A node that has emitted none counts as having stepped
+    /// aside, as at boot.
     status: BTreeMap<NodeId, Status>,
     /// A node that had stepped aside served.
     pub(super) aside_serves: bool,
@@ -34,7 +35,7 @@ impl fmt::Debug for History {
 }
 
 impl History {
-    /// True if no node serves that another one has taken over from.
+    /// True if, whenever a node has taken over, all nodes outside its side have stepped aside.
     pub(super) fn has_one_side(&self) -> bool {
         self.status.values().all(|status| match status {
             Status::TookOver(side) => (self.status.iter())

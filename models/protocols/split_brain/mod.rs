@@ -1,5 +1,7 @@
-//! The model of [`quorate_protocols::membership::split_brain`]: of the machine, here, in [synchronous]
-//! clusters; of its resolvers, in [`views`], for every view of a few members.
+//! The model of [`quorate_protocols::membership::split_brain`].
+//!
+//! This file checks the machine in [synchronous] clusters. The module [`views`] checks the
+//! resolvers on every view of a few members.
 
 use quorate_protocols::membership::split_brain::{
     Alone, Durable, SplitBrain, Stage, Status, Strategy, Timing, Verdict, resolve,
@@ -21,14 +23,15 @@ use crate::prelude::*;
 const ONE_SIDE: &str = "one side";
 /// A node that has stepped aside does not serve.
 const ASIDE: &str = "no service after stepping aside";
-/// If a cut lasts, the side that is to take over does, and all other nodes step aside.
+/// If a cut lasts, the side that the strategy selects takes over, and all other nodes step aside.
 const GOES_ON: &str = "a side goes on";
 /// Once all nodes reach each other, every member serves.
 const REJOIN: &str = "rejoin";
 
 type Model = World<Synchronous, History>;
 
-/// The durations, in milliseconds; each is a tick. They are sound, with the least margin that is.
+/// The durations in milliseconds, where one millisecond is one tick. The margin is the smallest
+/// sound one.
 pub const TIMING: Timing = Timing {
     heartbeat_ms: 1,
     missing_ms: 2,
@@ -37,13 +40,15 @@ pub const TIMING: Timing = Timing {
     margin_ms: 7,
 };
 
-/// The least margin that two nodes need here. A sound one is longer, by an interval because here all nodes
-/// send their heartbeats at once, and by a tick because time is discrete.
+/// The smallest margin that two nodes need in this model. A sound margin is longer by one heartbeat
+/// interval, because here all nodes send their heartbeats at once, and by one tick, because time is
+/// discrete.
 const NEEDED_MS: u64 = 5;
 
-/// The most steps of a recovery until a lasting cut has had its effect. It heals later.
+/// The maximum number of recovery steps until a lasting cut has had its effect. The cut heals only
+/// later.
 const ROUNDS_WHILE_CUT: u32 = 40;
-/// The most steps of a recovery until the cut has healed and all nodes have rejoined.
+/// The maximum number of recovery steps until the cut has healed and all nodes have rejoined.
 const ROUNDS: u32 = 120;
 
 /// The bounds of a world.
@@ -102,7 +107,7 @@ fn with_margin(margin_ms: u64) -> Bounds {
 }
 
 impl Bounds {
-    /// The same with one crash of any node.
+    /// Allows one crash of any node.
     fn crashing(self) -> Self {
         Self {
             crashes_max: 1,
@@ -147,7 +152,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
     if !is_changing {
         return world;
     }
-    // The side that goes on depends on which nodes know of the change.
+    // The side that stays active depends on which nodes know of the change.
     (world.except(GOES_ON))
         .sometimes_observed("a member joins or leaves", |seen| seen.ghost.has_changed)
         .sometimes("two nodes know different members", |snapshot| {
@@ -163,8 +168,8 @@ fn cluster<'a>(snapshot: &Snapshot<'a, Synchronous, History>) -> Option<&'a Clus
     Some(&snapshot.node(NodeId(0))?.up()?.volatile)
 }
 
-/// The goal of *rejoin*: the cut has healed, all members serve and know the same members, and no other node
-/// serves.
+/// The goal of *rejoin*: the cut has healed, all members serve and know the same members, and no
+/// other node serves.
 fn has_rejoined(cluster: &Cluster) -> bool {
     let Some(first) = cluster.nodes.first() else {
         return false;
@@ -183,8 +188,8 @@ fn has_rejoined(cluster: &Cluster) -> bool {
         && (0..).map(NodeId).zip(&cluster.nodes).all(is_right)
 }
 
-/// The goal of *a side goes on*: every node has the status to which the resolver leads with the present
-/// links.
+/// The goal of *a side goes on*: every node has the status to which the resolver leads with the
+/// present links.
 fn has_settled(machine: &Synchronous, strategy: &Strategy, cluster: &Cluster) -> bool {
     (0..).map(NodeId).zip(&cluster.nodes).all(|(id, node)| {
         let view = machine.settled_view(cluster, id);
@@ -197,7 +202,7 @@ fn has_settled(machine: &Synchronous, strategy: &Strategy, cluster: &Cluster) ->
     })
 }
 
-/// Split-brain prevention, its worlds and its mutants.
+/// Split-brain prevention, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     let mutants = [mutants_of_sides(), mutants_of_time(), mutants_of_status()];
     Protocol {
@@ -282,7 +287,7 @@ fn mutant(mutant: Mutant, bounds: Bounds) -> Model {
     world(&name_of(mutant), bounds, &with(mutant))
 }
 
-/// Mutants that take the wrong nodes for a side that goes on, or for members.
+/// Seeded bugs that misjudge which side stays active, or which nodes are members.
 fn mutants_of_sides() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, 13, || {
@@ -320,7 +325,7 @@ fn mutants_of_sides() -> Vec<Check> {
     ]
 }
 
-/// Mutants that wait for too short a time, and a margin that is too short.
+/// Seeded bugs that wait for too short a time, and a margin that is too short.
 fn mutants_of_time() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, 9, || {
@@ -359,7 +364,7 @@ fn mutants_of_time() -> Vec<Check> {
     ]
 }
 
-/// Mutants that serve, or stay aside, against their status.
+/// Seeded bugs that serve, or stay aside, against their status.
 fn mutants_of_status() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, 13, || {

@@ -1,4 +1,4 @@
-//! Mutants of split-brain prevention.
+//! Seeded bugs of split-brain prevention.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -19,17 +19,17 @@ pub(super) enum Mutant {
     AnyQuorum,
     /// A side is a majority of the reachable nodes.
     MajorityOfTheReachable,
-    /// Each of two halves stays.
+    /// Both halves of an even split stay active.
     TieUndecided,
-    /// A node that sends heartbeats counts as one that receives them.
+    /// A node assumes that every node it hears from also hears it.
     AssumesSymmetricLinks,
-    /// A node that stays takes over at once.
+    /// A node that decides to stay active takes over without waiting for the margin.
     NoMargin,
     /// A node decides at once, and takes over at once.
     NoSettling,
     /// A changed view does not withdraw the decision to stay.
     OldDecision,
-    /// A node serves from its boot on.
+    /// A node serves as soon as it boots, before it has a view.
     ServesAsItBoots,
     /// A node serves as long as its view does not settle.
     NoLimit,
@@ -158,7 +158,7 @@ impl Mutation<SplitBrain> for Mutant {
 }
 
 impl Mutant {
-    /// The strategy by which the mutant decides, if it is another one.
+    /// The strategy by which the buggy node decides, or `None` if it uses the correct strategy.
     fn strategy(self, correct: &SplitBrain, state: &State<SplitBrain>) -> Option<Strategy> {
         let side = correct.view(state).side();
         let size = side.map_or(0, NodeSet::len);
@@ -169,7 +169,7 @@ impl Mutant {
             Self::MajorityStepsAside => return Some(Strategy::DownAll),
             _ => false,
         };
-        // The side with this node goes on.
+        // This strategy keeps the side of this node active.
         stays.then(|| Strategy::KeepOldest(vec![correct.me], Alone::Stays))
     }
 }

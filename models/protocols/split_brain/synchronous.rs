@@ -1,10 +1,10 @@
 //! A synchronous cluster: several nodes with a common clock, as the only node of their world.
 //!
-//! In a world any timer may fire at any time, and any message may take for ever, so no node could conclude
-//! that another one must have stepped aside by now. Here a message arrives at once, or never if its link is
-//! cut. A timer fires when the clock has ticked as often as [`Machine::delay`] allows; if that is a range, at
-//! any of its ticks. The adversary's steps are timers of the cluster: the clock ticks, a timer fires early,
-//! links are cut and heal.
+//! In an ordinary world any timer may fire at any time, and any message may take forever, so no
+//! node could conclude that another one must have stepped aside by now. Here a message arrives at
+//! once, or never if its link is cut. A timer fires when the clock has ticked as often as
+//! [`Machine::delay`] allows; if that is a range, at any of its ticks. The adversary's steps are
+//! timers of the cluster: the clock ticks, a timer fires early, links are cut and heal.
 //!
 //! In traces the nodes are called A, B, C, because n0 is the cluster.
 
@@ -44,7 +44,7 @@ pub(super) struct Change {
 pub(super) enum Action {
     /// The clock ticks, and every timer fires that must fire by then.
     Tick,
-    /// A timer fires that may, and need not yet.
+    /// A timer fires early: its shortest delay has passed, but not its longest.
     Fire(NodeId, Timer),
     /// Links are cut.
     Cut(CutLinks),
@@ -58,10 +58,11 @@ pub(super) enum Action {
     Change(Change),
 }
 
-/// The most nodes of a cluster.
+/// The maximum number of nodes in a cluster.
 const NODES_MAX: usize = 5;
 
-/// A cut: its place in the cluster's list, and for each node the ones it no longer receives from, for traces.
+/// A cut, given by its index in the cluster's list. For traces, it also lists the nodes that each
+/// node no longer receives from.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct CutLinks {
     place: u64,
@@ -81,11 +82,11 @@ pub(super) type NodeState = TimedNode<Durable, Volatile, Timer>;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Cluster {
     pub(super) nodes: Vec<NodeState>,
-    /// The cut in force: its place in the list.
+    /// The index of the cut that is in force.
     pub(super) cut: Option<u64>,
-    /// The number of further cuts.
+    /// The number of cuts that may still happen.
     cuts: u32,
-    /// The number of further crashes.
+    /// The number of crashes that may still happen.
     crashes: u32,
 }
 
@@ -191,7 +192,7 @@ impl Synchronous {
         cut.is_some_and(|cut| cut.blocks(from, to))
     }
 
-    /// The view that a node would have if every node had long noticed the present links.
+    /// The view that a node will have once every node has noticed the current state of the links.
     pub(super) fn settled_view(&self, cluster: &Cluster, me: NodeId) -> View {
         let reachable = |to: NodeId| -> NodeSet {
             let from = self.all().iter();
@@ -311,7 +312,8 @@ impl Machine for Synchronous {
             }
             Action::Heal => cluster.cut = None,
             Action::Restart(node) => {
-                // Whatever its status was, a node boots aside.
+                // Whatever its status was before the crash, a node boots as one that has stepped
+                // aside.
                 let event = Event::StatusChanged(Status::Aside);
                 out.emit(NodeEvent { node, event });
                 let place = place(node.0);

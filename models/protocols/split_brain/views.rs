@@ -1,17 +1,18 @@
 //! Every view of up to five members, on which resolvers are checked exhaustively.
 //!
-//! Three families, each complete for its number of members:
+//! There are three families of cases, each complete for its number of members:
 //!
-//! - [`partitions`]: the members are partitioned into sides in any way. Up to two members are joining or
-//!   leaving, which some sides know and others do not yet.
+//! - [`partitions`]: the members are partitioned into sides in any way. Up to two members are
+//!   joining or leaving, which some sides know and others do not know yet.
 //! - [`graphs`]: any node reaches any others, in one direction or both.
-//! - [`unsettled`]: the members are partitioned in one way and then in another, and each node decides in
-//!   either. No resolver is safe there: this is what the settling time is for.
+//! - [`unsettled`]: one partition follows another, and each node decides during either of them. No
+//!   resolver is safe in these cases, which is why nodes wait for their view to settle.
 
 use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_protocols::membership::split_brain::{Roster, Strategy, Turn, Verdict, View, resolve};
 
-/// A resolver, correct or not: from the view of a node to the side that goes on with it.
+/// A correct or faulty resolver. It maps a node's view to the side that stays active with that
+/// node, or to `None` if the node steps aside.
 pub type Rule<'a> = &'a dyn Fn(&View) -> Option<NodeSet>;
 
 /// The results of one rule.
@@ -19,19 +20,19 @@ pub type Rule<'a> = &'a dyn Fn(&View) -> Option<NodeSet>;
 pub struct Tally {
     /// The number of cases.
     pub cases: u64,
-    /// The cases in which no side goes on.
+    /// The cases in which no side stays active.
     pub none: u64,
-    /// The cases in which one does.
+    /// The cases in which exactly one side stays active.
     pub one: u64,
-    /// The cases in which two or more do.
+    /// The cases in which two or more sides stay active.
     pub several: u64,
-    /// The views of the first such case.
+    /// The views of the first case in which several sides stay active.
     pub example: Vec<View>,
 }
 
 impl Tally {
-    /// Counts a case by the nodes that go on, each with its side. Two sides go on if a node does that is not
-    /// on the side of another one that does.
+    /// Counts one case, given the nodes that stay active and their sides. Several sides are active
+    /// if one active node is outside the side of another.
     fn count(&mut self, survivors: &[(NodeId, NodeSet)]) {
         let is_outside = |node: NodeId| survivors.iter().any(|(_, side)| !side.contains(node));
         self.cases += 1;
@@ -64,7 +65,7 @@ pub fn majority_of_the_reachable(view: &View) -> Option<NodeSet> {
     view.side()
 }
 
-/// A side of at least so many nodes, whatever the number of members.
+/// A side of at least `size` nodes, whatever the number of members.
 pub fn unguarded(size: usize) -> impl Fn(&View) -> Option<NodeSet> {
     move |view| view.side().filter(|side| side.len() >= size)
 }
@@ -75,7 +76,7 @@ pub fn majority_of_known(view: &View) -> Option<NodeSet> {
     majority(view.roster.up, side).then_some(side)
 }
 
-/// A majority, where a node that sends heartbeats counts as one that receives them.
+/// A majority, where a node assumes that every node it hears from also hears it.
 pub fn one_way_links(view: &View) -> Option<NodeSet> {
     let reachable: NodeSet = view.reports.keys().copied().collect();
     majority(view.roster.up, reachable).then_some(reachable)
@@ -180,7 +181,8 @@ fn roster(count: usize, changes: &[Change], side: usize) -> Roster {
     roster
 }
 
-/// The common view of the members of a side. None if no node of it is a member according to them.
+/// The common view of the members of a side. Returns `None` if the side's roster contains none of
+/// its nodes.
 fn view_of(side: NodeSet, roster: Roster) -> Option<View> {
     let here = side.intersection(roster.known());
     let reports: Map<NodeId, NodeSet> = here.iter().map(|node| (node, here)).collect();
@@ -228,8 +230,8 @@ fn tally_all(tallies: &mut [Tally], rules: &[Rule<'_>], views: &[View]) {
     }
 }
 
-/// All partitions into sides, with up to `changes_max` joining or leaving members. All members of a side have
-/// the same view, so one decides for all.
+/// All partitions into sides, with up to `changes_max` joining or leaving members. All members of a
+/// side have the same view, so one decides for all.
 pub fn partitions(count: usize, changes_max: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     let mut tallies = vec![Tally::default(); rules.len()];
     for partition in sides(count) {
@@ -273,8 +275,8 @@ pub fn graphs(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     tallies
 }
 
-/// All pairs of partitions into sides, where each node decides in the one or in the other. In a partition
-/// with one side no node decides.
+/// All pairs of partitions into sides, where each node decides in the one or in the other. In a
+/// partition with one side no node decides.
 pub fn unsettled(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     let all = NodeSet::first(count);
     let roster = fixed(count);
@@ -307,7 +309,7 @@ fn fixed(count: usize) -> Roster {
     }
 }
 
-/// The least number of members, up to `count_max`, of which two sides go on by this rule.
+/// The least number of members, up to `count_max`, for which this rule keeps two sides active.
 pub fn least(
     count_max: usize,
     rule: Rule<'_>,

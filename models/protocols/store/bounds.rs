@@ -19,7 +19,7 @@ impl Bound<Store> for LastTerm {
 /// Every pre-vote is granted at once, and every reply to a heartbeat is lost.
 ///
 /// Pre-votes only hold campaigns back, so a member may campaign here whenever a real one may, and
-/// the world is much smaller. Recoveries must run without this.
+/// the world is much smaller. Recoveries must run without this bound.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct InstantPreVotes;
 
@@ -52,8 +52,8 @@ impl Mutation<Server> for InstantPreVotes {
     }
 }
 
-/// A member that has crashed does nothing any more but refuse calls. If its disk is empty it has done nothing
-/// before, and starts as if for the first time.
+/// A member that has crashed only refuses calls from then on. If its disk is empty, it did nothing
+/// before the crash, and starts as if for the first time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CrashStop(pub(super) NodeId);
 

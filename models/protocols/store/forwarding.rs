@@ -1,7 +1,7 @@
-//! Worlds and mutants of the deployed member, which forwards calls to its leader.
+//! Worlds and seeded bugs of the deployed member, which forwards calls to its leader.
 //!
-//! They begin after the election of n0, and a client calls the last member. Heartbeats and retries by timers
-//! happen only in recoveries.
+//! The worlds begin after the election of n0, and a client calls the last member. Heartbeats and
+//! retries by timers happen only in recoveries.
 
 use quorate_checker::calls::RETURNS;
 use quorate_protocols::storage::store::server::Server;
@@ -16,7 +16,7 @@ use quorate_checker::bounded::Bound;
 
 type Model = World<Variant<Server>, History>;
 
-/// The bounds of a member. Of three, n2 only forwards, and n1 may begin a second term.
+/// The bounds of a member. In a cluster of three, n2 only forwards, and n1 may begin a second term.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     me: u64,

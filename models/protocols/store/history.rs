@@ -1,4 +1,5 @@
-//! The history variable of the strong store: leaders, promises, decisions, and the calls of clients.
+//! The history variable of the strong store: leaders, promises, decisions, and the calls of
+//! clients.
 
 use quorate_protocols::storage::store::{Call, Event, Term};
 use quorate_protocols::values::kv::{Operation, Reply};
@@ -23,7 +24,7 @@ pub(super) struct History {
     pub(super) clients: ClientHistory,
     /// A get returned a value.
     pub(super) has_read_a_value: bool,
-    /// A swap found another value than it expected.
+    /// A swap found a different value than it expected.
     pub(super) has_mismatch: bool,
     violations: Violations,
 }
@@ -147,7 +148,7 @@ impl<M: Member> Ghost<M> for History {
                 self.fenced.remove(call_id);
                 self.clients.refused(operation_id(*call_id));
             }
-            // The call stays pending for ever: it may take effect, or not.
+            // The call stays pending forever: it may take effect, or not.
             Event::Unknown { call_id } => {
                 self.fenced.remove(call_id);
             }

@@ -1,4 +1,4 @@
-//! Progress of [`Server::new`] while a cut lasts, with pre-votes and quorum checks as they are.
+//! Progress of [`Server::new`] while a cut lasts, with pre-votes and quorum checks as deployed.
 //!
 //! The worlds begin after the election of n0. Heartbeats and retries by timers happen only in
 //! recoveries.

@@ -1,8 +1,8 @@
-//! Worlds, properties and mutants of [`quorate_protocols::storage::store`].
+//! Worlds, properties and seeded bugs of [`quorate_protocols::storage::store`].
 //!
-//! Terms are unbounded, so each world has a last one: no election timer fires in it (`bounds.rs`). All states
-//! within the bound are reached, and the search is EXHAUSTED. The bound restricts the adversary alone:
-//! recoveries go on in later terms.
+//! Terms are unbounded, so each world has a last term, in which no election timer fires
+//! (`bounds.rs`). All states within the bound are reached, and the search is EXHAUSTED. The bound
+//! restricts only the adversary: recoveries continue into later terms.
 
 use std::ops::RangeFrom;
 
@@ -40,10 +40,10 @@ struct Cluster {
     members: usize,
     terms: u64,
     crashes: u32,
-    /// The number of these crashes that are for good.
+    /// The number of those crashes after which the node stays down.
     stopped: usize,
     cuts: u32,
-    /// The clients with a record, for each key.
+    /// The number of clients whose completion records are kept for each key.
     clients: u32,
 }
 
@@ -119,9 +119,14 @@ impl Member for Variant<Server> {
     }
 }
 
-/// The calls of one client. `r` gets; a capital letter puts itself; a small one swaps its predecessor for
-/// itself, as capitals, and `a` an absent value. `+` increments under a new request id, `*` retries that, `-`
-/// deletes under the same request id. Calls after a `/` are of a second key.
+/// Translates a script into the calls of one client.
+///
+/// - `r` gets, and a capital letter puts that letter as the value.
+/// - A lowercase letter is a compare-and-swap: `b` replaces A with B, and `a` replaces an absent
+///   value with A.
+/// - `+` increments under a new request id, and `*` retries the previous command.
+/// - `-` deletes under the previous request id.
+/// - `/` switches to a second key for the calls that follow.
 fn script(client: u64, letters: &str, call_ids: &mut RangeFrom<CallId>) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
     let (mut key, mut serial) = ("x", 0);
@@ -171,10 +176,12 @@ fn script(client: u64, letters: &str, call_ids: &mut RangeFrom<CallId>) -> Vec<C
     calls
 }
 
-/// The timers that fire in a recovery, at most, until every call has returned and three members, one of which
-/// may be down, have acknowledged a new write: the heartbeats of a deposed leader that does not know it,
-/// until another member's election timer fires; and perhaps a second election, if the first candidate's term
-/// was promised already.
+/// The maximum number of timers that fire in a recovery, until every call has returned and a
+/// cluster of three, of which one may be down, has acknowledged a new write.
+///
+/// The number covers the heartbeats of a leader that does not know it is deposed, until another
+/// member's election timer fires. It also covers a second election, in case the first candidate's
+/// term was already promised.
 const ROUNDS: u32 = 7;
 
 /// A world with all properties.
@@ -205,14 +212,14 @@ fn world(cluster: Cluster, scripts: &[&str], make: Make<'_, Store>) -> Model {
     })
 }
 
-/// A world with the reductions, which are of the correct machine.
+/// A world with the reductions, which assume the correct machine.
 fn reduced(cluster: Cluster, scripts: &[&str], make: Make<'_, Store>) -> Model {
     let crashes = cluster.crashes > 0;
     world(cluster, scripts, make)
         .drop_obsolete(obsolete_at_sender, move |sent, to| {
             obsolete_at_receiver(sent, to, crashes)
         })
-        // The network repeats messages anyhow: heartbeats matter in recoveries alone.
+        // The network duplicates messages anyway, so heartbeats matter only in recoveries.
         .never("fire Heartbeat")
         .symmetric(cluster.all())
 }
@@ -234,12 +241,12 @@ fn make(mutant: Mutant) -> impl Fn(Store) -> Variant<Store> {
     }
 }
 
-/// A mutant, without reductions: they could hide its bug.
+/// A world with a seeded bug. It has no reductions, because they could hide the bug.
 fn mutant(mutant: Mutant, cluster: Cluster, scripts: &[&str]) -> Model {
     world(cluster, scripts, &make(mutant)).named(&name_of(mutant))
 }
 
-/// The strong store.
+/// The strong store, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     let worlds = (live_worlds().into_iter())
         .chain(safe_worlds())
@@ -592,8 +599,8 @@ fn mutants_of_members() -> Vec<Check> {
     ]
 }
 
-/// The rules of `obsolete.rs` differ among terms, gets, keys, crashes and cuts, so there is a small world for
-/// each.
+/// The rules of `obsolete.rs` differ among terms, gets, keys, crashes and cuts, so there is a small
+/// world for each.
 fn obligations() -> Vec<Obligation> {
     let cut_of_two = Cluster { cuts: 1, ..TWO };
     let cut_in_one_term = Cluster {

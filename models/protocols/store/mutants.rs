@@ -1,4 +1,4 @@
-//! Mutants of the strong store. The checks in `mod.rs` describe them.
+//! Seeded bugs of the strong store. The checks in `mod.rs` describe them.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -295,7 +295,7 @@ impl Mutant {
         None
     }
 
-    /// True if the mutant takes a phase for complete that is not.
+    /// True if this bug treats an incomplete phase as complete.
     fn skips(self, correct: &Store, phase: &Phase) -> bool {
         match (self, phase) {
             (Self::DecidesAlone, Phase::Preparing { .. })
@@ -311,7 +311,7 @@ impl Mutant {
         }
     }
 
-    /// Completes the phases that the mutant skips.
+    /// Completes the phases that the seeded bug skips.
     fn complete_skipped(self, correct: &Store, state: &mut State<Store>, out: &mut Outbox<Store>) {
         while let Role::Leader(leader) = &state.volatile.role {
             let mut pending = leader.work.iter();
@@ -426,7 +426,7 @@ fn writes(phase: &Phase) -> bool {
     matches!(phase, Phase::Preparing { purpose, .. } if *purpose == own)
 }
 
-/// Gives each record that the leader prepares the version 1: the clock stands still.
+/// Sets the version of each record that the leader prepares to 1, so that versions never advance.
 fn set_first_version(state: &mut State<Store>) {
     let Role::Leader(leader) = &state.volatile.role else {
         return;
@@ -439,8 +439,8 @@ fn set_first_version(state: &mut State<Store>) {
     }
 }
 
-/// Removes whatever is prepared of the key. The correct machine has no such message: it is a prepare of
-/// version 0.
+/// Removes the prepared record of the key. The correct machine has no abort message, so the bug
+/// encodes one as a prepare of version 0.
 fn abort(state: &mut State<Store>, message: &Message) {
     if let Message::Prepare { term, key, .. } = message
         && *term == state.durable.term

@@ -1,9 +1,9 @@
 //! Obsolete messages of the strong store.
 //!
-//! Each rule rests on something that only grows: a member's term, its vote in a term, its record of a key,
-//! and, within a term, the members that have answered a request. All but the last survive a crash, and after
-//! a crash nobody waits for answers. The leader that a member knows does not survive one, so with crashes a
-//! heartbeat is obsolete only when its term is over.
+//! Each rule rests on something that only grows: a member's term, its vote in a term, its record of
+//! a key, and, within a term, the members that have answered a request. All but the last survive a
+//! crash, and after a crash nobody waits for answers. The leader that a member knows does not
+//! survive a crash, so with crashes a heartbeat is obsolete only when its term is over.
 
 use quorate_protocols::storage::store::{Message, Phase, Record, Role, Store, Term};
 
@@ -66,7 +66,8 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> b
     }
 }
 
-/// True if the receiver ignores the message, or only answers it. `crashes` says whether members may crash.
+/// True if the receiver ignores the message, or only answers it. `crashes` says whether members may
+/// crash.
 pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node, crashes: bool) -> bool {
     let now = term_of(to);
     match sent.message {

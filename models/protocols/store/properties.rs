@@ -46,7 +46,7 @@ pub(super) fn invariants<M: Member>(
         .always(ONLY_DECIDED, only_decisions_are_committed)
 }
 
-/// Adds the safety properties, and the situations that they are about.
+/// Adds the safety properties, and the `sometimes` properties that show that they are not vacuous.
 pub(super) fn safety(world: Model, members: NodeSet) -> Model {
     invariants(world, members)
         .sometimes(TWO_LEADERS, |state| leaders(state).count() > 1)
@@ -97,7 +97,7 @@ fn only_decisions_are_committed<M: Member>(state: &Seen<'_, M>) -> bool {
     })
 }
 
-/// True if a leader prepares again what another one left prepared.
+/// True if a leader prepares a record again that an earlier leader left prepared.
 pub(super) fn finishes<M: Member>(state: &Seen<'_, M>) -> bool {
     let finishes = |phase: &Phase| match phase {
         Phase::Preparing { purpose, .. } => *purpose == Purpose::Finish,
@@ -121,7 +121,8 @@ fn has_aborted<M: Member>(state: &Seen<'_, M>) -> bool {
     })
 }
 
-/// The goal of [`SERVES`], before its new write: no call waits, and a majority would follow some leader.
+/// The goal of [`SERVES`], before its new write: no call waits, and a majority would follow some
+/// leader.
 pub(super) fn has_leader<M: Member>(state: &Seen<'_, M>) -> bool {
     let followed = |term| {
         state

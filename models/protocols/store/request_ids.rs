@@ -1,4 +1,5 @@
-//! Commands with request ids: each takes effect once, whoever leads and whatever is written in between.
+//! Commands with request ids: each takes effect once, whoever leads and whatever is written in
+//! between.
 
 use quorate_protocols::storage::store::{
     Action, Call, Event, Message, Phase, Purpose, Role, Store, Work,
@@ -164,7 +165,7 @@ impl Mutation<Store> for Mutant {
 }
 
 impl Mutant {
-    /// True if the mutant writes this without the records of commands.
+    /// True if this bug drops the completion records from the write that `work` prepares.
     fn drops_records(self, work: &Work) -> bool {
         let Phase::Preparing { purpose, .. } = &work.phase else {
             return false;

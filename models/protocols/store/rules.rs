@@ -93,7 +93,8 @@ fn some_write() -> Write {
     Write::new(1, "value".into())
 }
 
-/// Only a leader is tried: other members forward a call as it is.
+/// Checks the refusals of calls. Only a leader is tried, because other members forward a call
+/// unchecked.
 pub(super) fn refuses_exactly(node: &Trial<Server>) -> bool {
     if as_leader(node).is_none() {
         return true;
@@ -125,7 +126,8 @@ pub(super) fn refuses_exactly(node: &Trial<Server>) -> bool {
     checks_lengths && judges(true, command(0, batch))
 }
 
-/// Takes a thousand steps, so only a new leader and n1 before the first term are tried.
+/// True if a full node refuses the next call as busy. Filling a node takes a thousand steps, so
+/// only a new leader, and n1 before the first term, are tried.
 pub(super) fn is_busy_when_full(node: &Trial<Server>) -> bool {
     let busy = |call_id| refused(call_id, Refusal::Busy);
     let of_one_key = |call_id| get(call_id, NEW);
@@ -186,7 +188,7 @@ fn takes_only_new_answers(node: &Trial<Server>, peer: NodeId) -> bool {
         && node.ignores(peer, answer(next_term(node), next))
         && node.ignores(OUTSIDER, answer(term, next))
         && !node.ignores(peer, answer(term, next))
-        // The next leader counts anew.
+        // Serial numbers restart under the next leader.
         && !following(node, peer).ignores(peer, answer(next_term(node), 1))
 }
 
@@ -412,9 +414,10 @@ pub(super) fn catches_up(node: &Trial<Server>) -> bool {
     })
 }
 
-/// Gives a leader a record of an earlier term, and then a put of that key. It must not build on the
-/// record, since a newer one may exist, nor on a prepared one that the others report, since that
-/// may be lost. No world that can be exhausted has enough terms and writes to show all of this.
+/// Gives a leader a record of an earlier term, and then a put of that key. The leader must not
+/// build on its own record, since a newer one may exist. Nor may it build on a prepared record that
+/// other members report, since that record may still be lost. No world that can be exhausted has
+/// enough terms and writes to show all of this.
 pub(super) fn recovers_before_it_writes(node: &Trial<Server>) -> bool {
     let others = others(node);
     if as_leader(node).is_none() || others.is_empty() {

@@ -167,7 +167,7 @@ fn led(cluster: Cluster) -> Model {
     elections.into_iter().fold(world, World::never)
 }
 
-/// True if all members run and follow one leader, and no call is under way.
+/// True if all members run and follow one leader, and no call is in progress.
 fn is_at_rest(state: &Seen<'_>) -> bool {
     let idle_leader = state.running().find(
         |(_, node)| matches!(&node.volatile.role, Role::Leader(leader) if leader.work.is_empty()),

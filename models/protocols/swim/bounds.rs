@@ -6,11 +6,11 @@ use quorate_protocols::membership::swim::{Durable, Swim, Timer, Volatile};
 
 /// The bounds of a member.
 ///
-/// Only its timer begins a probe, and only a probe begins a suspicion. So this is the machine itself, in
-/// every schedule in which no more of these timers fire.
+/// Only the probe timer begins a probe, and only a probe begins a suspicion. So the bounded member
+/// behaves exactly like the real machine in every schedule that fires no further probe timers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// The most probes from one boot to the next.
+    /// The maximum number of probes per boot.
     pub(super) probes: u64,
     pub(super) crash: Crash,
     pub(super) suspicion: Suspicion,
@@ -19,9 +19,9 @@ pub(super) struct Bounds {
 /// The fate of a suspicion that is not refuted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Suspicion {
-    /// Becomes a death when its timer fires.
+    /// The suspicion becomes a death when its timer fires.
     TimesOut,
-    /// Stays, because its timer never fires.
+    /// The suspicion stays, because its timer never fires.
     Stays,
 }
 
@@ -30,13 +30,13 @@ pub(super) enum Suspicion {
 pub(super) enum Crash {
     /// Restarts from its disk.
     Restart,
-    /// Stops for good: it boots as a member that does nothing, with an empty view.
+    /// Stops permanently: it boots as a member that does nothing, with an empty view.
     Stop,
     /// Restarts with an empty disk after three boots, and receives nothing from member 1.
     EmptyDisk,
 }
 
-/// True of a member that crashed for good.
+/// True for a member that crashed permanently.
 pub(super) fn is_stopped(volatile: &Volatile) -> bool {
     volatile.view.is_empty()
 }
@@ -44,7 +44,7 @@ pub(super) fn is_stopped(volatile: &Volatile) -> bool {
 /// The range of probe numbers of one incarnation.
 const NUMBERS: u64 = 1 << 32;
 
-/// True of a member that has crashed and restarted.
+/// True for a member that has crashed and restarted.
 pub(super) fn has_restarted(volatile: &Volatile) -> bool {
     NUMBERS <= volatile.number
 }

@@ -182,7 +182,7 @@ impl History {
         self.violations.note(!has_all || has_more, ANSWERS);
     }
 
-    /// True if the last emitted state of some member, by some other one, is such.
+    /// True if some member's last emitted state of another member satisfies `is_such`.
     pub(super) fn any(&self, is_such: impl Fn(NodeId, MemberState) -> bool) -> bool {
         let mut states = self.views.values().flat_map(|view| view.iter());
         states.any(|(other, member_state)| is_such(*other, *member_state))

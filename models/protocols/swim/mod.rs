@@ -31,10 +31,10 @@ type Model = World<Member, History>;
 #[derive(Clone, Copy)]
 struct Setting {
     members: usize,
-    /// The most probes of the first member, of the second, and of each further one.
+    /// The maximum number of probes of the first member, of the second, and of each further one.
     probes: [u64; 3],
     crash: Crash,
-    /// The members that may crash, one of them once.
+    /// The members that may crash. There is at most one crash in total.
     can_crash: NodeSet,
     /// The last member joins, and contacts the first.
     joins: bool,
@@ -45,9 +45,9 @@ struct Setting {
     suspicion: Suspicion,
     /// The machine of each member, if it has deployed settings in place of the ones above.
     served: Option<fn(NodeId) -> Swim>,
-    /// The members of which one may fail in a recovery, if not all may.
+    /// The members of which one may fail in a recovery. `None` means any member.
     may_fail: Option<NodeSet>,
-    /// The most timers that fire in a recovery.
+    /// The maximum number of timers that fire in a recovery.
     timers_max: u32,
 }
 
@@ -70,12 +70,12 @@ const TWO: Setting = Setting {
     members: 2,
     ..THREE
 };
-/// Two of three probe.
+/// Three members, two of which probe.
 const TWO_PROBE: Setting = Setting {
     probes: [1, 1, 0],
     ..THREE
 };
-/// One of three probes.
+/// Three members, one of which probes.
 const ONE_PROBES: Setting = Setting {
     probes: [1, 0, 0],
     ..THREE
@@ -86,7 +86,8 @@ const UNCONFIRMED: Setting = Setting {
     confirmations_max: 2,
     ..TWO
 };
-/// Each of three pings only its successor, and nothing is piggybacked: as if every update were lost.
+/// Each of three pings only its successor, and nothing is piggybacked: as if every update were
+/// lost.
 const PARTIAL: Setting = Setting {
     neighbours_max: Some(1),
     updates_max: 0,
@@ -168,19 +169,20 @@ fn world(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
 /// A world of the correct machine.
 fn correct(name: &str, setting: Setting) -> Model {
     drop_obsolete(world(name, setting, &Variant::correct), setting)
-        // Only a member that has lost its disk learns anything from it.
+        // Only a member that has lost its disk learns anything from this message.
         .never("deliver Outdated")
 }
 
-/// A world of a mutant. It keeps obsolete messages: they may not be obsolete to the mutant.
+/// A world with a seeded bug. It keeps obsolete messages, because they may still affect the buggy
+/// machine.
 fn mutant(mutant: Mutant, name: &str, setting: Setting) -> Model {
     world(name, setting, &move |correct| {
         Variant::mutant(correct, mutant)
     })
 }
 
-/// Member 0 has asked member 2 to ping member 1, and loses its disk. Numbers of probes repeat, so no message
-/// is obsolete.
+/// Member 0 has asked member 2 to ping member 1, and loses its disk. Numbers of probes repeat, so
+/// no message is obsolete.
 fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
     let setting = Setting {
         crash: Crash::EmptyDisk,
@@ -217,7 +219,7 @@ fn with_calls(world: Model) -> Model {
         .sometimes_observed("a call is answered", |seen| seen.ghost.answered)
 }
 
-/// SWIM, its worlds and its mutants.
+/// SWIM, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "swim",
@@ -374,7 +376,8 @@ fn worlds_of_two() -> Vec<Check> {
             correct("unconfirmed", UNCONFIRMED)
                 .describe("two members that wait for confirmations in vain; one probes twice")
         }),
-        // Not symmetric: a view is merged in the order of ids, so a probe may be set before or after health declines.
+        // Not symmetric: a view is merged in the order of ids, so a probe may be set before or
+        // after health declines.
         Check::holds(11_258, 47_063, || {
             let setting = Setting {
                 probes: [2, 2, 0],
@@ -524,7 +527,7 @@ fn mutants() -> Vec<Check> {
     ]
 }
 
-/// The obligations of the reductions that the worlds use, in small ones.
+/// The obligations of the reductions that the worlds use, checked in small worlds.
 fn obligations() -> Vec<Obligation> {
     let one_of_two = Setting {
         members: 2,
@@ -550,7 +553,7 @@ fn obligations() -> Vec<Obligation> {
                 },
             )
         }),
-        // To a mutant that accepts old states every message is new.
+        // If a bug makes a member accept old states, no message is obsolete.
         Obligation::obsolete("obsolete, old states accepted", || {
             drop_obsolete(mutant(Mutant::SameIncarnationRefutes, "", TWO), TWO)
         })

@@ -1,4 +1,4 @@
-//! Mutants of SWIM.
+//! Seeded bugs of SWIM.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -22,9 +22,10 @@ pub(super) enum Mutant {
     StaleAliveRevives,
     /// A dead member is removed from the view, so that every state of it is new.
     DeadForgotten,
-    /// A member that gets an answer from a suspect begins an incarnation in its place.
+    /// A member that gets an answer from a suspect raises the suspect's incarnation on its behalf.
     PeerRaisesIncarnation,
-    /// A refutation is one more than the member's own incarnation, whatever the accusation.
+    /// A member refutes with its own incarnation plus one, even if the accusation has a higher
+    /// incarnation.
     OwnPlusOne,
     /// The incarnation is not on the disk.
     IncarnationForgotten,
@@ -197,7 +198,7 @@ impl Mutant {
         Some(Input::Message { from, message })
     }
 
-    /// True if the mutant lets the received state override the known one, which is greater.
+    /// True if the seeded bug lets the received state override the known one, which is greater.
     fn regresses(self, received: MemberState, known: MemberState) -> bool {
         let overrides = match self {
             Self::SameIncarnationRefutes => known.incarnation == received.incarnation,

@@ -17,8 +17,8 @@ pub(super) fn drop_obsolete(world: Model, setting: Setting) -> Model {
 
 /// True if it does not matter to the sender whether the message arrives.
 ///
-/// A member that may still crash forgets what it knows, so its knowledge does not count. Numbers of probes
-/// do: no two incarnations share any.
+/// A member that may still crash forgets what it knows, so its knowledge does not count. Probe
+/// numbers do count, because no two incarnations share one.
 fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Member>, setting: Setting) -> bool {
     let remembers = setting.remembers(sent.from, from);
     is_stopped_for_good(from, setting)
@@ -57,8 +57,8 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node<Member>, setting
 }
 
 impl Setting {
-    /// True if the node loses no state that it will need: it cannot crash, or has used up the one crash, or
-    /// does not restart.
+    /// True if the node loses no state that it will need: it cannot crash, or has used up the one
+    /// crash, or does not restart.
     fn remembers(self, id: NodeId, node: &Node<Member>) -> bool {
         let has_restarted = (node.up()).is_some_and(|state| has_restarted(&state.volatile));
         self.crash == Crash::Stop || !self.can_crash.contains(id) || has_restarted

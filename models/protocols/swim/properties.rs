@@ -16,9 +16,11 @@ pub(super) use super::history::{
 };
 use super::{Member, Model, Setting};
 
-/// In a recovery, every member comes to believe a member dead that crashed for good.
+/// In a recovery, a member that crashed permanently is eventually declared dead by every other
+/// member.
 pub(super) const COMPLETENESS: &str = "strong completeness";
-/// In a recovery, every member comes to believe every running one alive, in its present incarnation.
+/// In a recovery, every member comes to believe every running one alive, in its present
+/// incarnation.
 pub(super) const CONVERGE: &str = "views converge";
 /// In a recovery, a member reaches another through a third.
 pub(super) const RELAY: &str = "helpers relay";
@@ -35,7 +37,7 @@ pub(super) const BELIEVED_DEAD: &str = "a member is believed dead";
 pub(super) const REVIVED: &str = "a member believed dead is believed alive again";
 pub(super) const RUNS_AND_BELIEVED_DEAD: &str = "a running member is believed dead";
 
-/// Adds the properties of SWIM, and examples of their subjects.
+/// Adds the properties of SWIM, and the `sometimes` properties that show that they are not vacuous.
 pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_, Swim>) -> Model {
     for name in [
         NEVER_BACK,
@@ -80,8 +82,8 @@ pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_,
     }
 }
 
-/// Adds the property that from every state a recovery reaches `goal`, in which members probe without bound.
-/// All messages on their way are lost.
+/// Adds the property that from every state a recovery reaches `goal`. In that recovery members
+/// probe without bound, and all messages in flight are lost.
 ///
 /// Such a recovery depends on the members alone, so it is evaluated once for each of their states.
 fn recovers(
@@ -190,8 +192,8 @@ fn all_know_the_stopped(snapshot: &Snapshot<'_, Member, History>) -> bool {
     })
 }
 
-/// The goal of *views converge*. A member that has left is believed to have left, and one that has failed
-/// is not believed alive.
+/// The goal of *views converge*. A member that has left is believed to have left, and one that has
+/// failed is not believed alive.
 fn all_views_agree(snapshot: &Snapshot<'_, Member, History>) -> bool {
     let views: Vec<(NodeId, &MemberStates)> = (snapshot.running())
         .map(|(id, state)| (id, &state.volatile.view))

@@ -12,7 +12,7 @@ use super::bounds::has_restarted;
 use crate::prelude::*;
 use crate::trials::steps::{NodeState, Rule};
 
-/// A view changes exactly by received states, failed probes and suspicions that run out.
+/// A view changes only as received states, failed probes and expired suspicions require.
 pub(super) const EVIDENCE: &str = "views follow the evidence";
 /// A member pings each neighbour once a round, and asks as many helpers as it can.
 pub(super) const ROUND_ROBIN: &str = "probes go round";
@@ -48,7 +48,7 @@ pub(super) const RULES: &[Rule<Swim>] = &[
     },
 ];
 
-/// The incarnation of the suspicion among the extra inputs that has all confirmations.
+/// The incarnation that marks the fully confirmed suspicion among the extra inputs.
 const CONFIRMED: u64 = 8;
 
 /// Both calls, and messages that are rare or that no member sends.
@@ -520,7 +520,7 @@ fn reply(step: &Step<'_>) -> Option<(NodeId, Message)> {
     }
 }
 
-/// The members to which the step must announce this one.
+/// The members to which the step must announce this member.
 fn announced_to(step: &Step<'_>) -> Vec<NodeId> {
     let (swim, volatile) = (step.machine, &step.after.volatile);
     match step.input {
@@ -557,7 +557,7 @@ fn next_dead(volatile: &Volatile, after: NodeId) -> Option<NodeId> {
     (dead.map(|(node, _)| *node)).min_by_key(|node| (*node <= after, *node))
 }
 
-/// True of a seed that has not answered, and of a dead member of a full view.
+/// True for a seed that has not answered, and of a dead member of a full view.
 fn awaits_contact(swim: &Swim, volatile: &Volatile, peer: NodeId) -> bool {
     let state = volatile.view.get(&peer);
     state.map_or(swim.seeds.contains(peer), |state| {
@@ -692,7 +692,7 @@ fn timers_match(step: &Step<'_>) -> bool {
     }
     // A restarted member of a large group has asked some live members for their views.
     let asks_for_views = has_restarted(volatile) && 10 <= swim.members.ids().len();
-    // Health is that of the time at which a timer was set, so it is not compared.
+    // A timer carries the local health from when it was set, so that field is not compared.
     let comparable = |timer: &Timer| match *timer {
         Timer::Probe { peer, .. } => Some(Timer::Probe { peer, health }),
         Timer::Direct { .. } => Some(Timer::Direct { health }),

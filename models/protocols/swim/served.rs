@@ -1,6 +1,6 @@
 //! The worlds whose members come from [`Swim::new`], as the workers of `quorate serve` do.
 //!
-//! Only sizes are scaled down. The number of members is one of them: a world may take the settings
+//! Only sizes are scaled down. The number of members is such a size: a world may take the settings
 //! of a larger group, with local health, confirmations and partial views.
 
 use quorate_protocols::membership::swim::{Swim, Timer};
@@ -45,7 +45,8 @@ const TEN: Setting = Setting {
     ..ONE_PROBES
 };
 
-/// Six members with the settings of 65. Each pings two lines of two, and piggybacks one update.
+/// Six members with the settings of a group of 65. Each pings two lines of two neighbours, and
+/// piggybacks one update.
 const PARTIAL: Setting = Setting {
     members: 6,
     served: Some(|me| Swim {

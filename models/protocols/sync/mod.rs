@@ -21,13 +21,13 @@ pub const NOTHING_BACK: &str = "nothing goes back";
 pub const ONE_VALUE: &str = "one value per version";
 /// A deleted key does not return unless it is written again.
 pub const NO_RESURRECTION: &str = "no resurrection";
-/// An entry that a replica has stored is on its disk, or a newer one.
+/// Once a replica has stored an entry, its disk has that entry or a newer one.
 pub const STAYS: &str = "acknowledged writes stay";
-/// Replicas whose roots have one digest are equal.
+/// Replicas whose roots have the same digest are equal.
 pub const ONE_MAP: &str = "one digest, one map";
-/// The tree is the one that the entries make.
+/// The tree of digests equals the tree that is built from the entries.
 pub const TREE: &str = "the tree is that of the map";
-/// While a cut lasts, the replicas that a path joins become equal.
+/// While a cut lasts, the replicas that are still connected by a path become equal.
 const UNDER_CUTS: &str = "converges while a cut lasts";
 
 type Replica = Variant<Sync<SymbolicHash>>;
@@ -37,7 +37,7 @@ type Model = World<Replica, History>;
 #[derive(Clone, Copy)]
 struct Line {
     count: usize,
-    /// Keys that a place holds before it branches.
+    /// The number of keys that a tree node holds before it branches.
     bucket_max: u32,
     encoding: Encoding,
     /// True if the last replica begins comparisons with the first.
@@ -88,8 +88,8 @@ fn script(writes: &str, call_ids: &mut impl Iterator<Item = u64>) -> Vec<Call> {
     writes.split(' ').zip(call_ids).map(call).collect()
 }
 
-/// Timers that may fire in a recovery: a line of three takes two comparisons of each pair, and one that was
-/// interrupted begins again.
+/// Timers that may fire in a recovery: a line of three takes two comparisons of each pair, and one
+/// that was interrupted begins again.
 const ROUNDS: u32 = 8;
 
 /// A world with every property.
@@ -156,7 +156,8 @@ fn correct(name: &str, line: Line, clients: &[&str]) -> Model {
     world(name, line, clients, &Variant::correct)
 }
 
-/// Three replicas in a ring, and a client that writes and deletes at the first. Then any cut lasts.
+/// Three replicas in a ring, and a client that writes and deletes at the first. Progress is checked
+/// under each lasting cut.
 fn under_cuts(name: &str, make: Make<'_, Sync<SymbolicHash>>) -> Model {
     let all = NodeSet::first(3);
     let ring = Line {

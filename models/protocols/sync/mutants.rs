@@ -1,4 +1,4 @@
-//! Mutants of data synchronization.
+//! Seeded bugs of data synchronization.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

@@ -1,5 +1,5 @@
-//! A symbolic hash function: a digest is its input in a readable form, so that traces can be read and two
-//! inputs share a digest only where their encodings do.
+//! A symbolic hash function: a digest is its input in a readable form, so that traces can be read
+//! and two inputs share a digest only where their encodings do.
 
 use quorate_protocols::values::merkle::Hasher;
 use quorate_protocols::values::merkle::keyed::KeyHasher;
@@ -73,8 +73,8 @@ impl Hasher for SymbolicHash {
     }
 }
 
-/// The first letter places a key at the start of a quarter: *a*, *b*, *c*, and any other. So the shape of a
-/// tree depends on its keys.
+/// The first letter places a key at the start of one quarter of the hash space, in the order *a*,
+/// *b*, *c*, and any other. So the shape of a tree depends on its keys.
 impl KeyHasher for SymbolicHash {
     fn position(&self, key: &str) -> u64 {
         match key.as_bytes().first() {

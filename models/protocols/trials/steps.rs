@@ -4,8 +4,9 @@
 //! anti-entropy still delivers the write, only later. A [`Rule`] relates the state before a step,
 //! the input, and the result, so it sees the mistake where it is made.
 //!
-//! A rule is also asked of [extra inputs](Inputs::extra) that no correct node of the world sends,
-//! such as malformed messages. The search does not continue after those, so they add no states.
+//! A rule is also checked for [extra inputs](Inputs::extra) that no correct node of the world
+//! sends, such as malformed messages. The search does not continue after these inputs, so they add
+//! no states.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -92,9 +93,10 @@ pub(crate) struct Rule<M: Machine> {
     pub(crate) holds: fn(&Step<'_, M>) -> bool,
 }
 
-/// The inputs of which rules are asked, besides the timers that are set.
+/// The inputs for which the rules are checked, in addition to the timers that are set.
 pub(crate) struct Inputs<M: Machine> {
-    /// True for the messages of the world, too. This rules out a search by subsumption.
+    /// Whether the messages in the network are tried as well. This rules out a search by
+    /// subsumption.
     pub(crate) has_messages: bool,
     /// Further inputs to try in a state.
     pub(crate) extra: fn(&M, &NodeState<M>) -> Vec<Input<Variant<M>>>,
@@ -103,7 +105,7 @@ pub(crate) struct Inputs<M: Machine> {
 }
 
 /// The bound of a node that receives nothing before the recovery. A world of such nodes has few
-/// states however many nodes it has, and rules are still asked of the messages that are lost.
+/// states however many nodes it has, and rules are still checked for the messages that are lost.
 #[derive(Debug)]
 pub(crate) struct CutOff;
 
@@ -125,7 +127,8 @@ pub(crate) fn unbounded<M: Machine, G: Ghost<Variant<M>>>(
     world.machines().map(without_bounds).collect()
 }
 
-/// Adds each rule as a safety property: it holds of every step from every reachable state.
+/// Adds each rule as a safety property: the rule must hold forevery step from every reachable
+/// state.
 pub(crate) fn with_rules<M: Machine, G: Ghost<Variant<M>>>(
     mut world: World<Variant<M>, G>,
     rules: &'static [Rule<M>],
@@ -159,7 +162,7 @@ struct Case {
     index: usize,
     /// The fingerprint of the node.
     node: u64,
-    /// The fingerprint of a message; none for all timers and extra inputs together.
+    /// The fingerprint of a message. `None` stands for all timers and extra inputs together.
     message: Option<u64>,
 }
 

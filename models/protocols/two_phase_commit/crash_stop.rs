@@ -1,4 +1,4 @@
-//! Crashes for good.
+//! The crash-stop fault model: a node that crashes never restarts.
 
 use quorate_checker::mutant::Mutation;
 use quorate_machine::{Input, Machine, Outbox, State};
@@ -7,8 +7,8 @@ use quorate_machine::{Input, Machine, Outbox, State};
 pub(crate) const ALIVE: u64 = 1;
 const STOPPED: u64 = 2;
 
-/// A machine that never does anything again once it has crashed: the crashes of Babaoğlu and Toueg. The
-/// function finds the incarnation, which the machine counts on disk.
+/// A machine that never does anything again once it has crashed: the crash model of Babaoğlu and
+/// Toueg. The function finds the incarnation, which the machine counts on disk.
 #[derive(Debug)]
 pub(crate) struct CrashStop<M: Machine>(pub(crate) fn(&mut M::Durable) -> &mut u64);
 

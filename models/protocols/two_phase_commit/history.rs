@@ -33,7 +33,7 @@ impl Record {
         self.branches.keys().copied().collect()
     }
 
-    /// True if both write a key at this node.
+    /// True if both transactions write a common key at this node.
     fn conflicts(&self, other: &Self, node: NodeId) -> bool {
         let (ours, theirs) = (self.branches.get(&node), other.branches.get(&node));
         let (Some(ours), Some(theirs)) = (ours, theirs) else {
@@ -43,15 +43,16 @@ impl Record {
     }
 }
 
-/// The history of a run, whichever protocol of atomic commit it is of.
+/// The history of a run of any atomic commit protocol.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct History {
     /// The calls that have not become a transaction yet.
     calls: Map<u64, Map<NodeId, Writes>>,
     records: Map<Transaction, Record>,
-    /// Pairs of conflicting transactions in the order of their commits, with the nodes that have this order.
+    /// Pairs of conflicting transactions in the order of their commits, with the nodes that have
+    /// this order.
     order: Map<(Transaction, Transaction), NodeSet>,
-    /// A node changed its decision, or voted after it.
+    /// A node changed its decision, or voted after deciding.
     is_unstable: bool,
 }
 
@@ -195,7 +196,7 @@ impl History {
         })
     }
 
-    /// True if a no or a time-out precedes every abort.
+    /// True if a no vote or a timeout precedes every abort.
     pub(crate) fn aborts_have_causes(&self) -> bool {
         self.all(|record| record.aborted.is_empty() || record.timed_out || !record.no.is_empty())
     }

@@ -1,5 +1,5 @@
-//! The model of [`quorate_protocols::commit::two_phase_commit`], and the parts that [`crate::paxos_commit`]
-//! shares.
+//! The model of [`quorate_protocols::commit::two_phase_commit`], and the parts that
+//! [`crate::paxos_commit`] shares.
 
 use quorate_checker::property::Recovery;
 use quorate_protocols::commit::two_phase_commit::{
@@ -44,8 +44,8 @@ pub(crate) const CALLS_RETURN: &str = "calls return";
 /// transaction.
 pub(crate) const UNDER_CUTS: &str = "decides while a cut lasts";
 
-/// The most timers of a recovery: inquiries of each node in doubt, retries of each decision, and the time-out
-/// of a vote, during which retries go on.
+/// The maximum number of timers that fire in a recovery: inquiries of each node in doubt, retries
+/// of each decision, and the timeout of a vote, during which retries continue.
 const ROUNDS: u32 = 24;
 
 type Model = World<Variant<Commit>, History>;
@@ -89,8 +89,8 @@ impl Cluster {
     }
 }
 
-/// Adds clients, with a transaction for each letter. It writes the letter under the key *x* of every
-/// participant, so that any two transactions conflict everywhere.
+/// Adds clients, with a transaction for each letter. Each transaction writes its letter under the
+/// key *x* of every participant, so that any two transactions conflict everywhere.
 pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
     mut world: World<M, History>,
     participants: usize,
@@ -111,7 +111,7 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
     world
 }
 
-/// Asks that a new transaction of these participants commits. It writes the key of the scripts,
+/// Requires that a new transaction of these participants commits. It writes the key of the scripts,
 /// so their locks must have been released.
 pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
     recovery: Recovery<M, History>,
@@ -131,8 +131,8 @@ pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
     )
 }
 
-/// Adds the properties of every protocol of atomic commit. `branches` finds the votes and locks on a node's
-/// disk.
+/// Adds the properties of every protocol of atomic commit. `branches` finds the votes and locks on
+/// a node's disk.
 pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
     world: World<M, History>,
     clients: &[&str],
@@ -212,7 +212,7 @@ fn is_settled(node: &Member) -> bool {
 }
 
 /// Adds [`UNDER_CUTS`] to a world of [`TWO`]. No participant can learn the outcome from a
-/// coordinator that is deaf, mute or cut off, so these three cuts are left out.
+/// coordinator that cannot receive, cannot send or is isolated, so these three cuts are left out.
 fn with_lasting_cuts(world: Model) -> Model {
     let all = TWO.all();
     let coordinator = NodeId(2);
@@ -236,7 +236,8 @@ fn with_lasting_cuts(world: Model) -> Model {
 fn correct(name: &str, cluster: Cluster, clients: &[&str], crashes: u32) -> Model {
     world(name, cluster, clients, crashes, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        // A message that is sent again is in the network already. Retries matter in recoveries only.
+        // A retry only repeats messages that are already in the network, so retries matter only in
+        // recoveries.
         .never("fire Retry")
 }
 
@@ -244,9 +245,9 @@ fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str], crashes: u32) -> M
     world(&name_of(mutant), cluster, clients, crashes, &with(mutant))
 }
 
-/// One transaction, where a node that crashes never restarts. *AC5* is as weak as possible, so that its
-/// violation says as much as possible: all faults end, the messages on their way are lost, and a participant
-/// that has not voted is free to abort.
+/// One transaction, where a node that crashes never restarts. *AC5* is as weak as possible, so that
+/// its violation says as much as possible: all faults end, the messages in flight are lost, and a
+/// participant that has not voted is free to abort.
 fn crash_stop(name: &str) -> Model {
     world(name, THREE, &["A"], 1, &|correct| {
         Variant::correct(correct).bounded(CrashStop::<Commit>(|disk| &mut disk.incarnation))
@@ -263,7 +264,7 @@ fn crash_stop(name: &str) -> Model {
     )
 }
 
-/// Two-phase commit, its worlds and its mutants.
+/// Two-phase commit, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "commit",
@@ -324,7 +325,8 @@ fn worlds() -> Vec<Check> {
                 .describe(
                     "two participants, any of them the coordinator; two conflicting transactions",
                 )
-                // A participant would ask the coordinator, whose decision is in the network already.
+                // A participant would ask the coordinator, whose decision is in the network
+                // already.
                 .never("deliver Inquire")
         })
         .cross_checked(),
@@ -468,7 +470,7 @@ fn lock_mutants() -> Vec<Check> {
     ]
 }
 
-/// The correct machine without something that it assumes.
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(AC5, 5, || {

@@ -1,4 +1,4 @@
-//! Mutants of two-phase commit.
+//! Seeded bugs of two-phase commit.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -22,16 +22,16 @@ pub(super) enum Mutant {
     VoteNotLogged,
     /// A participant forgets its yes votes in a crash.
     VoteForgotten,
-    /// A participant in doubt aborts after a time-out.
+    /// A participant in doubt aborts after a timeout.
     AbortInDoubt,
-    /// A participant in doubt commits after a time-out.
+    /// A participant in doubt commits after a timeout.
     CommitInDoubt,
     /// A coordinator that still counts votes answers an inquiry with a presumed abort.
     PresumesTooSoon,
     /// Two participants in doubt abort together.
     InDoubtPeersAbort,
-    /// A participant that answers an inquiry with an abort, before it was asked to vote, does not record its
-    /// no.
+    /// A participant that answers an inquiry with an abort, before it was asked to vote, does not
+    /// record its no vote.
     RefusalNotLogged,
     /// The commit record is lost in a crash.
     RecordNotForced,
@@ -39,7 +39,8 @@ pub(super) enum Mutant {
     EndAtFirstAcknowledgement,
     /// A coordinator that restarts uses the transaction ids of its last incarnation again.
     IncarnationForgotten,
-    /// An abort ends every transaction in doubt that holds its keys. Here all transactions write one key.
+    /// An abort ends every transaction in doubt that holds its keys. Here all transactions write
+    /// one key.
     AbortByKey,
     /// A participant that has aborted votes again.
     PreparesAgain,
@@ -49,7 +50,7 @@ pub(super) enum Mutant {
     DecisionSentOnce,
     /// A participant in doubt does not ask for the outcome.
     NoInquiry,
-    /// The coordinator sends the request to prepare once, and waits for votes without a time-out.
+    /// The coordinator sends the request to prepare once, and waits for votes without a timeout.
     NoRetries,
     /// The coordinator ignores acknowledgements, and so keeps every commit record.
     RecordNeverEnded,
@@ -98,7 +99,7 @@ impl Mutation<Commit> for Mutant {
 }
 
 impl Mutant {
-    /// Mutates the handling of a timer. True if nothing is left to do.
+    /// Mutates the handling of a timer. Returns true if the timer was fully handled here.
     fn mutate_timer(
         self,
         correct: &Commit,
@@ -131,7 +132,7 @@ impl Mutant {
         true
     }
 
-    /// Mutates the handling of a message. True if nothing is left to do.
+    /// Mutates the handling of a message. Returns true if the message was fully handled here.
     fn mutate_message(
         self,
         correct: &Commit,
@@ -220,7 +221,7 @@ impl Mutant {
         }
     }
 
-    /// True if this mutant answers the inquiry with an abort, and does nothing else.
+    /// True if a node with this bug answers the inquiry with an abort, and does nothing else.
     fn presumes_abort(
         self,
         correct: &Commit,

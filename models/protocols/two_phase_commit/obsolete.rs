@@ -12,15 +12,15 @@ fn is_voting(node: &Member, transaction: Transaction) -> bool {
     (node.up()).is_some_and(|state| state.volatile.voting.contains_key(&transaction))
 }
 
-/// True if the vote would change something at the coordinator. A no does even after a yes of the same
-/// participant, which may have learned since that another one voted no.
+/// True if the vote would change something at the coordinator. A no vote matters even after a yes
+/// vote of the same participant, which may have learned since that another participant voted no.
 fn awaits(node: &Member, transaction: Transaction, voter: NodeId, vote: Vote) -> bool {
     let voting = (node.up()).and_then(|state| state.volatile.voting.get(&transaction));
     voting.is_some_and(|voting| vote == Vote::No || !voting.yes.contains(voter))
 }
 
-/// True if the commit record exists. A crash of the coordinator forgets the acknowledgements, so none of them
-/// is obsolete before the last has arrived.
+/// True if the commit record exists. A crash of the coordinator forgets the acknowledgements, so
+/// none of them is obsolete before the last has arrived.
 fn has_record(node: &Member, transaction: Transaction) -> bool {
     (node.durable()).is_some_and(|disk| disk.commits.contains_key(&transaction))
 }

@@ -1,5 +1,5 @@
-//! The problem of atomic commit: `TCommit` of Gray and Lamport, *Consensus on Transaction Commit*, ACM TODS
-//! 31(1), 2006, §2. It says what participants may do, and every protocol refines it.
+//! The problem of atomic commit: `TCommit` of Gray and Lamport, *Consensus on Transaction Commit*,
+//! ACM TODS 31(1), 2006, §2. It says what participants may do, and every protocol refines it.
 
 use std::collections::BTreeSet;
 
@@ -34,11 +34,11 @@ impl Stage {
     }
 }
 
-/// The specification, for so many participants.
+/// The specification, for the given number of participants.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionCommit(pub usize);
 
-/// A step: this participant enters that stage.
+/// A step: the index of a participant, and the stage that it enters.
 pub type Step = (usize, Stage);
 
 /// The steps that are allowed next.
@@ -71,8 +71,10 @@ fn leads(from: &[Stage], to: &[Stage]) -> bool {
         })
 }
 
-/// Checks that a world refines the specification: that it allows every step of the world, and that the world
-/// reaches all its states. `stages` maps a state of the world to one of the specification.
+/// Checks that a world refines the specification. The specification must allow every step of the
+/// world, and the world must reach every state of the specification.
+///
+/// `stages` maps a state of the world to one of the specification.
 ///
 /// # Errors
 ///
@@ -104,8 +106,10 @@ pub fn refines(world: &AnyWorld, stages: impl Fn(&WorldState) -> Vec<Stage>) -> 
 }
 
 impl TransactionCommit {
-    /// The number of states. If no participant has committed, each is at one of three stages, else at one of
-    /// two.
+    /// The number of states.
+    ///
+    /// If no participant has committed, each is at one of three stages. Otherwise each is prepared
+    /// or committed. The state in which all are prepared is in both counts, so one is subtracted.
     pub fn states(self) -> usize {
         let powers = |base: usize| (0..self.0).fold(1, |power, _| power * base);
         powers(3) + powers(2) - 1

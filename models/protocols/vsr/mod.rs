@@ -1,4 +1,4 @@
-//! Viewstamped Replication, checked with the interface that a protocol of your own has.
+//! Viewstamped Replication, checked through the same interface that a user's own protocol uses.
 
 pub mod model;
 mod mutants;
@@ -33,8 +33,9 @@ const FORGOTTEN: &[&str] = &[
     "n1 receives from n2",
 ];
 
-/// Of five, n2 counts n3 for view 1, and learns only from n1 that n3 has restarted. Then n2 restarts, too, and the
-/// two commit an operation in view 0. Among three, the second vote already makes the quorum.
+/// Among five replicas, n2 counts the vote of n3 for view 1, and learns only from n1 that n3 has
+/// restarted. Then n2 restarts, too, and the two commit an operation in view 0. Five replicas are
+/// needed, because among three the second vote already makes the quorum.
 #[rustfmt::skip]
 const STALE_VOTE: &[&str] = &[
     "n3's timer fires: Timeout", "n2 receives from n3", "n3 crashes", "n3 restarts",
@@ -68,7 +69,7 @@ pub fn protocol() -> Protocol {
     let holds = |name, states, transitions, bounds: Bounds| Check::holds(states, transitions, move || bounds.world(name));
     let subsumed = |name, cores, maximal, bounds: Bounds| Check::holds_by_subsumption(cores, maximal, move || bounds.world(name));
     let mutant = |name, bug: Bug, bounds: Bounds, summary| move || {
-        // No trace may blame more than f failures at once.
+        // No trace may rely on more than f simultaneous failures.
         let world = AnyWorld::from(bounds.world(name).describe(summary).with_bug(bug).within(has_majority));
         if bug.reads_obsolete_messages() { world.with_obsolete() } else { world }
     };

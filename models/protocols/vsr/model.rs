@@ -1,4 +1,5 @@
-//! The worlds of Viewstamped Replication: their bounds, their properties, and the messages that they drop.
+//! The worlds of Viewstamped Replication: their bounds, their properties, and the messages that
+//! they drop.
 
 use quorate_checker::action::Cut;
 use quorate_checker::calls::Calls;
@@ -11,9 +12,11 @@ use quorate_protocols::values::kv::Operation;
 
 /// Of any two replicas, one has executed a prefix of what the other has.
 pub const AGREE: &str = "replicas execute the same operations";
-/// A primary has every operation that a replica has executed in its view or before, at the same place (§8.1).
+/// A primary has every operation that a replica has executed in its view or before, at the same log
+/// position (§8.1).
 pub const SURVIVE: &str = "committed operations survive";
-/// Unless more than f have failed, no client waits any more, and all running replicas have executed one log in one view.
+/// Unless more than f replicas have failed, no client waits any more, and all running replicas have
+/// executed one log in one view.
 pub const PROGRESS: &str = "calls return and replicas catch up";
 /// Under any cut of one link or one replica, some primary stays, and the replicas that are
 /// connected to it execute its log and get their replies. Each replica that is connected to all
@@ -32,7 +35,8 @@ pub struct Bounds {
     pub view_changes: ViewChanges,
     pub crashes: u32,
     pub can_crash: &'static [u64],
-    /// False if `Resend` fires in recoveries only. Messages repeat anyhow, but no primary sends heartbeats.
+    /// False if `Resend` fires in recoveries only. Messages repeat anyway, but no primary sends
+    /// heartbeats.
     pub heartbeats: bool,
     pub prefix: &'static [&'static str],
 }
@@ -109,7 +113,7 @@ impl Bounds {
             )
     }
 
-    /// The same world with [`SERVES`].
+    /// The world of these bounds, with [`SERVES`].
     pub fn world_with_cuts(self, name: &str) -> WorldOf<Vsr> {
         let all = NodeSet::first(self.replicas);
         // This is also more than three of the longest timeouts.
@@ -179,7 +183,8 @@ fn survive(nodes: &[&Node<Replica>]) -> bool {
     })
 }
 
-/// True if at most f replicas have failed, as the paper assumes. One that recovers still counts as failed (§8.2).
+/// True if at most f replicas have failed, as the paper assumes. One that recovers still counts as
+/// failed (§8.2).
 pub fn has_majority(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
     let operational = world
         .running()
@@ -187,7 +192,8 @@ pub fn has_majority(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
     2 * operational.count() > world.nodes().count()
 }
 
-/// True if no client waits, and all running replicas have executed one log in the view of a running primary.
+/// True if no client waits, and all running replicas have executed one log in the view of a running
+/// primary.
 fn is_settled(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
     let memories = || world.running().map(|(id, state)| (id, &state.volatile));
     nobody_waits(world.clients)
@@ -198,7 +204,8 @@ fn is_settled(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
         })
 }
 
-/// True if the receiver is done with a message. One that can crash is done with few, since it forgets its view.
+/// True if the receiver has no further use for a message. Few messages are obsolete for a receiver
+/// that can crash, because a crash makes it forget its view.
 fn is_obsolete(sent: &Envelope<'_, Message>, node: &Node<Replica>, can_crash: NodeSet) -> bool {
     let unless = |waits: &dyn Fn(u64, &Memory) -> bool| {
         !node
@@ -210,7 +217,7 @@ fn is_obsolete(sent: &Envelope<'_, Message>, node: &Node<Replica>, can_crash: No
         Message::RecoveryResponse { nonce, .. } => {
             unless(&|boots, it| nonce == boots && it.is_recovering())
         }
-        // These go to a primary, which never returns to its view.
+        // These messages go to a primary, which never returns to its view.
         Message::PrepareOk { view, op } => {
             unless(&|_, it| it.is_normal_in(view) && it.log.commit < op)
         }

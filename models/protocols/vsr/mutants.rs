@@ -76,7 +76,8 @@ impl Mutation<Replica> for Bug {
             return (!is_ignored).then_some(input);
         };
         match (self, message) {
-            // `GetState` carries the sender's view, and is answered in that view alone: so the sender has entered it.
+            // `GetState` carries the sender's view, and is answered in that view alone: so the
+            // sender has entered it.
             (
                 Self::TruncatesBeforeTransfer,
                 &(Message::Prepare { view, .. } | Message::Commit { view, .. }),

@@ -1,4 +1,4 @@
-//! Mutants of commands with request ids.
+//! Seeded bugs of commands with request ids.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -24,27 +24,27 @@ pub(super) enum Mutant {
     NoRequestIds,
     /// Another command with the same request id gets the reply of the first.
     IdConflictIgnored,
-    /// A preempted command bids again by a new request id.
+    /// A preempted command tries again under a new request id.
     NewIdAfterPreemption,
     /// A coordinator answers from a proposal that it has accepted, chosen or not.
     RetryAnsweredLocally,
     /// A proposal that a collected tombstone superseded counts as unfinished.
     ResumesCollectedProposal,
-    /// A plain write does not note that it loses the records.
+    /// A plain write discards the completion records without marking them as expired.
     PlainWriteHidesExpiry,
-    /// An expired record counts as none.
+    /// A command whose record has expired is treated as new.
     ExpiredSessionAccepted,
-    /// Records that went with a tombstone count as none.
+    /// A command whose record was collected with a tombstone is treated as new.
     CollectedSessionAccepted,
     /// Queued transactions never begin.
     QueueNeverDrains,
-    /// A fresh request id is taken for a possible retry.
+    /// A fresh request id is mistaken for a possible retry.
     FreshIdTakenForRetry,
     /// A coordinator keeps a ballot that is older than the version it finds.
     OldBallot,
     /// A command that proposed a change and timed out is reported as without effect.
     UnknownReportedAsFailed,
-    /// A preempted command is taken for not proposed.
+    /// A preempted command is treated as if it had never been proposed.
     FreshAfterProposal,
 }
 
@@ -203,7 +203,7 @@ impl Mutant {
         Some(Input::Message { from, message })
     }
 
-    /// Changes a preempted transaction before it bids again.
+    /// Changes a preempted transaction before it tries another ballot.
     fn mutate_preempted(self, state: &mut State<Database>, timer: &Timer) {
         if let Timer::Retry(number) = timer
             && let Some(pending) = state.volatile.pending.get_mut(number)
@@ -239,7 +239,7 @@ impl Mutant {
         }
     }
 
-    /// The version with other records, if this mutant has other ones.
+    /// The version with its completion records changed, or `None` if this bug leaves them alone.
     fn mutate_version(self, version: &Version) -> Option<Version> {
         let records = match (self, version.completions.as_deref()) {
             (Self::PlainWriteHidesExpiry, None) => Records::default(),

@@ -190,13 +190,13 @@ fn long_batches_after(step: &Step<'_>, executed: Sequence) -> Vec<Sequence> {
         .collect()
 }
 
-/// False if the message is a status with a wrong list.
+/// False if the message is a status with a wrong list of long batches.
 fn lists_long_batches(step: &Step<'_>, message: &Message) -> bool {
     !matches!(message, Message::Status { executed, long_batches, .. }
         if *long_batches != long_batches_after(step, *executed))
 }
 
-/// The number of these long messages that may be sent together, from the first on.
+/// The number of these long messages that may be sent together, starting with the first.
 fn count_within_limit(replica: &Replica, sizes: &[usize]) -> usize {
     let fits = |count: &usize| sizes[..*count].iter().sum::<usize>() <= replica.flight_bytes_max;
     let count = (1..=sizes.len()).take_while(fits).count();
@@ -204,7 +204,7 @@ fn count_within_limit(replica: &Replica, sizes: &[usize]) -> usize {
 }
 
 /// Removes the messages that a retransmission holds back for the sake of slow links. Returns the
-/// number of rounds for which the timer has then done so.
+/// number of rounds for which the timer has held messages back, as of the end of this step.
 fn hold_back(step: &Step<'_>, mail: &mut Mail) -> u32 {
     let State { durable, volatile } = step.before;
     let Input::Message { message, .. } = step.input else {
@@ -507,7 +507,7 @@ fn state_after(durable: &Durable, sequence: Sequence) -> Option<Topic> {
     (sequence < durable.low()).then(|| Topic::State(snapshot.checkpoint()))
 }
 
-/// All messages of the step, if it is one that only sends again (thesis §5.2).
+/// The messages that the step must send, if it is a pure retransmission (thesis §5.2).
 fn retransmission(step: &Step<'_>) -> Option<Mail> {
     let (replica, state) = (step.replica, step.before);
     let durable = &state.durable;

@@ -1,4 +1,4 @@
-//! The rules for timers (§4.5): which ones run in a state, and when their delays start anew.
+//! The rules for timers (§4.5): which ones run in a state, and when they are restarted.
 
 use std::collections::BTreeSet;
 
@@ -121,8 +121,9 @@ pub(super) fn check(step: &Step<'_>, found: &mut Breaches) {
     );
 }
 
-/// True if the step gives the primary more time. While a request is pending, executing others does
-/// not, or a Byzantine primary could leave that request out for ever.
+/// True if the step gives the primary more time. While a request is pending, executing other
+/// requests does not count as progress. Otherwise a Byzantine primary could leave that request out
+/// forever.
 fn has_progressed(step: &Step<'_>) -> bool {
     let (before, after) = (step.before, step.after);
     let oldest = |state: &State<Replica>| {

@@ -1,5 +1,5 @@
-//! Worlds that ask for progress while a link or a replica stays cut off, and for timeouts that
-//! shrink after a view change.
+//! Worlds that require progress while a link or a replica stays cut off, and that require timeouts
+//! to shrink after a view change.
 
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ use crate::pbft::{Replica, SERVES_DESPITE_CUT, TIMEOUTS_SHRINK};
 /// The time in which a cluster must serve again. It has room for two view changes.
 const RECOVERY_MAX: Duration = Duration::from_secs(5);
 
-/// The time for which views must then stay: several timeouts of a replica that has left a view.
+/// The time for which views must then remain unchanged: several timeouts of a replica that has left
+/// a view.
 const REST: Duration = Duration::from_secs(8);
 
 /// True if the call has returned at each of these proxies, and has taken effect for each.
@@ -40,8 +41,8 @@ fn is_served_at(nodes: &[&Node<Variant<Replica>>], proxies: NodeSet, call: &Call
 /// The world of a scenario after three puts, of which only nodes 0 and 1 have executed the last.
 /// A client of node 2 makes one more call.
 ///
-/// Under each cut, service is asked of every replica that is connected to a quorum. That includes
-/// a backup that cannot reach the primary.
+/// Under each cut, every replica that is connected to a quorum must serve. That includes a backup
+/// that cannot reach the primary.
 fn under_cuts(name: &str, mut scenario: Scenario) -> Model {
     scenario.is_audited = scenario.bug.is_none();
     scenario.past = Past::of(&scenario.nodes, &three_puts(), |to, message| {

@@ -8,7 +8,8 @@ use super::{Model, N0, N1, N2, Past, Scenario, call, message, put, since, three_
 use crate::pbft::mutants::Mutant;
 use crate::pbft::{REPAIRS, SENDS_VALID};
 
-/// Makes a put of one letter short, and lets it be in flight together with one of three letters.
+/// Scales the byte limits down. A put of one letter counts as short, and may be in flight together
+/// with a put of three letters.
 fn scale_down(scenario: &mut Scenario) {
     for node in &mut scenario.nodes {
         node.short_bytes_max = 2;

@@ -1,9 +1,9 @@
 //! Worlds in which all replicas are correct, and a client chooses every field of its requests.
 //!
 //! A Byzantine node of the checker has no state, so it could send each replica another request, and
-//! the world would grow with a power of their number. Here the Byzantine node only picks requests,
-//! and the [`ByzantineClient`] sends the picked ones to all replicas. The network then delivers
-//! them to any subset of the replicas, in any order and any number of times.
+//! the world would grow exponentially in the number of replicas. Here the Byzantine node only picks
+//! requests, and the [`ByzantineClient`] sends the picked ones to all replicas. The network then
+//! delivers them to any subset of the replicas, in any order and any number of times.
 
 use std::time::Duration;
 
@@ -100,8 +100,8 @@ fn is_undisturbed(nodes: &[&Node<Variant<Replica>>]) -> bool {
 
 /// Four replicas that have room for two sessions and one pending request.
 ///
-/// The request of client 1 was from the future. Its session has expired, but its batch is still in
-/// the log. Client 3 has a session, with serial number 2.
+/// The request of client 1 claimed a future sequence number. Its session has expired, but its batch
+/// is still in the log. Client 3 has a session, with serial number 2.
 fn after_three_clients(bug: Option<Mutant>) -> Scenario {
     let mut scenario = Scenario::four(|_, _, input| message(input).is_some(), bug);
     scenario.is_audited = bug.is_none();
@@ -167,7 +167,8 @@ fn sending(
 
 /// A request of which the client has chosen all fields but the signature.
 ///
-/// A replica signs whatever id a session token contains, so the client may choose it as its proxy.
+/// A replica signs whatever id a session token contains, so the client may choose a replica as its
+/// proxy.
 fn chosen(proxy: NodeId, serial: u64, call: &Call) -> Signed<Request> {
     let mut call = call.clone();
     call.request_id.serial = serial;

@@ -11,7 +11,8 @@ use quorate_protocols::consensus::raft::{Application, Call, Event, KeyValues, Ti
 use super::super::history::{ClientHistory, History, KeyValueStore};
 use super::{HasTimers, LEADER, LEASE_EXCLUSIVE, TIMEOUT, Timeouts};
 
-/// The ticks of two clocks since a follower's election timer was set, while the leader counts a lease.
+/// The ticks of a follower's clock and of the leader's clock since the follower's election timer
+/// was set. They are counted only while a lease timer of the leader runs.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Ticks {
     follower: u64,
@@ -27,9 +28,9 @@ pub(in crate::raft) struct LeaseHistory<A: Application = KeyValues> {
     pub(in crate::raft) clients: ClientHistory<A>,
     /// The ticks that the first leader's clock may lose in an election timeout.
     drift: u64,
-    /// The timers of leases that the first leader counts.
+    /// The lease timers that are running at the first leader.
     counting: BTreeSet<Timer>,
-    /// By follower.
+    /// The tick counts for each follower.
     ticks: BTreeMap<NodeId, Ticks>,
     /// The nodes that have a lease.
     holders: BTreeSet<NodeId>,
@@ -86,8 +87,9 @@ impl<A: Application> LeaseHistory<A> {
         self.clients.cluster.violated.of(property)
     }
 
-    /// The clock of a node ticks. It has drifted if a follower has counted an election timeout, and the
-    /// leader, which still counts its lease, less than that minus the permitted drift.
+    /// Records a tick of a node's clock. The clocks have drifted too far if a follower has counted
+    /// a whole election timeout while the leader, whose lease timer still runs, has counted less
+    /// than the timeout minus the permitted drift.
     fn on_tick(&mut self, node: NodeId) {
         let lease = TIMEOUT - self.drift;
         if node == LEADER {
@@ -118,7 +120,8 @@ impl<A: Application> LeaseHistory<A> {
         }
     }
 
-    /// The drift matters only while both ends count.
+    /// Records that a timer has stopped. Drift matters only while both the leader's lease timer and
+    /// the follower's election timer run.
     fn on_stop(&mut self, node: NodeId, timer: Timer) {
         if node == LEADER && self.counting.remove(&timer) && self.counting.is_empty() {
             self.ticks.clear();

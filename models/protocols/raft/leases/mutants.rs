@@ -1,4 +1,4 @@
-//! Mutants of leases.
+//! Seeded bugs of leases.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

@@ -13,13 +13,14 @@ use super::super::properties::running;
 use super::history::ServerHistory;
 use super::{Member, Model, SOON, calls};
 
-/// Under any cut of one link or one node, some leader commits its log and stays. Every member that
-/// is connected to all possible leaders then serves a new command.
+/// Under any cut of one link or one node, some leader commits its log and remains the leader. Every
+/// member that is connected to all possible leaders then serves a new command.
 pub(super) const SERVES: &str = "serves while a cut lasts";
 /// While one node stays dead, the others serve, whatever changes and transfers were asked for
 /// after its death.
 pub(super) const STAYS_ALIVE: &str = "operators cannot stop the cluster";
-/// Under any such cut, no member keeps anything of a call, even if it cannot reach a leader.
+/// Under any cut of one link or one node, every member frees the state of its calls, even if it
+/// cannot reach a leader.
 pub(super) const FREED: &str = "unanswered calls are freed";
 
 /// Three times the longest timeout that can end a leadership, which is that of the quorum check.
@@ -29,8 +30,8 @@ type State<'a> = Snapshot<'a, Member, ServerHistory>;
 
 /// Adds [`SERVES`]. The operator, if there is one, changes the voters to `last_voters`.
 ///
-/// A membership counts as soon as it is appended. So a cut that leaves no majority of the last
-/// voters connected may stop the cluster, and is left out.
+/// A membership takes effect as soon as it is appended. So a cut that leaves no majority of the
+/// last voters connected may stop the cluster, and is left out.
 pub(super) fn with_lasting_cuts(world: Model, last_voters: NodeSet) -> Model {
     let all = NodeSet::first(world.len());
     let lasting_members = first_voters(&world).intersection(last_voters);
@@ -50,8 +51,8 @@ pub(super) fn with_lasting_cuts(world: Model, last_voters: NodeSet) -> Model {
 
 /// Adds [`STAYS_ALIVE`], and the one crash of the `dead` node with which the prefix must end.
 ///
-/// The property is asked until that node restarts. A recovery restarts every node, so a cut keeps
-/// this one away from the others.
+/// The property is checked until that node restarts. A recovery restarts every node, so a cut keeps
+/// the dead node away from the others.
 pub(super) fn with_dead_node(world: Model, dead: NodeId) -> Model {
     // The operator may try to remove any other node, but never node 0.
     let contacts = NodeSet::first(1);
@@ -85,15 +86,16 @@ fn first_voters(world: &Model) -> NodeSet {
     first.machine().raft.members
 }
 
-/// Asks that the leader stays, and that each of the `contacts` then serves a new command.
+/// Requires that the leader remains the same, and that each of the `contacts` then serves a new
+/// command.
 fn then_stays_and_serves(
     recovery: Recovery<Member, ServerHistory>,
     cut: &Cut,
     contacts: NodeSet,
 ) -> Recovery<Member, ServerHistory> {
     assert!(!contacts.is_empty(), "no member must serve while {cut}");
-    // The bound is shorter than a member waits before it gives up, so a call that is no longer
-    // pending was answered.
+    // The time limit is shorter than the timeout after which a member abandons a call. So a call
+    // that is no longer pending was answered.
     let is_served = move |nodes: &[&Node<Member>]| {
         let mut called = (0..).map(NodeId).zip(nodes);
         called.all(|(id, node)| {

@@ -1,4 +1,5 @@
-//! The history of a served cluster: that of Raft and its clients, and the calls in progress.
+//! The history of a served cluster: the history of Raft and its clients, plus the calls in
+//! progress.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +22,8 @@ pub(super) const ANSWERS: &str = "each answer is due";
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct ServerHistory {
     pub(super) clients: ClientHistory<Keyspace>,
-    /// The calls in progress, each with its member, and the change of the members if it is one.
+    /// The calls in progress. Each has the member that took it and, for a membership call, the
+    /// requested change.
     waiting: BTreeMap<CallId, (NodeId, Option<MemberChange>)>,
     /// The last entry that some leader has found on a majority.
     decided: Index,
@@ -45,8 +47,8 @@ impl AsRef<History<Keyspace>> for ServerHistory {
 }
 
 impl ServerHistory {
-    /// True if the latest committed membership is the end of this change. Worlds have one operator,
-    /// who waits for each answer, so no later change can have undone it.
+    /// True if the latest committed membership is the result of this change. Worlds have one
+    /// operator, who waits for each answer, so no later change can have undone it.
     fn has_committed(&self, change: MemberChange) -> bool {
         let latest = self.clients.cluster.memberships().last();
         latest.is_some_and(|members| match change {

@@ -13,8 +13,8 @@ use super::super::properties::is_leader;
 use super::{Model, calls, transfer};
 use crate::trials::{self, OUTSIDER, Trial};
 
-/// A member ignores strangers, messages that contradict themselves or its own leadership, and the
-/// timers of other roles. No message makes it drop an entry that it knows to be committed.
+/// A member ignores unknown senders, messages that contradict themselves or its own leadership, and
+/// the timers of other roles. No message makes it drop an entry that it knows to be committed.
 pub(super) const IGNORED: &str = "impossible messages are ignored";
 
 /// Adds [`IGNORED`] to a world of at least two nodes.
@@ -70,7 +70,7 @@ fn ignores_messages(trial: &Trial<Server>) -> bool {
         && overwritten.state.durable.log.position(commit) == state.durable.log.position(commit)
 }
 
-/// No-ops of these `terms`, from a leader of `term`.
+/// An `AppendEntries` from a leader of `term`, with one no-op for each of `terms`.
 fn append(term: Term, previous: Position, terms: &[Term]) -> Message {
     let no_op = |term: &Term| Entry {
         term: *term,

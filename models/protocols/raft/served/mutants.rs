@@ -52,7 +52,7 @@ enum Bug {
     FixedElectionTimeout,
 }
 
-/// The check that a bug violates a property in so many steps of a world.
+/// A check that `bug` violates `property` in `world`, with a trace of `steps` steps.
 fn seeded(
     bug: Bug,
     world: fn(&str, Make<'_, Server>) -> Model,

@@ -1,4 +1,5 @@
-//! Progress that a served cluster makes sooner, or keeps up longer, than *a leader commits* asks.
+//! Progress properties of a served cluster that are stricter than *a leader commits*: they require
+//! progress sooner, or for longer.
 
 use std::time::Duration;
 
@@ -56,7 +57,7 @@ pub(super) fn with_prompt_answers(world: Model) -> Model {
             let Role::Leader(leader) = &memory.role else {
                 return false;
             };
-            // A node that is no member has no leader to forward its calls to.
+            // A node that is not a member has no leader to forward its calls to.
             let members = memory.members.membership.everyone();
             let mut waiting = state.clients.iter().filter_map(|client| client.waiting);
             !waiting.any(|node| members.contains(node))

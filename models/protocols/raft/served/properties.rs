@@ -17,8 +17,8 @@ use super::super::leases::Timeouts;
 use super::super::properties::{HasHistory, HasRaft, a_leader_committed, is_leader, running};
 use super::Member;
 
-/// A snapshot has the store and the members as of its entry, and a node uses the members of the
-/// latest change in its snapshot and its log.
+/// A snapshot holds the store and the membership as of its last entry. A node uses the latest
+/// membership that its snapshot or its log contains.
 pub(super) const SNAPSHOTS: &str = "snapshots and members match the log";
 /// A member keeps no more calls, entries, unanswered messages and chunks than its settings allow.
 pub(super) const BOUNDED: &str = "memory stays within its limits";
@@ -31,10 +31,10 @@ pub(super) const ONE_ENTRY: &str = "a call has one entry";
 
 /// A machine that has a [`Server`] inside.
 pub(super) trait HasServer: HasRaft<Application = Keyspace> {
-    /// The memory of the server.
+    /// The volatile state of the server.
     fn server(volatile: &Self::Volatile) -> &server::Volatile;
 
-    /// The timer of the server that this is, if it is one.
+    /// Returns the server timer that `timer` stands for, if any.
     fn server_timer(timer: &Self::Timer) -> Option<Timer>;
 
     /// The timers of the server that are set.
@@ -68,7 +68,8 @@ impl HasServer for Timed<Member, Timeouts> {
         }
     }
 
-    /// A timer that counts ticks is set only when it may fire, so the others are added.
+    /// A timer that counts ticks is set only when it may fire, so the timers that are still
+    /// counting are added here.
     fn timers(node: &Node<Self>) -> BTreeSet<Timer> {
         let counting = node.up().into_iter().flat_map(|it| it.volatile.left.keys());
         let set = node.timers().iter().filter_map(Self::server_timer);
@@ -173,7 +174,7 @@ pub(super) fn timers_fit<M: HasServer>(node: &Node<M>) -> bool {
         is_leader(&memory.raft) || matches!(memory.raft.role, Role::Follower { leader: Some(_) });
     for call_id in memory.pending.keys() {
         needed.insert(Timer::GiveUp(*call_id));
-        // Without a leader, the timer that was set for the previous one may still run.
+        // Without a leader, the timer that was set for the previous leader may still run.
         if knows_leader {
             needed.insert(Timer::Resend(*call_id));
         } else {
@@ -211,7 +212,7 @@ pub(super) fn message_fits(server: &Server, message: &Message) -> bool {
 }
 
 /// True if a leader has committed its log, and nothing is left of any call, message or snapshot
-/// that was under way. A node that is no member may still wait for a leader.
+/// that was in progress. A node that is not a member may still wait for a leader.
 pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
     let mut leaders = running(snapshot).filter_map(|(_, disk, memory)| match &memory.role {
         Role::Leader(leader) => Some((disk, memory.members.membership, leader)),

@@ -1,7 +1,8 @@
 //! The calls that a member must refuse, and those that it must not.
 //!
 //! A script with every possible call would multiply the states. So a [trial](crate::trials) makes
-//! each call at a copy of each running member, and compares the result with the rules that are written here.
+//! each call at a copy of each running member, and compares the result with the rules that are
+//! written here.
 
 use quorate_machine::{Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Server};
@@ -24,7 +25,7 @@ pub(super) fn with_refusals(world: Model) -> Model {
     trials::always(world, REFUSALS, |trial| {
         let raft = &trial.machine().raft;
         let mut tried = calls(NEW_CLIENT, "Zr");
-        // One node more than there are, which no member knows.
+        // Include one node beyond the cluster, which no member knows.
         for (count, node) in NodeSet::first(raft.members.len() + raft.spares.len() + 1)
             .iter()
             .enumerate()
@@ -49,7 +50,8 @@ fn refusal_in(event: &Event) -> Option<Refusal> {
     Some(*refusal)
 }
 
-/// The refusal of a call by Raft itself. A server hides it, and keeps the call for the next leader.
+/// The refusal of a call by Raft itself. A server hides this refusal, and keeps the call for the
+/// next leader.
 fn refusal_by_raft(server: &Server, state: &State<Member>, call: Call) -> Option<Refusal> {
     let mut inner = State {
         durable: state.durable.clone(),
@@ -135,7 +137,7 @@ fn expected(server: &Server, state: &State<Member>, call: &Call) -> Result<Membe
     Ok(members)
 }
 
-/// The members after a change, if the change fits them.
+/// The membership after a change, or `None` if the change is invalid for the current membership.
 fn changed(
     server: &Server,
     state: &State<Member>,

@@ -1,4 +1,4 @@
-//! The duties of one step of a server, besides [those of Raft](super::super::rules).
+//! The rules for a single step of a server, besides [those of Raft](super::super::rules).
 
 use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::consensus::raft::{Event, Index, Raft, Role, Snapshots};
@@ -25,8 +25,8 @@ impl Ruled for Server {
     }
 }
 
-/// A server reports a command that it gives up as refused only if no leader ever got it, and as
-/// abandoned only if one did.
+/// When a server gives up a command, it reports a refusal only if no leader ever got the command.
+/// It reports the command as abandoned only if some leader did.
 fn notes_forwarding(step: &Step<'_, Server>) -> bool {
     let (before, after) = (&step.before.volatile, &step.after.volatile);
     let knows_leader = matches!(
@@ -41,7 +41,7 @@ fn notes_forwarding(step: &Step<'_, Server>) -> bool {
 
 /// A server takes no snapshot before the number or the size of the new entries calls for one.
 fn waits_to_compact(step: &Step<'_, Server>) -> bool {
-    /// The most bytes by which a member may overestimate the encoding of an entry.
+    /// The maximum number of bytes by which a member may overestimate the encoding of an entry.
     const SLACK: usize = 20;
     let Snapshots::Every { entries, .. } = step.machine.raft.snapshots else {
         return true;

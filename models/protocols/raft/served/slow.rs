@@ -7,7 +7,7 @@ use quorate_protocols::values::keyspace::Keyspace;
 use super::properties::encoded;
 use super::{Member, Model};
 
-/// A leader sends another message only while those in flight are smaller than the window.
+/// A leader sends another message only while the bytes in flight are below the window size.
 pub(super) const WINDOW: &str = "the window bounds the bytes in flight";
 /// The timeout of a candidate is doubled for each term since its last entry, up to the bound. A
 /// node that has an entry of the current term has the shortest timeout.

@@ -50,7 +50,8 @@ const CRASHES: &str = "crash";
 
 const CORRECT: Make<'static, Server> = &Variant::correct;
 
-/// Less than an election or a transfer waits, and more than a lost call takes to be forwarded again.
+/// Shorter than the timeout of an election or a transfer, but long enough for a lost call to be
+/// forwarded again.
 const BEFORE_ANY_TIMEOUT: Duration = Duration::from_millis(149);
 
 const N0: NodeId = NodeId(0);
@@ -134,7 +135,8 @@ pub(super) fn lagging(name: &str, make: Make<'_, Server>) -> Model {
     lagging_in(scenario, name, Duration::from_millis(100), make)
 }
 
-/// The same with a window that one chunk fills, although three messages may be in flight.
+/// Like [`lagging`], but with a window that one chunk fills, although three messages may be in
+/// flight.
 pub(super) fn lagging_with_window(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         snapshots: snapshots(1, 1),
@@ -264,13 +266,14 @@ pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
     showing(world, &[CHANGED])
 }
 
-/// A lone member takes commands of several sizes, and then a spare catches up. Sizes in bytes decide
-/// when a snapshot is taken, and how many entries and pieces a message has.
+/// A lone member takes commands of several sizes, and then a spare catches up. Sizes in bytes
+/// decide when a snapshot is taken, and how many entries and pieces a message has.
 pub(super) fn by_size(name: &str, make: Make<'_, Server>) -> Model {
     showing(sized(name, 120, NO_WINDOW, make), &[INSTALLED])
 }
 
-/// The same by the log, with a window that the longer messages fill and the shorter ones do not.
+/// Like [`by_size`], but the spare catches up from the log. The longer messages fill the window,
+/// and the shorter ones do not.
 pub(super) fn by_window(name: &str, make: Make<'_, Server>) -> Model {
     with_window(sized(name, 10_000, 100, make), 100)
 }
@@ -374,8 +377,8 @@ fn forwarding(name: &str, make: Make<'_, Server>) -> Model {
     with_catching_up(with_prompt_answers(world), BEFORE_ANY_TIMEOUT)
 }
 
-/// Three members with leases, for [`with_quorum_checks`]. Nobody else campaigns, so the leader's read
-/// needs no clocks to be right.
+/// Three members with leases, for [`with_quorum_checks`]. Nobody else campaigns, so the leader's
+/// read needs no clocks to be right.
 pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         rounds: 3,
@@ -497,8 +500,8 @@ fn cut_while_promoting(name: &str) -> Model {
     with_lasting_cuts(world, NodeSet::first(4))
 }
 
-/// Node 2 has just answered its leader, and is dead. The operator tries to remove node 1, then to
-/// hand over to node 2, and at last removes node 2.
+/// Node 2 has died just after answering its leader. The operator tries to remove node 1, then tries
+/// to transfer the leadership to node 2, and finally removes node 2.
 pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         voters_min: 2,
@@ -544,7 +547,7 @@ fn dead_learner(name: &str) -> Model {
 
 const TICKS_OF_N0: [&str; 3] = ["n0's timer fires: Tick"; 3];
 
-/// Node 0 has a lease by the promise of node 1, which may then be elected by node 2.
+/// Node 0 holds a lease that rests on node 1's promise. Node 2 may then elect node 1.
 fn leases(name: &str) -> TimedModel {
     let scenario = Scenario {
         repeats: false,
@@ -910,7 +913,8 @@ pub fn large() -> AnyWorld {
         ..THREE
     };
     let spare = NodeId(5);
-    // Only the leader takes these calls, and the walk chooses any node, so each is made three times.
+    // Only the leader takes these calls, and the walk chooses any node, so each is made three
+    // times.
     let steps = [AddLearner(spare), Promote(spare), Remove(N0), Remove(N1)];
     let mut operator = changes(steps.map(|change| [change; 3]).as_flattened());
     operator.splice(6..6, [2, 3, 4].map(transfer));

@@ -18,7 +18,7 @@ pub(super) fn batch(writes: Vec<(Key, Value)>, level: Level) -> Call {
     })
 }
 
-/// A batch of so many short keys.
+/// A batch of the given number of short keys.
 pub(super) fn batch_of(keys: usize, level: Level) -> Call {
     let write = |number| (format!("b{number}"), Some("v".into()));
     batch((0..keys).map(write).collect(), level)
@@ -85,7 +85,7 @@ pub(super) fn change(proposal: Proposal) -> Call {
     }
 }
 
-/// The same call at this clock reading.
+/// Sets the clock reading of a write.
 pub(super) fn at_time(time: u64, mut call: Call) -> Call {
     if let Call::Database(database::Call::Write { now, .. }) = &mut call {
         *now = time;

@@ -17,7 +17,7 @@ use crate::database::properties::{LINEARIZABLE, SETTLED, VISIBLE};
 use crate::database::transactions;
 use crate::prelude::*;
 
-/// Once faults end no tombstone is left, even if a coordinator that is no replica stays down.
+/// Once faults end no tombstone is left, even if a coordinator that is not a replica stays down.
 pub(super) const TOMBSTONES_FREED: &str = "tombstones are freed";
 /// Once faults end no running node has an open proposal, even if any one node stays down.
 pub(super) const FINISHED: &str = "orphaned proposals are finished";
@@ -34,7 +34,7 @@ pub(super) fn increment_and_delete() -> Vec<Client> {
     ]
 }
 
-/// True of the messages of a plain write.
+/// True for the messages of a plain write.
 pub(super) fn is_of_write(message: Option<&database::Message>) -> bool {
     matches!(message, Some(database::Message::Write { .. }))
 }
@@ -69,7 +69,8 @@ fn orphaned(
 
 pub(super) fn orphan(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let deployment = Deployment {
-        // Node 2 hears of the increment only from its proposal on.
+        // Node 2 misses the prepare phase of the increment, and first hears of it through the
+        // proposal.
         arrives: |route| match route.of_database() {
             Some(database::Message::Prepare { .. }) => route.to == 1,
             message => !is_of_write(message) && route.from != 2,
@@ -238,7 +239,7 @@ pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transact
                 compare_and_set("x", Some("A"), None),
             ],
         ),
-        // The history takes this for a read of `x`, which is empty at some moment of the call.
+        // The history treats this call as a read of `x`, which is empty at some moment of the call.
         client(&[2], [serial_read("y")]),
         client(&[1, 2], [serial_read("x"), read("x")]),
         client(&[0], [compare_and_set("x", None, Some("B"))]),

@@ -1,5 +1,5 @@
-//! Worlds that ask for progress while one link or one direction is down, or one node is deaf, mute
-//! or cut off.
+//! Worlds that require progress while one link is down in one or both directions, or while one node
+//! cannot receive, cannot send, or is isolated.
 
 use quorate_protocols::storage::database::{self, Level};
 use quorate_protocols::storage::rebalance::{Call, Event, Message, Proposal, Rebalance, Step};
@@ -35,7 +35,8 @@ fn is_success(event: &Event) -> bool {
     )
 }
 
-/// Adds that the calls under way end at each member with a majority, and that `call` then succeeds.
+/// Adds the property that, at each member that reaches a majority, the calls in progress end and
+/// `call` then succeeds.
 fn serving(world: Model<Ledger>, call: Call) -> Model<Ledger> {
     let call = numbered(NEW_CALL, call);
     world.tolerates_cuts(
@@ -54,7 +55,7 @@ fn serving(world: Model<Ledger>, call: Call) -> Model<Ledger> {
     )
 }
 
-/// A write and a read are under way, and node 2 has heard of neither.
+/// A write and a read are in progress, and node 2 has heard of neither.
 fn plain(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let deployment = Deployment {
         arrives: |route| !route.involves(2),

@@ -81,7 +81,7 @@ impl Stored {
     }
 }
 
-/// A write of so many bytes that reached these nodes.
+/// A write of a value of length `bytes` that reached the `holders`.
 pub(super) fn stored(key: &str, bytes: usize, holders: &[u64]) -> Stored {
     Stored {
         key: key.into(),
@@ -91,7 +91,7 @@ pub(super) fn stored(key: &str, bytes: usize, holders: &[u64]) -> Stored {
     }
 }
 
-/// A message on its way, with the numbers of its two ends.
+/// A message in flight, with the ids of its sender and its receiver.
 #[derive(Clone, Copy)]
 pub(super) struct Route<'a> {
     pub(super) from: u64,
@@ -129,11 +129,11 @@ pub(super) struct Deployment {
     pub(super) collected: Option<(&'static str, Stamp)>,
     /// The nodes whose disks show that the first spare has joined. The others missed every step.
     pub(super) joined: NodeSet,
-    /// True of the messages that may arrive before a recovery. The others are lost.
+    /// True for the messages that may arrive before a recovery. The others are lost.
     pub(super) arrives: fn(Route<'_>) -> bool,
-    /// True of the timers that may fire before a recovery.
+    /// True for the timers that may fire before a recovery.
     pub(super) fires: fn(&Timer) -> bool,
-    /// Restricts those timers to some nodes, given by their numbers, and to some states.
+    /// Restricts the timers of `fires` to some nodes, given by their numbers, and to some states.
     pub(super) fires_at: fn(u64, &State<Rebalance>, &Timer) -> bool,
 }
 
@@ -180,7 +180,7 @@ impl Deployment {
     }
 }
 
-/// The surroundings of one node: its first disk, its timers and its network. The host also
+/// The environment of one node: its initial disk, its timers and its network. The host also
 /// [watches](steps::watch) every step.
 #[derive(Clone, Debug)]
 struct Host {
@@ -256,7 +256,8 @@ impl Mutation<Rebalance> for Host {
         if matches!(timer, Timer::Database(database::Timer::Compare(_))) {
             self.deployment.comparisons.clone()
         } else if let Timer::Database(database::Timer::Collect | database::Timer::Finish) = timer {
-            // A fifth of the deployed interval, so that fewer polls pass until a cluster rests.
+            // A fifth of the deployed interval, so that fewer polls pass until a cluster is
+            // quiescent.
             let deployed = correct.delay(timer);
             deployed.start / 5..deployed.end / 5
         } else {

@@ -12,8 +12,9 @@ use crate::prelude::*;
 
 /// The values that each key may have, judging by the calls and their answers alone.
 ///
-/// A key has several while a change of it is under way, or after a change whose outcome is unknown.
-/// Worlds must let one client change each key, by a clock that does not go back.
+/// A key has several possible values while a change of it is in progress, or after a change whose
+/// outcome is unknown. In each world only one client may change a given key, and that client's
+/// clock must not go back.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Ledger {
     pub(super) values: BTreeMap<Key, BTreeSet<Value>>,
@@ -34,7 +35,7 @@ pub(super) struct Ledger {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct OpenCall {
     call: Call,
-    /// The possible values of its keys when the call began.
+    /// The possible values of the call's keys when it began.
     before: BTreeMap<Key, BTreeSet<Value>>,
 }
 

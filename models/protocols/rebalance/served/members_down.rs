@@ -1,4 +1,4 @@
-//! Worlds in which an operator changes the ring while up to two nodes are down for good.
+//! Worlds in which an operator changes the ring while up to two nodes are down permanently.
 
 use quorate_protocols::storage::database::Level;
 use quorate_protocols::storage::rebalance::{Call, Proposal, Rebalance, Step};
@@ -10,9 +10,9 @@ use super::properties::Nodes;
 use super::{Model, RECOVERY, client, is_quiet, ledgered, stage_on};
 use crate::prelude::*;
 
-/// A change that the running nodes cannot afford is refused, and every other change proceeds.
+/// A change for which too few nodes are running is refused, and every other change proceeds.
 pub(super) const LACKING: &str = "changes that lack members are refused";
-/// No hint is left after a member was removed, even if that member is down for good.
+/// No hint is left after a member was removed, even if that member is down permanently.
 pub(super) const HINTS_FREED: &str = "hints are freed";
 
 const LEAVING: NodeId = NodeId(0);
@@ -22,7 +22,7 @@ const MEMBERS: NodeSet = NodeSet::first(4);
 /// The time for which nodes have been down when the operator calls.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// The fate that a change must have.
+/// The required outcome of a change.
 #[derive(Clone, Copy)]
 enum Fate {
     Refused,

@@ -259,7 +259,7 @@ impl Mutation<Rebalance> for Mutant {
     }
 }
 
-/// The memory of the database after a restart.
+/// The volatile state of the database after a restart.
 fn rebuilt(correct: &Rebalance, state: &State<Rebalance>) -> database::Volatile {
     let mut disk = state.durable.clone();
     correct.boot(&mut disk, &mut Outbox::default()).database

@@ -1,4 +1,4 @@
-//! The guarantees of the ring, asked of each view that a node has.
+//! The guarantees of the ring, checked for each view that a node has.
 
 use quorate_protocols::storage::rebalance::{VIRTUAL_NODES, View};
 use quorate_protocols::values::ring::{Member, Rack, Ring, Token, TokenRange};
@@ -6,7 +6,8 @@ use quorate_protocols::values::ring::{Member, Rack, Ring, Token, TokenRange};
 use crate::prelude::*;
 
 /// Tokens are those of Cassandra, a key's replicas are the first distinct nodes from its token on,
-/// and ranges and moves agree with the replicas. Disks outlive versions, so none of it may change.
+/// and ranges and moves agree with the replicas. Stored data outlives software versions, so this
+/// placement must never change.
 pub(super) const PLACED: &str = "keys are placed as specified";
 
 /// Keys with their tokens by Cassandra's `Murmur3Partitioner`: an empty one, a short one, and one
@@ -31,7 +32,8 @@ fn owners(members: NodeSet) -> BTreeMap<Token, NodeId> {
     members.iter().flat_map(tokens).collect()
 }
 
-/// True if exactly one range contains the token if it `is_wanted`, and otherwise none.
+/// True if the number of ranges that contain the token is one if `is_wanted` is set, and zero
+/// otherwise.
 fn is_covered(ranges: &[TokenRange], token: Token, is_wanted: bool) -> bool {
     ranges.iter().filter(|range| range.contains(token)).count() == usize::from(is_wanted)
 }

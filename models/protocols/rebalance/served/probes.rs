@@ -26,7 +26,8 @@ use crate::prelude::*;
 pub(super) const REFUSED: &str = "refusals have their reason";
 /// A node neither answers nor acts on a message that no node of its configuration and stage sends.
 pub(super) const IGNORED: &str = "stray messages are ignored";
-/// A node keeps, sends and hands over no more than its limits say, and only single writes expire.
+/// A node keeps, sends and hands over no more hints than its limits allow, and only the hints of
+/// single writes expire.
 pub(super) const LIMITED: &str = "hints keep their limits";
 
 /// A node that is in no world.
@@ -63,7 +64,8 @@ impl Probed<'_> {
         self.machine.machine().view(&self.state.durable)
     }
 
-    /// True if the call gets exactly this refusal and has no effect, or for `None` is not refused.
+    /// True if the call gets exactly this refusal and has no effect. If `expected` is `None`, the
+    /// call must not be refused.
     fn refuses(self, call: Call, expected: Option<Event>) -> bool {
         let reaction = self.react(Input::Call(numbered(PROBE, call)));
         let is_refusal = |output: &Output<_>| {
@@ -266,7 +268,7 @@ fn newest(bytes: usize) -> Version {
     }
 }
 
-/// Requests to store a value of so many bytes under the key.
+/// Requests to store a value of length `bytes` under the key.
 fn requests_to_store(key: &str, bytes: usize) -> Vec<database::Message> {
     let operation = NO_OPERATION;
     let version = newest(bytes);
@@ -368,7 +370,7 @@ fn answers(operation: OperationId, task: &Task) -> Vec<database::Message> {
     ]
 }
 
-/// Messages about the ring, of which any node of the cluster could send some with an effect.
+/// Messages about the ring. Some of them would have an effect if a node of the cluster sent them.
 fn about_the_ring(view: &View, proposal: Proposal) -> Vec<Message> {
     let stage = view.stage();
     let ballot = (9, STRANGER);
@@ -405,7 +407,7 @@ pub(super) fn ignores_strays(node: Probed<'_>) -> bool {
             number,
         };
         of_stranger.extend(answers(current, &pending.task));
-        // These answer an operation of the same number from before a restart.
+        // These messages answer an operation of the same number from before a restart.
         let operation = OperationId {
             number,
             ..NO_OPERATION

@@ -38,7 +38,7 @@ pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, ledger: &Ledger) -
     ledger.values.iter().all(|(key, values)| {
         let mut cells: Vec<&Cell> = disks().filter_map(|it| it.table.cells.get(key)).collect();
         // After a ring change a hint may be the only copy. Where tombstones are collected a hint
-        // is no copy: a fence may reject it.
+        // does not count as a copy, because a fence may reject it.
         if machine.database.tombstones == Tombstones::Kept {
             let hints = disks().flat_map(|disk| disk.hints.values());
             let writes = hints.filter(|it| it.lasts).flat_map(|hint| &hint.writes);
@@ -131,7 +131,7 @@ pub(super) fn are_timed(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     })
 }
 
-/// True if all nodes run, know the same settled ring, and have no call or ballot under way.
+/// True if all nodes run, know the same settled ring, and have no call or ballot in progress.
 pub(super) fn is_idle(nodes: &Nodes<'_>) -> bool {
     let view = nodes.first().and_then(|node| node.durable()?.view.as_ref());
     view.is_none_or(|view| view.stage().step == Step::Settled)

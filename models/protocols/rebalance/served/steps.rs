@@ -168,7 +168,7 @@ fn begins_anew(me: NodeId, state: &State<Rebalance>) -> bool {
         && state.volatile.round.is_none()
 }
 
-/// True unless the message tells of a fence or a collection that the disk does not have.
+/// True unless the message reports a fence or a collection that the disk does not have.
 fn is_backed(disk: &database::Durable, message: &Message) -> bool {
     let Message::Database { message, .. } = message else {
         return true;
@@ -186,7 +186,8 @@ fn is_backed(disk: &database::Durable, message: &Message) -> bool {
     }
 }
 
-/// True if nothing goes back. A promise may go if a collection has passed it, or its key has moved.
+/// True if no clock, fence or promise moves backwards. A promise may be removed if a collection has
+/// passed it, or if its key has moved.
 fn only_advances(
     database: &Database,
     before: &database::Durable,
