@@ -27,7 +27,7 @@ pub enum Command {
                       cargo simulator simulate-cluster log --mutant no-flush"
     )]
     SimulateCluster(SimulateArguments),
-    /// Simulate scripted faults after which clusters once stood still.
+    /// Simulate scripted faults that stalled clusters in earlier versions.
     #[cfg(feature = "built-in")]
     #[command(after_help = "Example: cargo simulator scenario dead-spare --log")]
     Scenario {
@@ -45,22 +45,24 @@ pub enum Command {
     #[command(after_help = "Example, where `cargo build` has built the members:\n  \
                       cargo simulator nemesis raft --minutes 10")]
     Nemesis(NemesisArguments),
-    /// Replay recordings: the machines must give the recorded outputs. With --live, replay traces of the
-    /// model checker with real processes.
+    /// Replay recordings: the machines must give the recorded outputs. With --live, replay traces
+    /// of the model checker with real processes.
     #[command(after_help = "Examples:\n  cargo simulator replay n0.recording\n  \
                       cargo simulator replay --live tests/traces/register/no-write-back.txt")]
     Replay {
-        /// Files that `quorate serve --record` wrote; with --live, files of tests/traces, or names of seeded bugs.
+        /// Files that `quorate serve --record` wrote; with --live, files of tests/traces, or names
+        /// of seeded bugs.
         #[arg(required = true)]
         files: Vec<PathBuf>,
         /// Replay traces with real processes.
         #[arg(long)]
         live: bool,
     },
-    /// Cut the network of real processes for good, and measure the time without service.
+    /// Cut the network of real processes permanently, and measure the time without service.
     ///
-    /// Each cut gets a new cluster, and hits its leader, or else its first member that has a
-    /// substitute. More than five seconds without service are a violation.
+    /// Each cut is tried on a new cluster. It affects the leader or, if there is no leader, the
+    /// first member that the cluster can do without. More than five seconds without service is a
+    /// violation.
     #[cfg(feature = "built-in")]
     #[command(after_help = "Example: cargo simulator lasting-cuts store --cut 0 --rounds 20")]
     LastingCuts(CutArguments),
@@ -79,7 +81,7 @@ pub enum Command {
         #[arg(long, default_value_t = 0)]
         clock_error: u64,
     },
-    /// Runs a node of a trace. `replay --live` starts it.
+    /// Runs a node of a trace. `replay --live` starts this command.
     #[command(hide = true)]
     RunNode {
         protocol: String,
@@ -127,7 +129,7 @@ pub struct NemesisArguments {
     #[arg(long, default_value_t = Protocol::registered().next().map_or(5, Protocol::usual_size),
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
     members: usize,
-    /// The number of clients of a built-in protocol. A member has places for 64.
+    /// The number of clients of a built-in protocol. A member accepts up to 64 clients.
     #[arg(long, default_value = "8")]
     clients: std::num::NonZeroUsize,
     /// The pause of a client after an answer, in milliseconds.
@@ -136,13 +138,14 @@ pub struct NemesisArguments {
     /// The seed of the first round's faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Let killed members lose their journals. This has to be found.
+    /// Let killed members lose their journals. The check is then expected to find a violation.
     #[arg(long)]
     lose_journals: bool,
     /// Run each member in a network namespace. Needs root, `ip` and `nft`.
     #[arg(long)]
     namespaces: bool,
-    /// The members' program [default: the `quorate` beside this program; for a protocol of your own, this program]
+    /// The members' program [default: the `quorate` beside this program; for a protocol of your
+    /// own, this program]
     #[arg(long)]
     program: Option<PathBuf>,
 }
@@ -171,10 +174,13 @@ pub struct CutArguments {
 }
 
 impl Command {
-    /// Runs the command; `registry` has the traces that processes may replay. Exit codes: 0 for success, 1 for a
-    /// violation, 2 for anything else that went wrong. `check-history` has its own, in its help.
+    /// Runs the command; `registry` has the traces that processes may replay.
+    ///
+    /// Exit codes: 0 for success, 1 for a violation, 2 for anything else that went wrong.
+    /// `check-history` has its own exit codes, which its help lists.
     pub fn run(self, registry: &[check::Protocol]) -> ExitCode {
-        // Ends quietly when the reader of a pipe is gone, where Rust would panic. The nemesis writes to killed members.
+        // Exit quietly when the reader of a pipe is gone, where Rust would panic. Commands that
+        // kill members keep ignoring SIGPIPE, because they write to the sockets of those members.
         if !self.kills_members() {
             let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
         }
@@ -431,7 +437,7 @@ fn run_nemesis(arguments: NemesisArguments) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Replays the trace of this path, whose last two parts are the protocol and the mutant.
+/// Replays the trace of this path, whose last two parts are the protocol and the seeded bug.
 fn replay_trace(registry: &[check::Protocol], trace: &Path) -> Result<(), String> {
     let mutant = trace.file_stem().unwrap_or_default().to_string_lossy();
     let folder = trace.parent().and_then(Path::file_name);

@@ -1,22 +1,24 @@
 //! Simulates a cluster of the deployed runtime, in one thread and in simulated time.
 //!
-//! The members run the event loop, journal, datagram format and request table of `quorate serve`. Their
-//! clock, network, disks and clients are simulated, and draw every choice from one seed: a run is a function
-//! of its seed, and repeats byte for byte.
+//! The members run the event loop, journal, datagram format and request table of `quorate serve`.
+//! Their clock, network, disks and clients are simulated, and draw every choice from one seed: a
+//! run is a function of its seed, and repeats byte for byte.
 //!
-//! A run begins with a fault phase, in which members crash, pause and are cut off, datagrams get lost,
-//! duplicated, reordered, corrupted and misrouted, and disks fail. In the recovery that follows, every client
-//! must be served again. Then one more member fails for good, every client must be served within five
-//! seconds, and the history of the clients is checked. Members with terms or views begin with different ones.
+//! A run begins with a fault phase, in which members crash, pause and are cut off, datagrams get
+//! lost, duplicated, reordered, corrupted and misrouted, and disks fail. In the recovery that
+//! follows, every client must be served again. Then one more member fails permanently, every client
+//! must be served within five seconds, and the history of the clients is checked. If the protocol
+//! has terms or views, its members start in different ones.
 //!
-//! Two of every four seeds end otherwise. In one, a link or a direction fails for good before the further
-//! failure, and the clients must be served while it does. In the other, all keys are deleted in place of the
-//! further failure, and every member must free its storage.
-//! A [`Scenario`] is a run whose faults are scripted.
+//! Two of every four seeds have a different ending. In one ending, a link or one direction of a
+//! link fails permanently before the further failure, and the clients must be served while the cut
+//! lasts. In the other, all keys are deleted in place of the further failure, and every member must
+//! free its storage. A [`Scenario`] is a run whose faults are scripted.
 //!
-//! This tests the code between a machine and its environment: no message leaves before the state it depends
-//! on is durable, a restart finds that state again, a reply reaches the client that asked. The protocols
-//! themselves are checked exhaustively elsewhere. [`Mutant`] lists seeded bugs of the runtime; each is caught.
+//! This tests the code between a machine and its environment: no message leaves before the state it
+//! depends on is durable, a restart finds that state again, a reply reaches the client that asked.
+//! The protocols themselves are checked exhaustively elsewhere. [`Mutant`] lists seeded bugs of the
+//! runtime; each is caught.
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
@@ -65,7 +67,8 @@ use network::SimulatedSocket;
 const CLIENTS: usize = 4;
 /// The length of the fault phase.
 const FAULT_PHASE: Duration = Duration::from_millis(2_500);
-/// The part of the recovery that is left to anti-entropy, where each node answers alone.
+/// The part of the recovery that is reserved for anti-entropy, in protocols whose nodes answer
+/// without a quorum.
 const ANTI_ENTROPY: Duration = Duration::from_secs(10);
 /// The time after the fault phase by which every client must have been served.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
@@ -73,7 +76,7 @@ const RECOVERY_MAX: Duration = Duration::from_secs(30);
 const FAILOVER_MAX: Duration = Duration::from_secs(5);
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(800);
 const KEYS: [&str; 3] = ["a", "b", "c"];
-/// The key that increments go to, where the protocol has them.
+/// The key that increments go to, if the protocol supports increments.
 const COUNTER: &str = "n";
 /// The key that a member is asked to write while it runs alone.
 const ALONE: &str = "alone";
@@ -163,7 +166,7 @@ impl Tally {
     }
 }
 
-/// A scheduled event. One that names a boot is void after the next restart of its node.
+/// A scheduled event. An event with a `boot` field is ignored after the next restart of its node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     Arrival {
@@ -210,9 +213,9 @@ struct Node<M: Served> {
     paused: bool,
     /// A bit of the journal was flipped.
     bit_flipped: bool,
-    /// The node stays down: it refused its damaged journal, or failed for good.
+    /// The node stays down: it refused its damaged journal, or failed permanently.
     excluded: bool,
-    /// The lead of its clock, in the unit of [`Simulation::micros`].
+    /// The amount by which the node's clock is ahead, in the unit of [`Simulation::micros`].
     clock_error: i64,
 }
 
@@ -276,7 +279,7 @@ struct Simulation<M: Served> {
     clients: Vec<Client>,
     /// Links that drop everything, as sender and receiver.
     cut: BTreeSet<(usize, usize)>,
-    /// The members that clients turn to, unless they are referred to another.
+    /// The members that clients connect to, unless they are redirected.
     contacts: Vec<usize>,
     phase: Phase,
     /// The least delay of a datagram outside the fault phase.
@@ -301,8 +304,8 @@ pub fn run(plan: Plan) -> Outcome {
     run.expect("the protocol was registered with the simulator")(plan)
 }
 
-/// Visits the machine that simulated members of a built-in protocol run. It signs with hashes where the deployed
-/// one signs with keys.
+/// Visits the machine that simulated members of a built-in protocol run. Simulated PBFT signs with
+/// hashes instead of real keys.
 #[cfg(feature = "built-in")]
 pub fn visit_simulated<V: ServedVisitor>(protocol: Protocol, visitor: V) -> V::Output {
     if protocol == Protocol::Pbft {
@@ -468,7 +471,7 @@ impl<M: Served> Simulation<M> {
         Ok(())
     }
 
-    /// Handles events until `goal` is reached. False if `limit` has passed before.
+    /// Handles events until `goal` is reached. Returns false if `limit` elapses first.
     fn run_until(
         &mut self,
         limit: Duration,
@@ -526,7 +529,8 @@ impl<M: Served> Simulation<M> {
         checked.map_err(Violation::History)
     }
 
-    /// Checks that the resource has the last write of the service, and that all members see each other alive.
+    /// Checks that the resource has the last write of the service, and that all members see each
+    /// other alive.
     fn check_service(&mut self) -> Result<(), String> {
         for node in 0..self.nodes.len() {
             let Some(running) = &self.nodes[node].running else {
@@ -563,7 +567,8 @@ impl<M: Served> Simulation<M> {
 
     /// The simulated time in microseconds.
     ///
-    /// Members read it from their clocks as milliseconds, so that timestamps of consecutive events differ.
+    /// Members read it from their clocks as milliseconds, so that timestamps of consecutive events
+    /// differ.
     fn micros(&self) -> u64 {
         u64::try_from(self.now.as_micros()).unwrap_or(u64::MAX)
     }
@@ -588,8 +593,8 @@ impl<M: Served> Simulation<M> {
             Event::Wake { node, boot } => {
                 let now = self.now;
                 if let Some(running) = self.running(node, boot) {
-                    // An event that an earlier one has superseded must not cause a second event for
-                    // the next timer: such copies would multiply for as long as the node runs.
+                    // A superseded wake-up event must not schedule a second event for the next
+                    // timer. Such duplicates would multiply for as long as the node runs.
                     running.wakes_at.take_if(|due| *due <= now);
                     self.run_batch(node);
                 }
@@ -644,7 +649,8 @@ impl<M: Served> Simulation<M> {
 pub(crate) enum Guarantee {
     /// The store is linearizable.
     Linearizable,
-    /// Each node answers alone. In the end all have the same values, none of them superseded.
+    /// Each node answers from its own state. Eventually all nodes have the same values, and none of
+    /// those values is superseded.
     Convergent,
     /// The log has every acknowledged item once, and every other item at most once.
     ExactlyOnce,
@@ -660,7 +666,7 @@ pub(crate) fn guarantee(protocol: Protocol) -> Guarantee {
         | Protocol::Store
         | Protocol::CapCp
         | Protocol::Registered(_)
-        // While clocks are right, as they are here.
+        // The database is linearizable only while the clocks are accurate, as they are here.
         | Protocol::Database => Guarantee::Linearizable,
         Protocol::CapAp | Protocol::Gossip | Protocol::Causal | Protocol::Cache => {
             Guarantee::Convergent
@@ -675,6 +681,6 @@ pub(crate) fn guarantee(protocol: Protocol) -> Guarantee {
 struct LastReads {
     /// The values of each key at each node: several if writes conflict.
     values: BTreeMap<(usize, String), BTreeSet<String>>,
-    /// The items of the log, by the position of the first of each page.
+    /// The pages of the log, keyed by the position of each page's first item.
     pages: BTreeMap<u64, Vec<String>>,
 }

@@ -1,4 +1,4 @@
-//! The history of a cluster's clients, and the checks of it.
+//! The history of a cluster's clients, and the consistency checks on that history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +44,8 @@ pub(crate) fn effect(command: &Command, answer: Answer) -> Effect {
     }
 }
 
-/// The operation of a command on a key-value store; a call as the write of its text. None for logs and for operators' commands.
+/// Translates a command into a key-value operation. A call of a registered protocol becomes a write
+/// of its text. Returns `None` for log commands and operator commands.
 pub(crate) fn operation(command: &Command) -> Option<Operation> {
     match command.clone() {
         Command::Get { key } => Some(Operation::Get { key }),
@@ -71,7 +72,7 @@ pub(crate) fn operation(command: &Command) -> Option<Operation> {
 ///
 /// # Errors
 ///
-/// The calls that no order explains, or the limit that left the question open.
+/// Describes the calls that no sequential order explains, or the limit that stopped the check.
 pub(crate) fn check_store(history: &History) -> Result<Verdict, String> {
     let report = check(
         history,
@@ -97,7 +98,7 @@ pub(crate) fn check_store(history: &History) -> Result<Verdict, String> {
 struct Call {
     node: usize,
     operation: Operation,
-    /// The position among all calls and replies.
+    /// The position of the call among all calls and replies.
     called_at: usize,
     /// The reply and its position, if one came.
     reply: Option<(usize, Reply)>,
@@ -212,12 +213,12 @@ impl ClientHistory {
         .map(drop)
     }
 
-    /// Checks that all nodes have the same values in the end, and none that was superseded. `last` has the
-    /// values of each key at each node.
+    /// Checks that all nodes have the same values in the end, and none that was superseded. `last`
+    /// has the values of each key at each node.
     ///
     /// # Errors
     ///
-    /// The key that is wrong, and how.
+    /// Names the offending key and the violation.
     pub(crate) fn converges_to(
         &self,
         last: &BTreeMap<(usize, String), BTreeSet<String>>,
@@ -243,12 +244,13 @@ impl ClientHistory {
         Ok(())
     }
 
-    /// Checks that no node acknowledged a write of another value after it had returned or acknowledged the
-    /// final value `last`.
+    /// Checks that no node acknowledged a write of another value after it had returned or
+    /// acknowledged the final value `last`.
     ///
-    /// A node orders its writes after everything that it knows, so such a write supersedes `last`. There is
-    /// one exception: a client that does not know the effect of its write may repeat it, and a repetition
-    /// that was still open when the other write was called may come later in the order.
+    /// A node orders its writes after everything that it knows, so such a write supersedes `last`.
+    /// There is one exception: a client that does not know the effect of its write may repeat it,
+    /// and a repetition that was still open when the other write was called may come later in the
+    /// order.
     fn is_not_superseded(&self, key: &str, last: Option<&String>) -> Result<(), String> {
         let writes_last = |call: &&Call| {
             let is_write =
@@ -290,12 +292,12 @@ impl ClientHistory {
     }
 
     /// Checks that each acknowledged item is in the log once, at the position in its reply, and
-    /// each item of unknown effect at most once. `pages` has the items, by the position of the first of each
-    /// page.
+    /// each item of unknown effect at most once. `pages` maps the position of each page's first
+    /// item to the items of that page.
     ///
     /// # Errors
     ///
-    /// The item that is wrong, and how.
+    /// Names the offending item and the violation.
     pub(crate) fn is_logged(&self, pages: &BTreeMap<u64, Vec<String>>) -> Result<(), String> {
         let items = pages.iter();
         let items = items.flat_map(|(first, items)| (*first..).zip(items));

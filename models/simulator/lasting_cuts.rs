@@ -7,10 +7,10 @@ use quorate_checker::action::Cut;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_server::configuration::Protocol;
 
-/// The members of which a built-in protocol can do without any one.
+/// The members of a built-in protocol among which any single one may fail.
 ///
-/// The others are not replicated: the store behind caches, the log, and the lease authority with
-/// its resource.
+/// The other members are not replicated: the store behind caches, the log, and the lease authority
+/// with its resource.
 pub(crate) fn dispensable(protocol: Protocol, members: usize) -> Range<usize> {
     let first = usize::from(matches!(protocol, Protocol::Cache | Protocol::Log));
     let last_two = 2 * usize::from(protocol == Protocol::Membership);
@@ -30,8 +30,8 @@ fn id(member: usize) -> NodeId {
     NodeId(member as u64)
 }
 
-/// Every partial cut that hits `member`: it is deaf, mute or cut off, or one of its links is down
-/// in one direction or in both.
+/// Every partial cut that affects `member`: the member cannot receive, cannot send, or is isolated,
+/// or one of its links is down in one or both directions.
 pub(crate) fn cuts_of(member: usize, members: usize) -> Vec<Cut> {
     let node = id(member);
     let mut cuts = vec![

@@ -1,11 +1,13 @@
-//! Tests the deployed runtime under faults. The models check the protocols, this crate what runs them.
+//! Tests the deployed runtime under faults. The models check the protocols, and this crate tests
+//! the code that runs them.
 //!
-//! - [`cluster`] simulates whole clusters in one thread, with clock, network and disks drawn from a seed.
+//! - [`cluster`] simulates whole clusters in one thread, with clock, network and disks drawn from a
+//!   seed.
 //! - `many` measures gossip and SWIM with up to 1,000 members.
 //! - [`nemesis`] injects faults into clusters of real processes.
 //! - [`trace_replay`] lets real processes replay a counterexample of the model checker.
 //! - [`recordings`] replays what members recorded, and checks the history of their clients.
-//! - [`program`] does all of that, checks and serves for a protocol of your own.
+//! - [`program`] builds one program that checks, simulates and serves a protocol of your own.
 #![allow(missing_docs, reason = "the names say it")]
 #![cfg_attr(
     not(feature = "built-in"),

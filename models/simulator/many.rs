@@ -17,7 +17,8 @@ pub use network::{Plan, percentile};
 #[derive(Args)]
 #[command(next_help_heading = "Many members")]
 pub(crate) struct Arguments {
-    /// Measure gossip or membership with this many members: the machines alone, without the runtime.
+    /// Measure gossip or membership with this many members: the machines alone, without the
+    /// runtime.
     #[arg(long, conflicts_with_all = ["log", "mutant", "mutants"],
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(2..=MEMBERS_MAX))]
     pub(crate) members: Option<usize>,
@@ -27,13 +28,15 @@ pub(crate) struct Arguments {
     /// The simulated time of each seed in which clients write, or before a member dies.
     #[arg(long, requires = "members", default_value_t = 10, value_parser = value_parser!(u32).range(1..=4_000_000))]
     seconds: u32,
-    /// Each second: writes of gossip [default: 10], or forced false suspicions of membership [default: 0]
+    /// Each second: writes of gossip [default: 10], or forced false suspicions of membership
+    /// [default: 0]
     #[arg(long, requires = "members", value_parser = value_parser!(u32).range(..=1_000))]
     rate: Option<u32>,
-    /// The members that die: for gossip at the start [default: 0], for membership at the end [default: 1]
+    /// The number of members that die: for gossip at the start [default: 0], for membership at the
+    /// end [default: 1]
     #[arg(long, requires = "members")]
     deaths: Option<usize>,
-    /// Cut half of the members off for that time.
+    /// Cut half of the members off for the time given by --seconds.
     #[arg(long, requires = "members")]
     cut: bool,
     /// For membership: skip from each quiet state to the next failed probe, whose time is drawn.
@@ -45,7 +48,8 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Prints a table with a row for each rate of loss. False if a write or a death did not reach all.
+    /// Prints a table with a row for each rate of loss. Returns false if some member never learned
+    /// of a write or a death.
     pub(crate) fn run(
         &self,
         protocols: &[Protocol],

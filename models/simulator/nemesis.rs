@@ -1,18 +1,22 @@
 //! The nemesis: injects faults into clusters of real processes.
 //!
-//! Each round starts a new cluster. While clients write and read, members are killed (one, a majority or all)
-//! and paused, clocks jump, and datagrams between members are lost, duplicated, reordered and cut off: in
-//! halves, into a ring, with a bridge, in one direction, or one member from all. Several faults, drawn from a
-//! seed, happen at once. After the last fault every member has to serve again, and to have the
-//! keys that one client wrote only once, whatever the consistency of the store. Then a link or a
-//! direction fails for good, and the cluster has to serve within five seconds. After it heals, all keys are
-//! deleted, and every member has to free its storage. At last the [recordings](crate::recordings) of all members are checked.
+//! Each round starts a new cluster. While clients write and read, members are killed (one, a
+//! majority or all) and paused, and clocks jump. Datagrams between members are lost, duplicated and
+//! reordered. The network is partitioned: in halves, into a ring, with a bridge, in one direction,
+//! or one member from all. Several faults, drawn from a seed, happen at once.
 //!
-//! [Hosts](hosts) fail too: journals are cut short, swapped and lost, and connections exceed the
-//! file descriptors. No member may end by itself, or be down for more than ten seconds.
+//! After the last fault every member has to serve again, and must still have the keys that were
+//! written exactly once, whatever the consistency model of the store. Then a link or one direction
+//! of a link fails permanently, and the cluster has to serve within five seconds. After the link
+//! heals, all keys are deleted, and every member has to free its storage. Finally the
+//! [recordings](crate::recordings) of all members are checked.
 //!
-//! This tests the runtime on a real system. It cannot test power cuts and failed writes, as the kernel keeps
-//! what a killed process wrote: the [simulated cluster](crate::cluster) does that.
+//! [Hosts](hosts) fail too: journals are truncated, swapped and lost, and connections exhaust the
+//! file descriptors. No member may exit by itself, or be down for more than ten seconds.
+//!
+//! This tests the runtime on a real system. It cannot test power cuts and failed writes, as the
+//! kernel keeps what a killed process wrote: the [simulated cluster](crate::cluster) tests those
+//! faults.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -51,7 +55,7 @@ const KEYS: usize = 40;
 const CLOCK_ERROR_MS: i64 = 10_000;
 /// The time after the last fault by which every member has to serve.
 const RECOVERY_MAX: Duration = Duration::from_secs(20);
-/// The time from a kill by which the member has to run again.
+/// The longest allowed downtime of a killed member.
 const DOWNTIME_MAX: Duration = Duration::from_secs(10);
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause of a client after a failed command.
@@ -72,10 +76,11 @@ pub struct Plan {
     pub seed: u64,
     /// The length of the fault phase.
     pub fault_phase: Duration,
-    /// Every killed member loses its journal, and nobody replaces it. This has to be found.
+    /// Every killed member loses its journal, and no operator replaces the member. The round is
+    /// then expected to find a violation.
     pub lose_journals: bool,
-    /// Each member runs in a network namespace of its own, and the kernel's packet filter drops datagrams.
-    /// This needs root, `ip` and `nft`.
+    /// Each member runs in a network namespace of its own, and the kernel's packet filter drops
+    /// datagrams. This needs root, `ip` and `nft`.
     pub namespaces: bool,
 }
 
@@ -244,7 +249,8 @@ fn run_client(
         if stop.load(Ordering::Relaxed) {
             return;
         }
-        // In cap-cp every member that is asked deposes the leader. So its clients share one, which changes.
+        // In cap-cp, any member that receives a call deposes the leader. So all clients use the
+        // same member, and move to the next one every three seconds.
         let shares = plan.protocol == Protocol::CapCp;
         if shares && turn < began.elapsed().as_secs() / 3 {
             (turn, remote) = (turn + 1, None);
@@ -306,8 +312,8 @@ struct Written {
     reply: Value,
 }
 
-/// The only client of `membership`, whose resource keeps the last write: it must never show one that an
-/// acknowledged write replaced. Returns the number of writes that were read back.
+/// Runs the only client of `membership`. The resource keeps the last write, and must never show a
+/// value that an acknowledged write has replaced. Returns the number of writes that were read back.
 fn overwrite(
     servers: &[SocketAddr],
     plan: &Plan,
@@ -330,7 +336,7 @@ fn overwrite(
         (if is_answered { answered } else { failed }).fetch_add(1, Ordering::Relaxed);
         thread::sleep(if is_answered { plan.pause } else { RETRY_PAUSE });
         let status = display(&ask(servers[servers.len() - 1], &["INFO"]));
-        // A resource with a lost disk takes no part, and says so.
+        // A resource that has lost its disk does not participate, and reports that it is not ready.
         let takes_part = status.contains("ready:yes") || !status.contains("ready:");
         if takes_part && let Some(line) = status.lines().find(|it| replaced.contains(*it)) {
             return Err(format!(
@@ -379,7 +385,8 @@ enum Network {
     Namespaces(Namespaces),
 }
 
-/// The members' processes and the network between them. Dropping this value ends all of it.
+/// The members' processes and the network between them. Dropping this value kills the processes and
+/// removes the network.
 struct Members<'a> {
     /// Declared before the network, so that the members are killed before their network is removed.
     local: LocalCluster,
@@ -456,7 +463,7 @@ impl<'a> Members<'a> {
         self.start(id, self.plan.lose_journals)
     }
 
-    /// Fails if a member has ended by itself.
+    /// Fails if a member has exited by itself.
     fn check_running(&mut self) -> Result<(), String> {
         match self.local.ended() {
             Some((id, status)) => Err(format!("n{id} ended by itself, with {status}")),
@@ -464,7 +471,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// Injects several faults at once, for a moment, again and again.
+    /// Repeatedly injects several short faults at once, until the fault phase ends.
     fn inject_faults(&mut self, tally: &mut Tally) -> Result<(), String> {
         let began = Instant::now();
         let count = self.plan.members;
@@ -500,7 +507,7 @@ impl<'a> Members<'a> {
             }
             if let Some(id) = paused {
                 tally.fault("pauses");
-                // If the signal cannot be sent, there is one fault less.
+                // If the signal cannot be sent, this fault is skipped.
                 let _ = self.local.signal(id, "STOP");
             }
             thread::sleep(Duration::from_millis(self.rng.u64(100..1500)));
@@ -535,13 +542,14 @@ impl<'a> Members<'a> {
         Ok(())
     }
 
-    /// Sets the error of a member's clock. A member that is down has none.
+    /// Sets the error of a member's clock. Does nothing if the member is down.
     fn set_clock_error(&self, id: usize, ms: i64) {
         let _ = Remote::operator(&self.local.cluster, NodeId(id as u64), CLIENT_TIMEOUT)
             .and_then(|mut remote| remote.ask(&["CHAOS", "CLOCK", &ms.to_string()]));
     }
 
-    /// Waits until every member takes a write, or names the leader that does, and the clients are served.
+    /// Waits until every member takes a write, or names the leader that does, and the clients are
+    /// served.
     fn recover(&self, answered: &AtomicUsize) -> Result<Duration, String> {
         let (began, before) = (Instant::now(), answered.load(Ordering::Relaxed));
         let workload = Workload::of(self.plan.protocol);
@@ -570,7 +578,8 @@ impl<'a> Members<'a> {
         Ok(recovery)
     }
 
-    /// Reads the keys that were written once, and counts them. A disk takes along what it acknowledged alone.
+    /// Reads the keys that were written once, and counts them. If members acknowledge writes
+    /// without a quorum, the writes of a member that then lost its disk are exempt.
     fn read_back(&self, mut written: Vec<Written>) -> Result<usize, String> {
         if let Some((lost, until)) = self.replaced
             && answers_alone(self.plan.protocol)
@@ -589,7 +598,8 @@ impl<'a> Members<'a> {
         Ok(written.len())
     }
 
-    /// Repeats a command until each member has given such a reply, or names a leader after one has.
+    /// Repeats a command until every member has given the expected reply. Once one member has, the
+    /// others may redirect to a leader instead.
     fn await_reply(
         &self,
         began: Instant,

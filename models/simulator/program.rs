@@ -1,4 +1,5 @@
-//! One program for a protocol of your own: the commands of the checker, the runtime and the simulator.
+//! One program for a protocol of your own: the commands of the checker, the runtime and the
+//! simulator.
 
 use std::ops::RangeInclusive;
 use std::process::ExitCode;
@@ -16,15 +17,15 @@ use quorate_server::{cli as runtime, registry, serve};
 use crate::workload::Workload;
 use crate::{cli, cluster, recordings};
 
-/// The command line of a protocol: all of `main`.
+/// Provides the whole `main` function of a protocol's program.
 pub trait Main: Sized {
-    /// Checks this world, or serves its protocol on at least as many members. In simulated clusters and under the
-    /// nemesis, clients make the calls of this world over and over.
+    /// Checks this world, or serves its protocol on at least as many members. In simulated clusters
+    /// and under the nemesis, clients make the calls of this world over and over.
     fn main(self) -> ExitCode {
         self.main_with([])
     }
 
-    /// The same with further worlds and seeded bugs.
+    /// Like [`Self::main`], with further worlds and seeded bugs.
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode;
 }
 
@@ -100,7 +101,8 @@ fn check_history<P: Protocol>(
         .iter()
         .zip(&values)
         .map(|(one, (call, reply))| one.with(call, reply.as_ref()));
-    // As clients got them: JSON does not keep all values apart.
+    // Compare replies in the JSON form that clients received, because distinct values may have the
+    // same JSON.
     let form = |reply| AnyValue::new(calls::to_json(&reply));
     let limits = Limits {
         time: Some(Duration::from_secs(60)),
@@ -131,7 +133,8 @@ fn check_history<P: Protocol>(
     }
 }
 
-/// Checks a protocol in every state of a finite world, tests it under faults, and runs it. Without a command: check.
+/// Checks a protocol in every state of a finite world, tests it under faults, and runs it. Without
+/// a command: check.
 #[derive(Subcommand)]
 enum Command {
     #[command(flatten)]

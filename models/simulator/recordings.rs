@@ -1,12 +1,12 @@
 //! Replays the recordings of real members, and checks the history of their clients.
 //!
-//! A [`recording`] has the inputs and outputs of one boot of one member. [`replay`]
-//! runs the inputs through the machine, which must give the same outputs; a machine that signs needs its key
-//! for that. [`check_history`] does so with all recordings of a cluster, and checks across them that
+//! A [`recording`] has the inputs and outputs of one boot of one member. [`replay`] runs the inputs
+//! through the machine, which must give the same outputs; a machine that signs needs its key for
+//! that. [`check_history`] does so with all recordings of a cluster, and checks across them that
 //!
-//! - members executed the same commands in the same order, where the protocol has one order;
-//! - the replies to clients are linearizable, or, where writes are ordered without consensus, that no quorum
-//!   read returned an older value than an earlier quorum operation.
+//! - members executed the same commands in the same order, if the protocol has a total order;
+//! - the replies to clients are linearizable, or, if writes are ordered without consensus, that no
+//!   quorum read returned an older value than an earlier quorum operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -62,8 +62,8 @@ pub fn check_history(paths: &[PathBuf], clock_error_us: u64) -> Result<String, S
 
 /// Replays all recordings of a cluster, checks the history of its clients, and describes both.
 ///
-/// The clocks of the members' machines may differ by `clock_error_us` microseconds. Calls that are closer
-/// than that are taken as concurrent.
+/// The clocks of the members' machines may differ by `clock_error_us` microseconds. Calls that are
+/// closer than that are taken as concurrent.
 ///
 /// # Errors
 ///
@@ -183,7 +183,8 @@ impl Replay<'_> {
     }
 }
 
-/// The commands that members executed, by their position in the common order, with the first member that did.
+/// The commands that members executed, by their position in the common order, with the first member
+/// that executed each.
 #[derive(Default)]
 struct Executed(BTreeMap<u64, (NodeId, String)>);
 
@@ -360,7 +361,7 @@ fn client_history(events: Vec<ClientEvent>) -> ClientHistory {
         let id = (event.boot, event.call_id);
         match (event.kind, open.remove(&id)) {
             (EventKind::Request(command), _) => {
-                // Each key is judged by itself, so a flush is a deletion of each.
+                // Each key is checked separately, so a flush is recorded as a delete of every key.
                 let commands = if matches!(&command, Command::Call(it) if it == recording::FLUSH) {
                     let keys = keys.iter().cloned();
                     keys.map(|key| Command::Delete { key }).collect()
@@ -382,8 +383,8 @@ fn client_history(events: Vec<ClientEvent>) -> ClientHistory {
     history
 }
 
-/// Checks that each quorum read returns at least the version that any quorum operation had written or read
-/// before the read began.
+/// Checks that each quorum read returns at least the version that any quorum operation had written
+/// or read before the read began.
 fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<Checked, String> {
     let (mut writes, mut reads, mut unknown) = (0, 0, 0);
     let mut newest: BTreeMap<String, Option<Stamp>> = BTreeMap::new();

@@ -11,7 +11,8 @@ use quorate_protocols::consensus::raft::{
     Application, Message, Replicated, StateMachine, Timer, Whole,
 };
 
-/// Encoding and decoding change no state that a member reaches, as a skipped field would.
+/// Every state that a member reaches survives encoding and decoding unchanged. A field that the
+/// encoding skips would violate this property.
 pub const RESTORES: &str = "a snapshot restores the state";
 /// A snapshot with a command in it is on its way to a member that will install it.
 pub const TRANSFERS: &str = "a member catches up by a snapshot";
@@ -25,12 +26,13 @@ const ELECTED: [&str; 5] = [
     "n0 receives from n1: Appended",
 ];
 
-/// A world of three members with the settings of [`Replicated::small`], which must be linearizable by
-/// [`StateMachine::apply`] and tolerate the loss of any one. Add clients and crashes.
+/// A world of three members with the settings of [`Replicated::small`], which must be linearizable
+/// by [`StateMachine::apply`] and tolerate the loss of any one member. Add clients and crashes.
 ///
-/// Node 0 leads term 1 when it begins, and any member may campaign up to term `terms`; in recoveries, beyond it.
-/// Heartbeats are sent in recoveries only: a bound that Raft's own worlds do without. With two terms and a crash,
-/// two calls take seconds, and each further one many times as long.
+/// Node 0 leads term 1 when the world begins. Any member may campaign up to term `terms`, and
+/// beyond that term in recoveries. Heartbeats are sent in recoveries only, a restriction that
+/// Raft's own worlds do not need. With two terms and a crash, checking two calls takes seconds, and
+/// each further call multiplies that time.
 pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> WorldOf<Replicated<S>> {
     let (protocol, members) = (Replicated::<S>::small(), NodeSet::first(3));
     let rules = Rules::new(&protocol.raft(NodeId(0), members), u32::MAX);

@@ -1,12 +1,13 @@
 //! Replays a counterexample of the model checker with real processes.
 //!
 //! Each node is a process with a socket and a journal, which runs the [deployed event
-//! loop](quorate_runtime) on the machine that the checker refuted. The controller is their
-//! network, clients and clocks. It holds back every datagram until the trace delivers it, fires timers, and
-//! kills and restarts processes. After each step it compares the messages, events and state of the process
-//! with those of the trace, byte by byte.
+//! loop](quorate_runtime) on the machine that the checker refuted. The controller is their network,
+//! clients and clocks. It holds back every datagram until the trace delivers it, fires timers, and
+//! kills and restarts processes. After each step it compares the messages, events and state of the
+//! process with those of the trace, byte by byte.
 //!
-//! Machines appear here only in bytes, as the [`EncodedMachine`](quorate_checker::replay::EncodedMachine) of a node.
+//! Machines appear here only in encoded form, as the
+//! [`EncodedMachine`](quorate_checker::replay::EncodedMachine) of a node.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
@@ -29,14 +30,14 @@ mod process;
 use process::Part;
 pub use process::{NodeArguments, run_node};
 
-/// The time that a process has for one step. It needs some milliseconds.
+/// The time that a process has for one step. A step normally takes a few milliseconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Makes the command that starts the process of a node. That process has to call [`run_node`].
 pub type NodeCommand<'a> = dyn Fn(&NodeArguments) -> Command + 'a;
 
-/// Replays the script with one process for each node that is not Byzantine, and returns their number. Reports
-/// each step once it is done.
+/// Replays the script with one process for each node that is not Byzantine, and returns the number
+/// of processes. Reports each step once it is done.
 ///
 /// # Errors
 ///
@@ -109,12 +110,14 @@ struct Controller<'a> {
     command: &'a NodeCommand<'a>,
     listener: TcpListener,
     processes: BTreeMap<usize, NodeProcess>,
-    /// One socket in the place of each node: the others send to it, and receive from it.
+    /// One socket that stands in for each node. The other processes exchange datagrams with this
+    /// socket instead of the node.
     sockets: Vec<UdpSocket>,
     /// The addresses of the processes.
     addresses: Vec<SocketAddr>,
     transports: Vec<Transport>,
-    /// For disks that lose acknowledged writes: the content of each journal before each of its last writes.
+    /// For disks that lose acknowledged writes: the content of each journal before each of its last
+    /// writes.
     journals: Vec<Vec<Option<Bytes>>>,
 }
 
@@ -127,7 +130,7 @@ impl<'a> Controller<'a> {
         let count = script.byzantine.len();
         let sockets = (0..count).map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
         let sockets = sockets.collect::<io::Result<Vec<_>>>()?;
-        // Placeholders until the processes report their own.
+        // Placeholders until the processes report their own addresses.
         let addresses = sockets.iter().map(UdpSocket::local_addr);
         let mut controller = Self {
             script,
@@ -144,7 +147,8 @@ impl<'a> Controller<'a> {
         Ok(controller)
     }
 
-    /// Rebuilds the transports for the current addresses. Datagrams that wait at a socket stay there.
+    /// Rebuilds the transports for the current addresses. Datagrams that wait at a socket stay
+    /// there.
     fn update_transports(&mut self) -> io::Result<()> {
         let members: BTreeMap<NodeId, SocketAddr> =
             (0..).map(NodeId).zip(self.addresses.clone()).collect();
@@ -232,7 +236,7 @@ impl<'a> Controller<'a> {
         Ok(())
     }
 
-    /// Starts the process of a node, whose disk has lost this many of the last writes.
+    /// Starts the process of a node, whose disk has lost its last `lost` writes.
     fn start(&mut self, node: usize, lost: usize, line: &Line) -> Result<(), String> {
         let saved = core::mem::take(&mut self.journals[node]);
         if let Some(left) = saved.len().checked_sub(lost).filter(|_| lost > 0) {
@@ -273,8 +277,8 @@ impl<'a> Controller<'a> {
         Ok((stream, process))
     }
 
-    /// Receives the messages that a node sent, and compares them with the expected ones. Only messages to the
-    /// same receiver are ordered.
+    /// Receives the messages that a node sent, and compares them with the expected ones. Only
+    /// messages to the same receiver are ordered.
     fn expect_sent(&mut self, from: usize, sent: &[(usize, Bytes)]) -> Result<(), String> {
         let deadline = Instant::now() + STEP_TIMEOUT;
         let parts = sent

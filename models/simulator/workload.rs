@@ -6,9 +6,10 @@ use quorate_server::configuration::Protocol;
 
 /// The clients of a registered protocol. Calls and replies are JSON.
 pub struct Workload {
-    /// The members that each client calls, and the calls that it makes, over and over. None is empty.
+    /// The members that each client calls, and the calls that it makes, over and over. No script is
+    /// empty.
     pub scripts: Vec<(NodeSet, Vec<String>)>,
-    /// The members of which any one may fail for good.
+    /// The members of which any one may fail permanently.
     pub dispensable: NodeSet,
     /// Checks a history, and describes the result.
     pub check: Box<dyn Fn(&[Operation<'_, String, String>]) -> Result<String, String> + Sync>,
@@ -23,7 +24,7 @@ impl Workload {
         &self.scripts[client].1
     }
 
-    /// The call of a client that has had so many replies.
+    /// The next call of a client that has received `replies` replies.
     pub(crate) fn call(&self, client: usize, replies: usize) -> &str {
         &self.script(client)[replies % self.script(client).len()]
     }

@@ -24,7 +24,8 @@ impl<M: Served> Simulation<M> {
     /// Writes the commands of each client for the recovery: some writes, then reads of everything.
     pub(super) fn write_scripts(&mut self) {
         if let Some(workload) = self.workload {
-            // Each client goes once through its calls, from where it is, unless all its members are gone.
+            // Each client makes each of its calls once, starting at its current position, unless
+            // all the members that it may contact are down permanently.
             for (number, client) in self.clients.iter_mut().enumerate() {
                 let has_member = workload
                     .contacts(number)
@@ -36,7 +37,7 @@ impl<M: Served> Simulation<M> {
                 client.script = turns
                     .map(|turn| Command::Call(workload.call(number, turn).into()))
                     .collect();
-                // A call under way is the first of them.
+                // A call in progress counts as the first call of the script.
                 if let Some(pending) = &mut client.pending {
                     pending.is_scripted = true;
                 }
@@ -75,7 +76,8 @@ impl<M: Served> Simulation<M> {
         }
     }
 
-    /// Requires that every client writes and reads within [`FAILOVER_MAX`], at whichever member serves it.
+    /// Requires that every client writes and reads within [`FAILOVER_MAX`], at whichever member
+    /// serves it.
     pub(super) fn serves(&mut self) -> Result<(), Violation> {
         for client in 0..self.clients.len() {
             let key = KEYS[0].to_owned();
@@ -106,7 +108,8 @@ impl<M: Served> Simulation<M> {
         )))
     }
 
-    /// Queues a command for the next batch of a node, on a connection of its own and outside the history.
+    /// Queues a command for the next batch of a node, on a connection of its own and outside the
+    /// history.
     pub(super) fn submit(&mut self, node: usize, command: Command) -> Receiver<requests::Reply> {
         let (reply_to, reply) = sync_channel(1);
         if let Some(running) = &mut self.nodes[node].running {
@@ -132,7 +135,8 @@ impl<M: Served> Simulation<M> {
         self.clients[client].script.is_empty() && self.clients[client].pending.is_none()
     }
 
-    /// A write of a new value. One in three is longer than a sector of the disk, where the protocol takes it.
+    /// A write of a new value. One value in three is longer than a sector of the disk, if the
+    /// protocol allows such a length.
     pub(super) fn set(&mut self, key: &str) -> Command {
         self.values += 1;
         let is_short = matches!(self.plan.protocol, Protocol::Causal | Protocol::Gossip);
@@ -214,8 +218,9 @@ impl<M: Served> Simulation<M> {
         }
         let is_scripted = !self.has_faults();
         if self.phase == Phase::Recovery && guarantee(self.plan.protocol) == Guarantee::Convergent {
-            // Each node is read by a client that stays there, after anti-entropy. Of caches the first member
-            // is the store, which clients reach through the others.
+            // Each node is read by a client that stays there, after anti-entropy. In a cache
+            // cluster the first member is the backing store, which clients reach through the other
+            // members.
             let first = usize::from(self.plan.protocol == Protocol::Cache);
             self.clients[client].node = first + client % (self.nodes.len() - first);
             let next = self.clients[client].script.front();
@@ -318,8 +323,8 @@ impl<M: Served> Simulation<M> {
         }
     }
 
-    /// The effect of a client's command that got this answer. Keeps the reads of the recovery for the final
-    /// checks.
+    /// The effect of a client's command that got this answer. Keeps the reads of the recovery for
+    /// the final checks.
     fn interpret(&mut self, client: usize, answer: Answer) -> Effect {
         let node = self.clients[client].node;
         let Some(pending) = &self.clients[client].pending else {
@@ -331,7 +336,7 @@ impl<M: Served> Simulation<M> {
                 return Effect::Applied(Reply::Done);
             }
             (command, Answer::Siblings(values)) if command.is_read() => {
-                // The next write of this client supersedes all of them.
+                // The next write of this client supersedes all of these siblings.
                 let one = values.first().cloned();
                 (values, Effect::Applied(Reply::Value(one)))
             }
@@ -423,7 +428,7 @@ impl<M: Served> Simulation<M> {
     }
 }
 
-/// A log's command in the terms of a key-value store: an append as a write, a page as a read.
+/// Translates a log command into a key-value operation: an append is a write, and a page is a read.
 fn log_operation(command: &Command) -> Option<Operation> {
     match command.clone() {
         Command::Append { key, value } => Some(Operation::Put { key, value }),

@@ -1,5 +1,5 @@
-//! The simulated disk of a node: its durable content, the writes in progress, and the effect of a power cut
-//! on them.
+//! The simulated disk of a node: its durable content, the writes in progress, and the effect of a
+//! power cut on them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ const HEADER: usize = 64;
 
 #[derive(Debug, Default)]
 struct Content {
-    /// The files as a power cut leaves them for certain.
+    /// The content of the files that is certain to survive a power cut.
     durable: BTreeMap<FileName, Vec<u8>>,
     /// The changes in progress, in order.
     pending: Vec<Change>,
@@ -80,8 +80,8 @@ impl Content {
         }
     }
 
-    /// Applies a change that was not flushed before a power cut: each sector of a write is there or not, and
-    /// so is a removed file.
+    /// Applies a change that was not flushed before a power cut. Each sector of a write may or may
+    /// not reach the disk, and a removal may or may not take effect.
     fn tear(&mut self, change: Change, sectors: u32, rng: &mut Rng) {
         let (name, offset, bytes) = match change {
             Change::Write {
@@ -112,7 +112,7 @@ impl Content {
     }
 }
 
-/// A disk. A clone is the same disk.
+/// A handle to a simulated disk. Clones share the same content.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SimulatedDisk(Rc<RefCell<Content>>);
 
@@ -144,8 +144,8 @@ impl SimulatedDisk {
         }
     }
 
-    /// Cuts the power at a random moment: later changes did not begin, changes before the last flush are
-    /// durable, and those between are torn.
+    /// Cuts the power at a random point in the pending changes. Changes after that point are lost.
+    /// Changes before the last completed flush are durable, and the changes in between are torn.
     pub(super) fn lose_power(&self, rng: &mut Rng) {
         let mut content = self.0.borrow_mut();
         let mut begun = std::mem::take(&mut content.pending);
@@ -153,7 +153,7 @@ impl SimulatedDisk {
         let never_flushes = content.mutant == Some(Mutant::NoFlush);
         let is_flush = |change: &Change| matches!(change, Change::Sync) && !never_flushes;
         let flushed = begun.iter().rposition(is_flush).unwrap_or(0);
-        // No sector, every sector, or each by chance.
+        // Torn writes keep no sector (0), every sector (1), or a random subset of their sectors.
         let sectors = rng.u32(..4);
         for (number, change) in begun.into_iter().enumerate() {
             if number < flushed {
@@ -202,7 +202,7 @@ impl SimulatedDisk {
                 file[from..].fill(0);
                 durable.retain(|other, _| other.number() <= number);
             }
-            // Without its snapshot no segment is of use.
+            // Segments are useless without their snapshot.
             (_, _) => durable.clear(),
         }
     }
@@ -280,7 +280,8 @@ impl Storage for SimulatedDisk {
         let mut content = Vec::new();
         fill(&mut content)?;
         if self.is_empty() {
-            // The first file of a new node. Nothing depends on it yet, so it needs no crash in its creation.
+            // This is the first file of a new node. Nothing depends on it yet, so a crash during
+            // its creation need not be simulated.
             self.0.borrow_mut().apply(Change::Create { name, content });
         } else if self.0.borrow().mutant == Some(Mutant::RenameBeforeFlush) {
             // The name is durable before the content is.

@@ -17,9 +17,10 @@ const STEADY: Duration = Duration::from_secs(3);
 /// The time after the last delete by which the members must have cleaned up. It is this long
 /// because a cache keeps a value for a minute.
 const CLEANUP_MAX: Duration = Duration::from_secs(90);
-/// The rounds of five deletes that reach the next checkpoint of PBFT, at most 32 commands ahead.
+/// The number of rounds of five deletes that it takes to reach the next PBFT checkpoint, which is
+/// at most 32 commands ahead.
 const DELETES_TO_CHECKPOINT: usize = 7;
-/// The time between two looks at what the members store.
+/// The interval between two checks of what the members store.
 const CLEANUP_POLL: Duration = Duration::from_millis(500);
 
 impl<M: Served> Simulation<M> {
@@ -38,7 +39,7 @@ impl<M: Served> Simulation<M> {
     }
 
     /// Cuts the network. Every client must be served within [`FAILOVER_MAX`] at the members that
-    /// are still well connected, and these must then keep their leader.
+    /// are still well connected, and those members must then keep their leader.
     pub(super) fn endure(&mut self, cut: &Cut) -> Result<(), Violation> {
         self.log(|| format!("from now on, {cut}"));
         self.phase = Phase::Scripted;
@@ -75,17 +76,20 @@ impl<M: Served> Simulation<M> {
             .collect()
     }
 
-    /// Deletes all keys, where the protocol can. Then every member must free what it keeps besides
-    /// live data, down to the [limits](quorate_server::served::Limit) that the protocol states.
+    /// Deletes all keys, if the protocol supports deletes. Then every member must free what it
+    /// keeps besides live data, down to the [limits](quorate_server::served::Limit) that the
+    /// protocol states.
     pub(super) fn clean_up(&mut self) -> Result<(), Violation> {
         self.phase = Phase::Scripted;
         self.tally.count("cleanups");
         if has_deletes(self.plan.protocol) {
-            // A write that its client gave up may still take effect, and must not follow the delete.
+            // A write that its client gave up may still take effect, and must not follow the
+            // delete.
             self.wait(CALL_TIMEOUT)?;
             self.delete_all_keys()?;
         }
-        // A replica of PBFT that has left a view alone executes nothing until the next checkpoint.
+        // A PBFT replica that is the only one to have left a view executes nothing until the next
+        // checkpoint. Further deletes drive the cluster to that checkpoint.
         if (0..self.nodes.len()).any(|node| self.status(node, "stance") == "changing") {
             for _ in 0..DELETES_TO_CHECKPOINT {
                 self.delete_all_keys()?;
@@ -106,7 +110,8 @@ impl<M: Served> Simulation<M> {
         self.finish_scripts(RECOVERY_MAX)
     }
 
-    /// Requires that soon no member has anything left to free, nor any key if `are_keys_deleted`.
+    /// Requires that within [`CLEANUP_MAX`] no member has anything left to free. If
+    /// `are_keys_deleted` is set, no member may have a key either.
     pub(super) fn await_cleanup(&mut self, are_keys_deleted: bool) -> Result<(), Violation> {
         let end = self.now + CLEANUP_MAX;
         while let Some(leftover) = self.leftover(are_keys_deleted) {

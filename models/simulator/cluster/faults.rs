@@ -1,7 +1,8 @@
 //! The faults of a run, drawn from its seed.
 //!
-//! Each run draws its own rates. With the same rates everywhere, no run would have one kind of fault often
-//! and another seldom, which some bugs need: swarm testing (Groce, Zhang, Eide, Chen and Regehr, ISSTA 2012).
+//! Each run draws its own fault rates, because some bugs appear only if one kind of fault is
+//! frequent and another is rare. This is swarm testing (Groce, Zhang, Eide, Chen and Regehr, ISSTA
+//! 2012).
 
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ pub(super) enum Fault {
     Kill,
     /// A process stops for a while, and continues where it was.
     Pause,
-    /// Links are cut: all of one node, its outgoing ones, or those between two nodes.
+    /// Links are cut: all links of one node, its outgoing links, or the links between two nodes.
     Partition,
     /// All links work again.
     Heal,

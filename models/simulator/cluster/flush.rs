@@ -1,4 +1,4 @@
-//! The simulated disk thread: a flush takes time, and the event loop goes on meanwhile.
+//! The simulated disk thread: a flush takes time, and the event loop keeps running meanwhile.
 
 use std::collections::VecDeque;
 
@@ -73,7 +73,7 @@ impl<M: Machine> SimulatedFlush<M> {
         self.snapshot.is_some()
     }
 
-    /// Writes the snapshot. Commits went on since it began.
+    /// Writes the pending snapshot. Commits may have continued since the snapshot was taken.
     pub(super) fn write_snapshot(&mut self) {
         if let Some(snapshot) = self.snapshot.take() {
             match snapshot.write() {
@@ -92,7 +92,7 @@ impl<M: Machine> SimulatedFlush<M> {
         }
     }
 
-    /// True if a mutant lets some outputs leave before they are durable.
+    /// True if a seeded bug lets some outputs leave before they are durable.
     pub(super) fn sends_early(&self) -> bool {
         matches!(
             self.mutant,

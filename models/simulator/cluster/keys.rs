@@ -8,7 +8,8 @@ use quorate_server::keys::KeyStats;
 use quorate_server::served::pbft::MemberKeys;
 use serde::Serialize;
 
-/// Signs with hashes that anyone could compute. Real signatures would take most of the time of a run.
+/// Signs with hashes that anyone could compute. Real signatures would take most of the time of a
+/// run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct HashKeys {
     cluster: u64,

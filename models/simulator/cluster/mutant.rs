@@ -1,4 +1,4 @@
-//! Seeded bugs of the runtime. A simulator that catches none of them shows nothing.
+//! Seeded bugs of the runtime. They show that the simulator is able to find bugs.
 
 use clap::ValueEnum;
 

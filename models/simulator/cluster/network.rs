@@ -7,7 +7,8 @@ use std::ops::Range;
 
 use quorate_runtime::net::Socket;
 
-/// The most datagrams that wait at a socket. Further ones are dropped, as an operating system does.
+/// The capacity of a socket's receive queue. Further datagrams are dropped, as an operating system
+/// does.
 const WAITING_MAX: usize = 512;
 /// The position of the receiver's id in a datagram.
 const RECEIVER: Range<usize> = 26..34;
@@ -22,7 +23,7 @@ pub(super) struct SimulatedSocket {
 }
 
 impl SimulatedSocket {
-    /// Adds a datagram to those that wait. False if there is no room.
+    /// Adds a datagram to the receive queue. Returns false if the queue is full.
     pub(super) fn deliver(&mut self, datagram: Vec<u8>, from: SocketAddr) -> bool {
         let has_room = self.inbox.len() < WAITING_MAX;
         if has_room {

@@ -173,7 +173,7 @@ impl<M: Served> Simulation<M> {
         if self.phase == Phase::Apart
             && let Some(Server { raft, .. }) = (&mut machine as &mut dyn Any).downcast_mut()
         {
-            // With PreVote the term of a member that is alone stands still.
+            // With PreVote, an isolated member would never raise its term.
             raft.elections = Elections::Direct;
         }
         Ok(Running {
@@ -326,7 +326,7 @@ impl<M: Served> Simulation<M> {
         self.run_batch(to);
     }
 
-    /// Handles the stop of a node: a violation, unless its disk failed.
+    /// Handles a node that has stopped itself. This is a violation, unless the node's disk failed.
     fn stop(&mut self, node: usize, stop: Stop) {
         match stop {
             Stop::Disk(error) => {
@@ -465,8 +465,8 @@ impl<M: Served> Simulation<M> {
             .collect()
     }
 
-    /// Lets some members run alone with a request, one after the other, if they number their terms or views.
-    /// Only their disks remain of that.
+    /// Runs some members alone with a request, one after the other, so that their terms or views
+    /// diverge. Only the contents of their disks carry over into the rest of the run.
     pub(super) fn drift_apart(&mut self) -> Result<(), Violation> {
         // A member of `store` that is alone gets no pre-votes, and keeps its term.
         if !matches!(self.plan.protocol, Protocol::Raft | Protocol::Pbft) {
@@ -493,13 +493,15 @@ impl<M: Served> Simulation<M> {
         Ok(())
     }
 
-    /// Lets a member fail for good that the protocol can do without. False if one is missing already.
+    /// Permanently fails a member that the protocol can do without. Returns false if no member can
+    /// be spared, for example because one is already missing.
     pub(super) fn fail_one_more(&mut self) -> bool {
         if self.nodes.iter().any(|node| node.excluded) {
             return false;
         }
         let dispensable = dispensable(self.plan.protocol, self.nodes.len());
-        // A member with a damaged journal is lost at its next start anyhow, and two would be too many.
+        // A member with a damaged journal is lost at its next start anyway, and two lost members
+        // would be too many.
         let damaged = self.nodes.iter().position(|node| node.bit_flipped);
         let node = damaged.unwrap_or_else(|| self.rng.usize(dispensable));
         if self

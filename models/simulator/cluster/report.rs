@@ -41,7 +41,7 @@ pub fn run_seeds(protocol: Protocol, seeds: Range<u64>, mutant: Option<Mutant>) 
     report
 }
 
-/// The number of seeds that catch each mutant, by protocol, as a Markdown table.
+/// The number of seeds that catch each seeded bug, by protocol, as a Markdown table.
 pub fn mutant_table(protocols: &[Protocol], seeds: &Range<u64>) -> String {
     let mut text = "| mutant | seeded bug |".to_owned();
     for protocol in protocols {

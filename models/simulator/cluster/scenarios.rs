@@ -1,4 +1,4 @@
-//! Scripted faults after which a cluster once stood still, although enough of it was up.
+//! Scripted faults that stalled a cluster in earlier versions, although enough members were up.
 
 use std::fmt;
 use std::time::Duration;
@@ -45,7 +45,8 @@ pub enum Scenario {
     DeadSpare,
     /// database: the first member fails, and is replaced by a spare
     FirstMemberGone,
-    /// membership: a worker returns with an empty disk, and reaches another through helpers alone
+    /// membership: a worker returns with an empty disk, and reaches another worker only by indirect
+    /// probes
     ProberLostDisk,
     /// membership: the worker that runs the service returns with an empty disk
     HolderLostDisk,
@@ -59,7 +60,7 @@ pub enum Scenario {
     AuthorityUnreachable,
     /// raft: one of three members is dead, and an operator removes another
     FatalRemoval,
-    /// database: the coordinator of an increment is killed at one moment after the other
+    /// database: the coordinator of an increment is killed at each point of the increment in turn
     OrphanedIncrement,
     /// gossip: keys are deleted while one link is down
     DeletesWhileCut,
@@ -190,7 +191,7 @@ fn clock_jump(run: &mut Simulation<Rebalance>) -> Verdict {
         Answer::Value(Some("--".into())),
     )?;
     run.expect(0, set(0, 3), Answer::Done)?;
-    // A step that lasts is a correction.
+    // A clock jump that persists is accepted as a correction.
     run.nodes[0].clock_error = HOUR;
     run.ask(0, set(0, 4))?;
     run.wait(60 * SECOND)?;
@@ -244,7 +245,8 @@ fn first_member_gone(run: &mut Simulation<Rebalance>) -> Verdict {
     run.expect(3, Command::Members(AddLearner(id(0))), Answer::Unknown)
 }
 
-/// After one start the worker's incarnation is the same as before the loss, after three it is lower.
+/// Replaces the disk of a worker twice. If the worker had started once, its new incarnation equals
+/// the lost one. If it had started three times, the new incarnation is lower.
 fn prober_lost_disk(run: &mut Simulation<Membership>) -> Verdict {
     run.cut.insert((0, 1));
     for restarts in [0, 2] {
@@ -319,7 +321,7 @@ fn deletes_while_cut(run: &mut Simulation<Gossip>) -> Verdict {
     run.clean_up()
 }
 
-/// A write of a value of so many bytes.
+/// A write of a value that is `bytes` long.
 fn set(key: u32, bytes: usize) -> Command {
     let (key, value) = (key.to_string(), "-".repeat(bytes));
     Command::Set { key, value }

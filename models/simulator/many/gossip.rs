@@ -1,4 +1,5 @@
-//! The spread of writes: each is of a new key, at a random member, and every hop takes 100 ms.
+//! Measures how fast writes spread by gossip. Each write creates a new key at a random member, and
+//! every hop takes 100 ms.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,25 +10,25 @@ use quorate_protocols::storage::gossip::{Call, Gossip, Overwrites};
 
 use super::network::{DEADLINE_MS, Network, Plan, Traffic, percentile};
 
-/// The sum of several runs. Times are milliseconds since the write, sorted.
+/// The combined results of several runs. Times are milliseconds since the write, sorted.
 #[derive(Debug, Default)]
 pub struct Report {
     plan: Plan,
-    /// The simulated time: until the writes have ended and reached all.
+    /// The simulated time until the last write has reached all members.
     pub elapsed_ms: u64,
-    /// The traffic in all that time.
+    /// The traffic during `elapsed_ms`.
     pub traffic: Traffic,
     /// For each write, the time until 50, 99 and 100 % of the members return it.
     pub reached: [Vec<u32>; 3],
-    /// For each write and member, the time until it returns the write.
+    /// For each write and member, the time until the member returns the write.
     arrivals: Vec<u32>,
-    /// Pairs of a write and a member that it never reached.
+    /// The number of pairs of a write and a member that the write never reached.
     pub missed: usize,
 }
 
 /// The writes of one run.
 struct Writes {
-    /// The time of each, and those of its arrivals.
+    /// For each write, the time at which it was made and the times of its arrivals.
     times: Vec<(u32, Vec<u32>)>,
     /// For each member, the keys that it lacks, with the numbers of their writes.
     lacking: Vec<BTreeMap<String, usize>>,

@@ -9,7 +9,8 @@ use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State};
 use quorate_protocols::values::group::Group;
 use quorate_runtime::net::{DATAGRAM_BYTES_MAX, FRAME_BYTES};
 
-/// The time after the end of a [`Plan`] by which news must have reached all, in milliseconds.
+/// The time after the end of a [`Plan`] by which all members must know of every write and death, in
+/// milliseconds.
 pub(super) const DEADLINE_MS: u32 = 60_000;
 
 /// The size of an experiment.
@@ -23,7 +24,7 @@ pub struct Plan {
     pub rate: u32,
     /// The number of random members that die: for gossip at the start, for SWIM at the end.
     pub deaths: usize,
-    /// True if half of the members are cut off until the end. Times count from then.
+    /// True if half of the members are cut off until the end. Times count from the end of the cut.
     pub is_cut: bool,
     /// True if SWIM skips quiet stretches.
     pub skips: bool,
@@ -36,19 +37,21 @@ impl Plan {
     }
 }
 
-/// The least of the sorted values that this percentage of them does not exceed; 0 of none.
+/// The smallest of the sorted values that `percent` percent of them do not exceed. Returns 0 if
+/// there are no values.
 pub fn percentile(sorted: &[u32], percent: usize) -> u32 {
     let count = (sorted.len() * percent).div_ceil(100);
     sorted[..count].last().copied().unwrap_or(0)
 }
 
-/// Sent datagrams, lost or not. Unlike in the runtime, no two messages share one, and none is compressed.
+/// Counts of the datagrams sent, including lost ones. Unlike in the runtime, each message has its
+/// own datagram and is not compressed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic {
     pub messages: u64,
-    /// Bytes with frames, without the headers of UDP and IP.
+    /// Bytes including framing, but excluding the UDP and IP headers.
     pub bytes: u64,
-    /// The most members that one member sent to or received from, in any of successive periods of ten seconds.
+    /// The largest number of peers that one member exchanged messages with in a ten-second period.
     pub peers_max: usize,
 }
 
@@ -58,11 +61,11 @@ pub(super) struct Node<M: Machine> {
     /// The timers that are set, and their times.
     timers: Vec<(M::Timer, u32)>,
     pub(super) is_dead: bool,
-    /// Its peers in the present ten seconds.
+    /// The node's peers in the current ten-second period.
     peers: Vec<usize>,
 }
 
-/// Gets the time, the node, its state and its events after each step.
+/// A callback that receives the time, the node, its state and its events after each step.
 pub(super) type Observer<'a, M> =
     &'a mut dyn FnMut(u32, usize, &State<M>, &[<M as Machine>::Event]);
 
@@ -118,7 +121,7 @@ impl<M: Machine> Network<M> {
         network
     }
 
-    /// Stops `count` random members for good, and returns the others.
+    /// Stops `count` random members permanently, and returns the others.
     pub(super) fn kill(&mut self, count: usize) -> Vec<usize> {
         let mut running: Vec<usize> = (0..self.nodes.len()).collect();
         for _ in 0..count {

@@ -2,12 +2,13 @@
 //!
 //! # Skipping quiet stretches
 //!
-//! The cluster is *quiet* while all members hold all others alive in their present incarnations, and have the
-//! best local health. No message then carries news, so only a failed probe changes anything. Answers never miss
-//! a timeout here, so each probe fails independently, with the probability that [`Swim::new`] states. A run that
-//! skips draws the number of probes until the next failure from that geometric distribution, adds the time that
-//! they take at the rate measured so far, and fails the probe of a random member. It then steps all machines,
-//! with loss, until the cluster is quiet again.
+//! The cluster is *quiet* while all members consider all others alive in their current
+//! incarnations, and have the best local health. No message then carries news, so only a failed
+//! probe changes anything. Answers never miss a timeout here, so each probe fails independently,
+//! with the probability that [`Swim::new`] states. A run that skips draws the number of probes
+//! until the next failure from that geometric distribution, adds the time that they take at the
+//! rate measured so far, and fails the probe of a random member. It then steps all machines, with
+//! loss, until the cluster is quiet again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,7 +20,7 @@ use quorate_protocols::values::group::Group;
 
 use super::network::{DEADLINE_MS, Network, Plan, Traffic, index, percentile};
 
-/// The sum of several runs. Times are milliseconds.
+/// The combined results of several runs. Times are milliseconds.
 #[derive(Debug, Default)]
 pub struct Report {
     plan: Plan,
@@ -29,21 +30,23 @@ pub struct Report {
     pub traffic: Traffic,
     /// For each run, the time until all survivors know of all deaths, sorted.
     pub detected: Vec<u32>,
-    /// Pairs of a member and a death that it never learned of, and members that stayed dead after a partition.
+    /// Pairs of a member and a death that it never learned of, and members that stayed dead after a
+    /// partition.
     pub missed: usize,
     /// Suspicions that failed probes raised or confirmed before any member died.
     pub false_suspicions: u32,
-    /// The number of those that the probability of a failed probe predicts.
+    /// The number of false suspicions that the probability of a failed probe predicts.
     pub expected: f64,
     /// The longest time for which any member suspected a running one.
     pub suspected_max: u32,
-    /// The number of times that any member came to hold a running one dead.
+    /// The number of times that any member declared a running member dead.
     pub false_deaths: u64,
-    /// Of the present run: the start of each false suspicion, by observer and suspect.
+    /// In the current run: the start of each false suspicion, by observer and suspect.
     open: BTreeMap<(usize, usize), u32>,
-    /// Of the present run: the members on whose states the views may differ.
+    /// In the current run: the members on whose states the views may differ.
     disputed: BTreeSet<NodeId>,
-    /// Of the present run: the dead members, and the pairs of an observer and a death that it knows of.
+    /// In the current run: the dead members, and the pairs of an observer and a death that it knows
+    /// of.
     dead: BTreeSet<usize>,
     informed: BTreeSet<(usize, usize)>,
 }
@@ -136,7 +139,8 @@ impl Report {
         }
     }
 
-    /// Stops members, and goes on until all know, and each earlier false suspicion has ended one way or the other.
+    /// Kills members, and runs until all survivors know of the deaths and every earlier false
+    /// suspicion has been refuted or confirmed.
     fn run_survivors(&mut self, network: &mut Network<Swim>) {
         let (start, up) = (network.now, network.kill(self.plan.deaths));
         self.dead = (0..self.plan.members)
@@ -166,7 +170,8 @@ impl Report {
     }
 }
 
-/// Runs the plan once for each seed. A forced suspicion is a probe that times out although its target runs.
+/// Runs the plan once for each seed. A forced suspicion is a probe that times out although its
+/// target runs.
 pub fn run(plan: Plan, seeds: Range<u64>, machine: fn(NodeId, Group) -> Swim) -> Report {
     let mut report = Report {
         plan,

@@ -42,10 +42,10 @@ pub fn cuts(plan: &Plan) -> Result<Vec<Cut>, Failure> {
     Ok(cuts_of(0, plan.members))
 }
 
-/// Starts a cluster, cuts its network for good, and returns the longest time without service.
+/// Starts a cluster, cuts its network permanently, and returns the longest time without service.
 ///
 /// `cut` is an index into [`cuts`]. The cut hits the leader, or where there is none, the first
-/// member that the protocol can do without. It is returned beside the time.
+/// member that the protocol can do without. The cut is returned together with the time.
 ///
 /// # Errors
 ///
@@ -91,7 +91,7 @@ impl Members<'_> {
         self.set_network(NetworkFaults::default())
     }
 
-    /// Cuts the network, writes all the time, and returns the longest time between two successes.
+    /// Cuts the network, writes continuously, and returns the longest time between two successes.
     fn endure(&self, cut: &Cut) -> Result<Duration, String> {
         self.set_network(NetworkFaults {
             cut: links(cut, self.plan.members),
@@ -108,7 +108,8 @@ impl Members<'_> {
         Ok(longest)
     }
 
-    /// Writes at one contact after the other until a write succeeds, and returns how long that took.
+    /// Writes at one contact after the other until a write succeeds, and returns how long that
+    /// took.
     fn await_write(&self, contacts: &[usize], limit: Duration) -> Result<Duration, String> {
         let began = Instant::now();
         let words = write(self.plan.protocol, "endured", "yes");
@@ -134,8 +135,8 @@ impl Members<'_> {
         ))
     }
 
-    /// Deletes these keys, where the protocol can. Then every member must say that it has no keys,
-    /// and nothing left to collect.
+    /// Deletes these keys, if the protocol supports deletes. Then every member must say that it has
+    /// no keys, and nothing left to collect.
     pub(super) fn clean_up(&self, keys: &[String]) -> Result<Duration, String> {
         let began = Instant::now();
         for round in 0.. {
@@ -165,14 +166,15 @@ impl Members<'_> {
         Ok(began.elapsed())
     }
 
-    /// Tries to delete the keys at a member. Absent keys are deleted too, because a replica of PBFT
-    /// that has left a view alone catches up only at the next checkpoint.
+    /// Tries to delete the keys at a member. Absent keys are deleted too, because a PBFT replica
+    /// that is the only one to have left a view catches up only at the next checkpoint.
     fn delete(&self, id: usize, keys: &[String]) {
         let Ok(mut remote) = Remote::connect(self.client_addresses[id], CLIENT_TIMEOUT) else {
             return;
         };
         for key in keys {
-            // Where writes may conflict, a delete supersedes only the values that its client has read.
+            // Where writes may conflict, a delete supersedes only the values that its client has
+            // read.
             let read = remote.ask(&["GET", key]);
             let deleted = read.and_then(|_| remote.ask(&["DEL", key]));
             if matches!(deleted, Ok(Value::Error(_)) | Err(_)) {

@@ -60,7 +60,7 @@ fn draw_cut(rng: &mut Rng, members: usize) -> (&'static str, Vec<(usize, usize)>
             let distance = a.abs_diff(b);
             distance != 1 && distance != members - 1
         }),
-        // The first member of the second half reaches all.
+        // The first member of the second half is the bridge, and reaches all members.
         ("cuts with a bridge", &|a, b| {
             a != half && b != half && (a < half) != (b < half)
         }),

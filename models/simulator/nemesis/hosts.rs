@@ -45,8 +45,8 @@ impl Members<'_> {
         fs::read(&path).ok().map(|bytes| (path, bytes))
     }
 
-    /// Cuts the last segment of a stopped member short, or swaps it for another member's. The member has to
-    /// refuse it, and then gets the original back.
+    /// Truncates the last journal segment of a stopped member, or swaps it for another member's.
+    /// The member must refuse to start with the damaged segment, and then gets the original back.
     pub(super) fn damage_journal(&mut self, id: usize, tally: &mut Tally) -> Result<(), String> {
         let (path, whole) = self.last_segment(id).ok_or("a member has no segment")?;
         let other = (id + 1) % self.plan.members;
@@ -72,7 +72,8 @@ impl Members<'_> {
         }
     }
 
-    /// Sometimes restarts a member with an empty disk: once in a round, and after all others have met it.
+    /// Sometimes restarts a member with an empty disk. This happens at most once in a round, and
+    /// only after all other members have been in contact with that member.
     pub(super) fn lose_disk(&mut self, tally: &mut Tally) -> Result<Option<usize>, String> {
         let id = self.rng.usize(..self.plan.members);
         let is_drawn = self.rng.u32(..4) == 0 && !tally.faults.contains_key(LOST_DISKS);
@@ -91,7 +92,8 @@ impl Members<'_> {
         display(&ask(self.client_addresses[id], &["INFO"])).contains(&all)
     }
 
-    /// Replaces a member that lost its disk, as the guide says. Where the protocol cannot, the disk is found again.
+    /// Replaces a member that lost its disk, following the operations guide. If the protocol cannot
+    /// replace members, the old disk is restored.
     pub(super) fn replace_disk(&mut self, id: usize, tally: &mut Tally) -> Result<(), String> {
         self.set_network(NetworkFaults::default())?;
         let protocol = self.plan.protocol;

@@ -1,8 +1,8 @@
 //! Network namespaces of Linux, one for each member.
 //!
-//! Each member has a network stack and an address of its own. A router, in one more namespace, connects them,
-//! and its packet filter drops datagrams between members. Clients connect from outside, and are never cut
-//! off.
+//! Each member has a network stack and an address of its own. A router, in one more namespace,
+//! connects them, and its packet filter drops datagrams between members. Clients connect from
+//! outside, and are never cut off.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -16,9 +16,9 @@ const CLIENTS_PORT: u16 = 6400;
 
 /// The namespaces. Dropping this value removes them.
 pub(super) struct Namespaces {
-    /// The prefix of their names.
+    /// The prefix of the namespaces' names.
     name: String,
-    /// The second byte of their addresses.
+    /// The second byte of the members' IP addresses.
     net: u8,
     count: usize,
 }
@@ -33,7 +33,7 @@ impl Namespaces {
         let process = std::process::id();
         let namespaces = Self {
             name: format!("q{process}"),
-            // Private addresses that are seldom used, and others for each process.
+            // Use a rarely used private range, and vary it by process so that runs do not collide.
             net: 64 + u8::try_from(process % 128).unwrap_or_default(),
             count,
         };
@@ -127,7 +127,8 @@ impl Namespaces {
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
-        // Links and routes go with them. Those that were never created cannot be removed.
+        // Deleting a namespace also removes its links and routes. Errors are ignored, because some
+        // namespaces may never have been created.
         let members = (0..self.count).map(|id| self.namespace(id));
         for namespace in members.chain([self.router()]) {
             let _ = run(&format!("ip netns del {namespace}"));
@@ -139,7 +140,8 @@ fn run(command: &str) -> Result<(), String> {
     run_with_input(command, "")
 }
 
-/// Runs a command of words without spaces.
+/// Runs a command with `input` on its standard input. The command is split at spaces, so no
+/// argument may contain one.
 fn run_with_input(command: &str, input: &str) -> Result<(), String> {
     let failed = |why: String| format!("{command}: {why}");
     let mut words = command.split(' ');

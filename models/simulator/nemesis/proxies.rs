@@ -1,7 +1,7 @@
 //! UDP proxies between the members.
 //!
-//! Each member listens at an address that the others do not know. They know the address of its proxy, which
-//! forwards datagrams late, twice, or not at all.
+//! Each member listens at an address that the others do not know. They know the address of its
+//! proxy, which forwards datagrams late, twice, or not at all.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -135,7 +135,8 @@ impl Proxy {
         }
     }
 
-    /// Sends from the address at which the sender is known. An error is one more loss.
+    /// Sends from the address at which the sender is known. A failed send counts as a lost
+    /// datagram.
     fn send(&self, from: usize, datagram: &[u8]) {
         let _ = self.sockets[from].send_to(datagram, self.members[self.to]);
     }
@@ -146,7 +147,8 @@ fn sockets(count: usize) -> io::Result<Vec<UdpSocket>> {
     (0..count).map(socket).collect()
 }
 
-/// Locks also after a panic: each write replaces the whole value.
+/// Locks the mutex even if it is poisoned. This is safe because each write replaces the whole
+/// value.
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

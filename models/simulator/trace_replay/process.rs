@@ -33,7 +33,7 @@ pub struct NodeArguments {
 
 /// A part of a message that its machine has encoded.
 ///
-/// Each part fits in a plain datagram. A longer one would need a session, whose handshake cannot
+/// Each part fits in a plain datagram. A longer part would need a session, whose handshake cannot
 /// happen while the processes take turns.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Part {
@@ -44,7 +44,7 @@ pub(super) struct Part {
 impl Part {
     const BYTES_MAX: usize = 1000;
 
-    /// The parts of a message. An empty message has one.
+    /// The parts of a message. An empty message has one part.
     pub(super) fn all_of(message: &[u8]) -> impl Iterator<Item = Self> {
         let last = message.len() / Self::BYTES_MAX;
         (0..=last).map(move |index| {
@@ -83,7 +83,8 @@ enum Event {
     Done,
 }
 
-/// A node's machine in bytes, as a machine for the event loop. It sets no timers.
+/// Adapts a node's encoded machine to the event loop. It sets no timers, because the controller
+/// fires them.
 #[derive(Clone)]
 struct Replayed {
     node: NodeId,
