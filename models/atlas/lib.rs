@@ -1,4 +1,5 @@
-//! The atlas: static pages of the JSON that `quorate_checker::export` writes. It knows neither checker nor protocols.
+//! The atlas: a static site rendered from the JSON that `quorate_checker::export` writes. This
+//! crate depends on neither the checker nor the protocols.
 
 use std::path::Path;
 
@@ -19,8 +20,10 @@ macro_rules! files {
     ($($name:literal),*) => { [$(($name, include_str!(concat!("site/", $name)))),*] };
 }
 
-/// Writes the pages beside the JSON in `out`, and returns the number of traces. quorate's `repository` adds the
-/// documentation of protocols, the code of mutants, notes and real bugs.
+/// Writes the pages beside the JSON in `out`, and returns the number of traces.
+///
+/// If `repository` is the path of quorate's repository, the pages also show the documentation of
+/// protocols, the code of seeded bugs, notes and real bugs.
 ///
 /// # Errors
 ///
@@ -111,7 +114,8 @@ fn check_citations(notes: &Value, bugs: &Value, ids: &[String]) -> Result<()> {
     }
 }
 
-/// A protocol with the list of its traces, and their counterexamples. An id is an address without its extension.
+/// Loads a protocol with the list of its traces, and their counterexamples. The id of a trace is
+/// its path in the site, without the extension.
 fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)> {
     let file_name = |named: &Value| match named["name"].as_str() {
         None | Some("" | "index") => Err(format!(

@@ -1,4 +1,4 @@
-//! `quorate-atlas`: the second half of the checker's command `atlas`.
+//! `quorate-atlas`: renders the JSON that the checker's `atlas` command has exported.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

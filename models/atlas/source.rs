@@ -1,4 +1,5 @@
-//! Excerpts of quorate's sources: documentation, definitions of properties, and the code of mutants.
+//! Excerpts of quorate's sources: documentation, definitions of properties, and the code of seeded
+//! bugs.
 //!
 //! The sources are formatted by rustfmt, so their indentation gives their structure.
 
@@ -45,8 +46,8 @@ impl Sources {
         Ok(Self(files))
     }
 
-    /// The folder of a protocol's model, the bugs that any model may seed, and the machine's file
-    /// of the same name.
+    /// Selects the sources of one protocol: the folder of its model, the file of shared seeded
+    /// bugs, and the machine's file, which has the same name as the folder.
     pub(crate) fn of(&self, protocol: &str) -> Self {
         let entry = format!("name: {protocol:?},");
         let registers =
@@ -84,7 +85,8 @@ impl Sources {
         text.split("\n#").next().map(str::to_owned)
     }
 
-    /// The meanings of a protocol's properties by name, with those of the models that it uses.
+    /// The definitions of a protocol's properties by name, including the properties of other models
+    /// that its model uses.
     pub(crate) fn definitions(&self, protocol: &Self) -> Value {
         let lines = || protocol.0.iter().flat_map(|file| &file.lines);
         let used: Vec<&str> = lines()
@@ -94,7 +96,8 @@ impl Sources {
             used.iter()
                 .any(|model| file.path.starts_with(format!("models/protocols/{model}")))
         };
-        // A name is a string constant with a doc comment, or in a table of the module's documentation.
+        // A property is defined by a string constant with a doc comment, or by a row of a table in
+        // the module documentation.
         let rows = lines().filter_map(|line| {
             line.strip_prefix("//! | ")?
                 .strip_suffix(" |")?
@@ -118,7 +121,7 @@ impl Sources {
             .collect()
     }
 
-    /// The checks of mutants that contain this text.
+    /// The checks of seeded bugs that contain this text.
     fn checks(&self, text: &str) -> impl Iterator<Item = (&File, Range<usize>)> {
         self.0.iter().flat_map(move |file| {
             file.find(text).filter_map(move |at| {
@@ -128,7 +131,8 @@ impl Sources {
         })
     }
 
-    /// The check that declares a mutant, and the functions in which it differs from the correct machine.
+    /// The check that declares a seeded bug, and the functions in which it differs from the correct
+    /// machine.
     pub(crate) fn mutant(&self, name: &str) -> Option<Value> {
         // A check without a name of its own is named after its variant.
         let capital = |word: &str| {
@@ -164,7 +168,7 @@ impl Sources {
         let own: Vec<&str> = words(&declaration)
             .filter(|word| all.contains(word))
             .collect();
-        // Two enums of a protocol may have variants of one name.
+        // Two enums of a protocol may have variants with the same name.
         let is_at_home = home.bugs().any(|bug| own.contains(&bug));
         let files = self.0.iter().filter(|file| {
             file.path.starts_with("models") && (!is_at_home || file.path == home.path)
@@ -211,7 +215,8 @@ impl File {
         })
     }
 
-    /// The lines of the item, statement or match arm that begins or goes on at the indentation of this line.
+    /// The lines of the item, statement or match arm that begins or continues at the indentation of
+    /// this line.
     fn statement(&self, at: usize) -> Range<usize> {
         let goes_on = |other: &usize| match self.indent(*other) {
             indent if indent == self.indent(at) => self.lines[*other]
@@ -229,7 +234,7 @@ impl File {
                 + 1
     }
 
-    /// The names of seeded bugs: variants of [`ENUMS`], and unit structs that mutate.
+    /// The names of seeded bugs: variants of [`ENUMS`], and unit structs that implement `Mutation`.
     fn bugs(&self) -> impl Iterator<Item = &str> {
         let is_of_bugs = |at: &usize| {
             self.path.ends_with("mutants.rs")
@@ -249,7 +254,8 @@ impl File {
             .filter(|name| *name != "Correct")
     }
 
-    /// The functions that name one of the `own` bugs, without the cases of the others, and the functions that they call for it.
+    /// Excerpts of the functions that mention one of the `own` bugs, with the branches of other
+    /// bugs hidden. The helper functions that the bug's branches call are included.
     fn changes(&self, own: &[&str], all: &[&str]) -> Vec<Value> {
         let cases = |lines: &Range<usize>, bugs: &[&str]| -> Vec<Range<usize>> {
             let names = |at: &usize| {
@@ -303,7 +309,7 @@ impl File {
         excerpts.collect()
     }
 
-    /// Lines with their numbers, and null for each gap.
+    /// An excerpt as JSON: the lines with their numbers, and a null for each run of hidden lines.
     fn excerpt(
         &self,
         lines: Range<usize>,

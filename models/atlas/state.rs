@@ -1,6 +1,7 @@
 //! The state of a node as HTML, with its changes marked.
 //!
-//! States come as `Debug` prints them, and are taken apart at brackets and commas. Text that does not fit stays whole.
+//! States arrive as `Debug` output and are split at brackets and commas. Text that cannot be parsed
+//! this way is left whole.
 
 use std::collections::HashMap;
 
@@ -12,7 +13,8 @@ const PARTS: [&str; 4] = ["disk", "memory", "timers", "unflushed"];
 /// The children of a value get a line each if together they show more characters than this.
 const LINE_MAX: usize = 80;
 
-/// A value: `head`, which ends with a bracket if there is one, the children, and `tail`.
+/// A parsed value. Its text consists of `head` (up to and including any opening bracket), the
+/// children, and `tail`.
 #[derive(Default)]
 struct Tree<'a> {
     /// The name of the field or the key in the map, if it has one.
@@ -23,7 +25,7 @@ struct Tree<'a> {
     tail: &'a str,
 }
 
-/// The characters outside of strings, each with its place and the number of brackets around it.
+/// The characters outside of strings, each with its byte offset and its bracket depth.
 fn scan(text: &str) -> impl Iterator<Item = (usize, char, i32)> {
     let (mut depth, mut is_quoted, mut is_escaped) = (0, false, false);
     text.char_indices().filter_map(move |(at, letter)| {
@@ -37,7 +39,7 @@ fn scan(text: &str) -> impl Iterator<Item = (usize, char, i32)> {
     })
 }
 
-/// The parts of a text between separators that are in no bracket.
+/// Splits a text at the separators that are outside all brackets.
 fn split<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
     let (mut parts, mut start) = (Vec::new(), 0);
     for (at, ..) in
@@ -81,7 +83,8 @@ impl<'a> Tree<'a> {
         self.head.ends_with(" { ") && self.children.iter().all(is_field)
     }
 
-    /// The path of a child, given the own one. All elements of a collection share theirs.
+    /// The path of a child, given this value's path `own`. All elements of a collection share one
+    /// path.
     fn path(&self, own: &str, child: &Self) -> String {
         format!("{own}.{}", if self.is_struct() { child.key } else { "" })
     }
@@ -94,7 +97,7 @@ impl<'a> Tree<'a> {
         }
     }
 
-    /// The child that stands for child `at` of another version of this value.
+    /// The child that corresponds to child `at` of another version of this value.
     fn counterpart(&self, other: &Self, at: usize) -> Option<&Self> {
         let child = &other.children[at];
         if child.key.is_empty() && self.children.len() == other.children.len() {
@@ -107,8 +110,9 @@ impl<'a> Tree<'a> {
     }
 }
 
-/// The fields of one trace, by path: the only value of each that tells nothing, and nothing for the others.
-/// A field tells nothing if it is always the same, and either empty or there from the start.
+/// The fields of one trace, by path. A quiet field maps to its only value, and any other field maps
+/// to `None`. A field is quiet if its value never changes, and it is either empty or present from
+/// the start.
 #[derive(Default)]
 pub(crate) struct Fields<'a>(HashMap<String, Option<&'a str>>);
 
@@ -138,7 +142,8 @@ impl<'a> Fields<'a> {
         self.0.get(path).is_some_and(Option::is_some)
     }
 
-    /// A node as a list of its parts, with the differences from `before`. Quiet fields have the class `q`.
+    /// A node as a list of its parts, with the differences from `before`. Quiet fields have the
+    /// class `q`.
     pub(crate) fn html(&self, node: &Value, before: &Value) -> String {
         let mut html = String::new();
         for part in PARTS.into_iter().filter(|part| node[part].is_string()) {
@@ -213,7 +218,8 @@ fn is_empty(tree: &Tree<'_>) -> bool {
         || tree.is_struct() && tree.children.iter().all(is_empty)
 }
 
-/// A value that is gone: a long one without its children, which the step before shows.
+/// Renders a removed value. A long value is shown without its children, which the reader can see in
+/// the previous step.
 fn removed(old: &Tree<'_>) -> String {
     match old.text.len() {
         50.. if !old.children.is_empty() => {

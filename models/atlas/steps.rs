@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 use crate::data::{Result, items, text};
 use crate::state::Fields;
 
-/// The first states and all steps of a counterexample, as `trace.html` takes them. Steps are numbered as in the text of
-/// a trace, those of the prefix with a `p` and those of the recovery with an `r`.
+/// The initial states and all steps of a counterexample, in the form that `trace.html` expects.
+/// Steps are numbered as in a text trace: steps of the prefix start with `p`, and steps of the
+/// recovery with `r`.
 pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
     let phases = [
         ("p", &trace["prefix"]),
@@ -78,7 +79,7 @@ pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
     Ok(json!({ "first": first, "rows": rows }))
 }
 
-/// The messages of an outcome, one for each broadcast.
+/// The messages that a step sends. The copies of a broadcast are merged into one entry.
 fn sends(outcome: &Value) -> Vec<Value> {
     let broadcasts =
         items(&outcome["sent"]).chunk_by(|one, next| one["message"] == next["message"]);
