@@ -5,6 +5,7 @@ use quorate_protocols::storage::cap::{Cap, Epoch, Event, Message, Role, Setting}
 use super::history::Detail;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{LINEARIZABLE, of_ap};
+use super::script::Op::{Delete, Put};
 use super::{KEY, Model, State, call, recovering, world};
 use crate::prelude::*;
 
@@ -54,7 +55,7 @@ fn cp(nodes: usize, make: Make<'_, Cap>) -> Model {
                 recovery
                     .without_history()
                     .then_keeps(BOUND, epochs)
-                    .then_serves(contacts(all, cut), call('Z', 999, KEY), |event| {
+                    .then_serves(contacts(all, cut), call(Put("Z"), 999, KEY), |event| {
                         matches!(event, Event::Done { .. })
                     })
             },
@@ -64,8 +65,8 @@ fn cp(nodes: usize, make: Make<'_, Cap>) -> Model {
 /// n0 leads, and has a put in progress. Then n1 is called, and claims an epoch.
 fn rivals(make: Make<'_, Cap>) -> Model {
     cp(3, make)
-        .client_at(NodeId(0), [call('A', 0, KEY)])
-        .client_at(NodeId(1), [call('B', 1, KEY)])
+        .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
+        .client_at(NodeId(1), [call(Put("B"), 1, KEY)])
         .begins_after(&[
             "client 0 calls n0",
             "n2 receives from n0: Query",
@@ -86,8 +87,8 @@ fn has_spread(state: &State<'_>, cut: &Cut) -> bool {
 fn ap(make: Make<'_, Cap>) -> Model {
     let all = NodeSet::first(3);
     of_ap(world(3, Setting::AP, &[], Detail::Order, make))
-        .client_at(NodeId(0), [call('A', 0, KEY)])
-        .client_at(NodeId(2), [call('-', 1, KEY)])
+        .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
+        .client_at(NodeId(2), [call(Delete, 1, KEY)])
         .tolerates_cuts(
             SPREADS,
             BOUND,
@@ -96,7 +97,7 @@ fn ap(make: Make<'_, Cap>) -> Model {
             |recovery, _| {
                 recovery.without_history().then_serves(
                     NodeSet::first(1),
-                    call('Z', 999, KEY),
+                    call(Put("Z"), 999, KEY),
                     |event| matches!(event, Event::Done { .. }),
                 )
             },
@@ -121,7 +122,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(89, 355, || {
             cp(5, &Variant::correct)
-                .client_at(NodeId(1), [call('A', 0, KEY)])
+                .client_at(NodeId(1), [call(Put("A"), 0, KEY)])
                 .begins_after(&[
                     "client 0 calls n1",
                     "n0 receives from n1: Query",

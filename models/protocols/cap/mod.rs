@@ -15,6 +15,7 @@ mod obsolete;
 mod properties;
 mod request_ids;
 mod rules;
+pub(crate) mod script;
 mod sequential;
 mod served;
 
@@ -31,6 +32,8 @@ use properties::{
 };
 
 use crate::prelude::*;
+use script::Op::{Delete, Get, Put};
+use script::{Op, Script};
 pub use sequential::Calls;
 pub use sequential::is_sequential;
 
@@ -63,19 +66,18 @@ const ROUNDS: u32 = 24;
 type Model = World<Variant<Cap>, History>;
 type State<'a> = Snapshot<'a, Variant<Cap>, History>;
 
-/// One script for each client. A capital letter puts that letter as the value, `-` deletes, and `?`
-/// gets.
-pub(crate) type Scripts = &'static [&'static str];
+/// One script for each client.
+pub(crate) type Scripts = &'static [Script];
 
-fn call(letter: char, call_id: CallId, key: &str) -> Call {
+fn call(op: Op, call_id: CallId, key: &str) -> Call {
     let key = key.to_owned();
-    match letter {
-        '?' => Call::Get { call_id, key },
-        '-' => Call::Delete { call_id, key },
-        value => Call::Put {
+    match op {
+        Get => Call::Get { call_id, key },
+        Delete => Call::Delete { call_id, key },
+        Put(value) => Call::Put {
             call_id,
             key,
-            value: value.to_string(),
+            value: value.to_owned(),
         },
     }
 }
@@ -106,8 +108,8 @@ fn world(
     let mut world = World::new("", machines(nodes, setting, make), History::new(detail));
     let mut call_ids = 0..;
     for script in scripts {
-        let calls = script.chars().zip(call_ids.by_ref());
-        let calls: Vec<Call> = calls.map(|(letter, id)| call(letter, id, KEY)).collect();
+        let calls = script.iter().copied().zip(call_ids.by_ref());
+        let calls: Vec<Call> = calls.map(|(op, id)| call(op, id, KEY)).collect();
         world = world.client(calls);
     }
     world.always_one_value(
@@ -137,7 +139,7 @@ fn recovering<G: Ghost<Variant<Cap>>>(world: World<Variant<Cap>, G>) -> World<Va
             recovery
                 .without_history()
                 .despite(all.len() - all.majority(), all)
-                .then_serves(all, call('Z', 999, KEY), |event| {
+                .then_serves(all, call(Put("Z"), 999, KEY), |event| {
                     matches!(event, Event::Done { .. })
                 })
         },
@@ -253,7 +255,10 @@ fn cp_mutant(mutant: Mutant, scripts: Scripts, faults: Faults) -> Model {
 /// A CP world with a seeded bug and the property [`MAJORITY_SERVES`].
 fn unavailable_cp_mutant(mutant: Mutant, faults: Faults) -> Model {
     serving(MAJORITY_SERVES, Required::InMajority, || {
-        faulty(world(3, CP, &["?"], Detail::Calls, &with(mutant)), faults)
+        faulty(
+            world(3, CP, &[&[Get]], Detail::Calls, &with(mutant)),
+            faults,
+        )
     })
 }
 
@@ -312,34 +317,34 @@ pub fn protocol() -> Protocol {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(25_717, 129_772, || {
-            cp(CP, &["A", "?"], NONE)
+            cp(CP, &[&[Put("A")], &[Get]], NONE)
                 .named("cp")
                 .describe("CP: three nodes; one client puts, another gets")
         })
         .cross_checked(),
         Check::holds_by_subsumption(95_973, 98_323, || {
-            cp(CP_ONCE, &["A", "??"], NONE)
+            cp(CP_ONCE, &[&[Put("A")], &[Get, Get]], NONE)
                 .named("cp-two-gets")
                 .describe("CP: three nodes; one client puts, another gets twice")
         }),
         Check::holds(963_956, 5_061_367, || {
-            cp(CP_ONCE, &["A", "?"], CRASH_AND_CUT)
+            cp(CP_ONCE, &[&[Put("A")], &[Get]], CRASH_AND_CUT)
                 .named("cp-crash-and-cut")
                 .describe("CP: three nodes, one crash, one cut; one client puts, another gets")
         }),
         Check::holds_by_subsumption(213_793, 222_694, || {
-            cp(CP_ONCE, &["A", "B?"], NONE)
+            cp(CP_ONCE, &[&[Put("A")], &[Put("B"), Get]], NONE)
                 .named("cp-two-writers")
                 .describe("CP: three nodes; two clients put, one of them gets")
         }),
         Check::holds(474_298, 1_645_019, || {
-            cp(CP_ONCE, &["A-?"], CRASH)
+            cp(CP_ONCE, &[&[Put("A"), Delete, Get]], CRASH)
                 .named("cp-in-a-row")
                 .describe("CP: three nodes, one crash; a client puts, deletes and gets")
         }),
         Check::holds(293_216, 1_194_367, || {
             serving(MAJORITY_SERVES, Required::InMajority, || {
-                let world = world(3, CP, &["A?"], Detail::Calls, &Variant::correct);
+                let world = world(3, CP, &[&[Put("A"), Get]], Detail::Calls, &Variant::correct);
                 recovering(faulty(world, CRASH_AND_CUT))
             })
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
@@ -350,12 +355,12 @@ fn worlds() -> Vec<Check> {
             .describe("CP: three nodes, one crash, one cut; a client puts and gets")
         }),
         Check::holds(47_282, 219_925, || {
-            majorities(&["A", "??"])
+            majorities(&[&[Put("A")], &[Get, Get]])
                 .named("majorities")
                 .describe("no leader, quorum reads and writes; one client puts, another gets twice")
         }),
         Check::holds(9_361, 34_904, || {
-            leaderless(Level::All, &["AB?"])
+            leaderless(Level::All, &[&[Put("A"), Put("B"), Get]])
                 .contacts(NodeSet::first(2))
                 .named("reads-of-all")
                 .describe(
@@ -364,20 +369,24 @@ fn worlds() -> Vec<Check> {
                 )
         }),
         Check::holds(1_351, 4_009, || {
-            ap(3, &["A", "B"], NONE)
+            ap(3, &[&[Put("A")], &[Put("B")]], NONE)
                 .named("ap")
                 .describe("AP: three nodes; two clients put")
         })
         .cross_checked(),
         Check::holds_by_subsumption(151_466, 151_466, || {
-            ap(3, &["A", "B?"], CRASH_AND_CUT)
+            ap(3, &[&[Put("A")], &[Put("B"), Get]], CRASH_AND_CUT)
                 .named("ap-crash-and-cut")
                 .describe("AP: three nodes, one crash, one cut; two clients put, one of them gets")
         }),
         Check::holds(237_546, 790_759, || {
-            ap(2, &["A-?", "B?"], CRASH_AND_CUT)
-                .named("ap-two-nodes")
-                .describe("AP: two nodes, one crash, one cut; two clients put and get, one deletes")
+            ap(
+                2,
+                &[&[Put("A"), Delete, Get], &[Put("B"), Get]],
+                CRASH_AND_CUT,
+            )
+            .named("ap-two-nodes")
+            .describe("AP: two nodes, one crash, one cut; two clients put and get, one deletes")
         }),
     ]
 }
@@ -386,34 +395,42 @@ fn worlds() -> Vec<Check> {
 fn cp_mutants() -> Vec<Check> {
     vec![
         Check::violates(MINORITY, 3, || {
-            cp_mutant(Mutant::CountsOnlyReachable, &["A"], NONE)
+            cp_mutant(Mutant::CountsOnlyReachable, &[&[Put("A")]], NONE)
                 .named("majority-of-the-reachable")
                 .describe("members that do not answer in time are not counted as members")
         }),
         Check::violates(LINEARIZABLE, 6, || {
-            cp_mutant(Mutant::ReadsLocally, &["A?"], NONE)
+            cp_mutant(Mutant::ReadsLocally, &[&[Put("A"), Get]], NONE)
                 .named("reads-locally")
                 .describe("a get is answered from the node's own copy, whatever others answer")
         }),
         Check::violates(LINEARIZABLE, 7, || {
-            cp_mutant(Mutant::NoWriteBack, &["A", "??"], NONE)
+            cp_mutant(Mutant::NoWriteBack, &[&[Put("A")], &[Get, Get]], NONE)
                 .named("no-write-back")
                 .describe("a get returns a value without writing it back to a majority")
         }),
         Check::violates(LINEARIZABLE, 8, || {
-            cp_mutant(Mutant::NewLeaderSkipsQuery, &["A?"], NONE)
+            cp_mutant(Mutant::NewLeaderSkipsQuery, &[&[Put("A"), Get]], NONE)
                 .named("new-leader-skips-query")
                 .describe("a new leader goes by its own copy instead of a majority's")
         }),
         Check::violates(MINORITY, 6, || {
-            cp_mutant(Mutant::AcknowledgesDiscarded, &["A", "B"], NONE)
-                .named("discarded-is-acknowledged")
-                .describe("a member discards the write of a deposed leader, and acknowledges it")
+            cp_mutant(
+                Mutant::AcknowledgesDiscarded,
+                &[&[Put("A")], &[Put("B")]],
+                NONE,
+            )
+            .named("discarded-is-acknowledged")
+            .describe("a member discards the write of a deposed leader, and acknowledges it")
         }),
         Check::violates(REFUSED, 7, || {
-            cp_mutant(Mutant::UnknownReportedAsFailed, &["A", "?"], NONE)
-                .named("unknown-reported-as-failed")
-                .describe("a put that was sent to others is refused as if it had no effect")
+            cp_mutant(
+                Mutant::UnknownReportedAsFailed,
+                &[&[Put("A")], &[Get]],
+                NONE,
+            )
+            .named("unknown-reported-as-failed")
+            .describe("a put that was sent to others is refused as if it had no effect")
         }),
         Check::violates(MAJORITY_SERVES, 2, || {
             unavailable_cp_mutant(Mutant::FixedLeader, CRASH)
@@ -426,34 +443,38 @@ fn cp_mutants() -> Vec<Check> {
                 .describe("an answer without a value does not count")
         }),
         Check::violates(EPOCH_ONCE, 8, || {
-            cp_mutant(Mutant::ForgetsEpoch, &["AB"], CRASH)
+            cp_mutant(Mutant::ForgetsEpoch, &[&[Put("A"), Put("B")]], CRASH)
                 .named("epoch-forgotten")
                 .describe("a restart forgets the epoch that the node has joined")
         }),
         Check::violates(MINORITY, 7, || {
-            cp_mutant(Mutant::ForgetsVersions, &["A"], CRASH)
+            cp_mutant(Mutant::ForgetsVersions, &[&[Put("A")]], CRASH)
                 .named("nothing-persisted")
                 .describe("a restart forgets all versions")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            cp_mutant(Mutant::ForgetsIncarnation, &["?", "A?"], NONE)
-                .named("incarnation-forgotten")
-                .contacts(NodeSet::first(2))
-                .crashes(NodeSet::first(1), 1)
-                .describe("after a restart of n0 its operation ids begin anew")
+            cp_mutant(
+                Mutant::ForgetsIncarnation,
+                &[&[Get], &[Put("A"), Get]],
+                NONE,
+            )
+            .named("incarnation-forgotten")
+            .contacts(NodeSet::first(2))
+            .crashes(NodeSet::first(1), 1)
+            .describe("after a restart of n0 its operation ids begin anew")
         }),
         Check::violates(LINEARIZABLE, 18, || {
-            rewriting_mutant(&["A", "?B?"])
+            rewriting_mutant(&[&[Put("A")], &[Get, Put("B"), Get]])
                 .named("rewrites-under-later-epoch")
                 .describe("two nodes: a pending put is written again under a later epoch")
         }),
         Check::violates(RETURN_ONCE, 6, || {
-            cp_mutant(Mutant::AnswersTwice, &["A"], NONE)
+            cp_mutant(Mutant::AnswersTwice, &[&[Put("A")]], NONE)
                 .named("answered-twice")
                 .describe("a call is answered again by every late acknowledgement")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            cp_mutant(Mutant::NoTimers, &["A"], NONE)
+            cp_mutant(Mutant::NoTimers, &[&[Put("A")]], NONE)
                 .named("no-timers")
                 .describe("lost messages are not sent again, and no node gives up")
         }),
@@ -463,42 +484,54 @@ fn cp_mutants() -> Vec<Check> {
 fn ap_mutants() -> Vec<Check> {
     vec![
         Check::violates(EFFECTS_LATER, 5, || {
-            ap_mutant(Mutant::LocalCounter, &["AB", "?C"], NONE)
-                .named("local-counter")
-                .describe("a tag is the number of the node's own writes")
+            ap_mutant(
+                Mutant::LocalCounter,
+                &[&[Put("A"), Put("B")], &[Get, Put("C")]],
+                NONE,
+            )
+            .named("local-counter")
+            .describe("a tag is the number of the node's own writes")
         }),
         Check::violates(STAYS, 5, || {
-            ap_mutant(Mutant::StoresUnconditionally, &["AB", "?C"], NONE)
-                .named("puts-do-not-compare")
-                .describe("tags as in local-counter, and a put replaces even a later version")
+            ap_mutant(
+                Mutant::StoresUnconditionally,
+                &[&[Put("A"), Put("B")], &[Get, Put("C")]],
+                NONE,
+            )
+            .named("puts-do-not-compare")
+            .describe("tags as in local-counter, and a put replaces even a later version")
         }),
         Check::violates(EFFECTS_LATER, 5, || {
-            ap_mutant(Mutant::PhysicalClock, &["A", "?B"], NONE)
-                .named("wall-clock")
-                .describe("tags are physical times, and the clock of n1 is ahead")
+            ap_mutant(
+                Mutant::PhysicalClock,
+                &[&[Put("A")], &[Get, Put("B")]],
+                NONE,
+            )
+            .named("wall-clock")
+            .describe("tags are physical times, and the clock of n1 is ahead")
         }),
         Check::violates(CONVERGENCE, 2, || {
-            ap_mutant(Mutant::NoTieBreak, &["A", "B"], NONE)
+            ap_mutant(Mutant::NoTieBreak, &[&[Put("A")], &[Put("B")]], NONE)
                 .named("no-tie-break")
                 .describe("of two writes of one time each node keeps the one that it has")
         }),
         Check::violates(CONVERGENCE, 2, || {
-            ap_mutant(Mutant::SpreadsOnce, &["A"], NONE)
+            ap_mutant(Mutant::SpreadsOnce, &[&[Put("A")]], NONE)
                 .named("spreads-once")
                 .describe("a node sends its copy to the others once")
         }),
         Check::violates(CONVERGENCE, 2, || {
-            ap_mutant(Mutant::StopsSpreading, &["AB"], NONE)
+            ap_mutant(Mutant::StopsSpreading, &[&[Put("A"), Put("B")]], NONE)
                 .named("stops-spreading")
                 .describe("a node that receives a copy empties its list of reachable nodes")
         }),
         Check::violates(NOT_BACK, 5, || {
-            ap_mutant(Mutant::NoTombstones, &["A-?"], NONE)
+            ap_mutant(Mutant::NoTombstones, &[&[Put("A"), Delete, Get]], NONE)
                 .named("no-tombstones")
                 .describe("a delete removes the key and leaves no tombstone")
         }),
         Check::violates(STAYS, 3, || {
-            ap_mutant(Mutant::ForgetsVersions, &["A"], CRASH)
+            ap_mutant(Mutant::ForgetsVersions, &[&[Put("A")]], CRASH)
                 .named("nothing-persisted-in-ap")
                 .describe("a restart forgets all versions")
         }),
@@ -511,40 +544,40 @@ fn weakened() -> Vec<Check> {
     let ap = |scripts, detail| world(2, Setting::AP, scripts, detail, &Variant::correct);
     vec![
         Check::violates(AVAILABLE, 2, || {
-            during_a_cut(AVAILABLE, CP, &["A"])
+            during_a_cut(AVAILABLE, CP, &[&[Put("A")]])
                 .named("cp-in-a-minority")
                 .describe("CP: an isolated node does not answer")
         }),
         Check::violates(BOTH, 2, || {
-            during_a_cut(BOTH, CP, &["A", "?"])
+            during_a_cut(BOTH, CP, &[&[Put("A")], &[Get]])
                 .named("cp-is-not-both")
                 .describe("CP is linearizable during a cut, and not available")
         }),
         Check::violates(BOTH, 3, || {
-            during_a_cut(BOTH, Setting::AP, &["A", "?"])
+            during_a_cut(BOTH, Setting::AP, &[&[Put("A")], &[Get]])
                 .named("ap-is-not-both")
                 .describe("AP is available during a cut, and not linearizable")
         }),
         Check::violates(LINEARIZABLE, 2, move || {
-            ap(&["A", "?"], Detail::Calls)
+            ap(&[&[Put("A")], &[Get]], Detail::Calls)
                 .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable)
                 .named("ap-is-not-linearizable")
                 .describe("AP: a put has returned, and another node does not have it yet")
         }),
         Check::violates(RYW, 2, move || {
-            ap(&["A?"], Detail::Order)
+            ap(&[&[Put("A"), Get]], Detail::Order)
                 .always_observed(RYW, |seen| !seen.ghost.violates(RYW))
                 .named("ap-moving-writer")
                 .describe("AP: a client writes at one node and reads at another")
         }),
         Check::violates(READS_NOT_BACK, 3, move || {
-            ap(&["A", "??"], Detail::Order)
+            ap(&[&[Put("A")], &[Get, Get]], Detail::Order)
                 .always_observed(READS_NOT_BACK, |seen| !seen.ghost.violates(READS_NOT_BACK))
                 .named("ap-moving-reader")
                 .describe("AP: a client reads at one node, and then an older version at another")
         }),
         Check::violates(ALONE, 1, || {
-            let world = majorities(&["A"])
+            let world = majorities(&[&[Put("A")]])
                 .always_observed(ALONE, |seen| nobody_waits(seen.clients))
                 .named("put-needs-a-majority")
                 .describe("no leader, and a put needs a majority");
@@ -556,20 +589,26 @@ fn weakened() -> Vec<Check> {
                 writes: Level::All,
             };
             let make = &with(Mutant::CountsOnlyReachable);
-            world(3, setting, &["A?"], Detail::Order, make)
+            world(3, setting, &[&[Put("A"), Get]], Detail::Order, make)
                 .always_observed(RYW, |seen| !seen.ghost.violates(RYW))
                 .named("all-of-the-reachable")
                 .describe("a put needs all nodes, but for those that do not answer in time")
         }),
         Check::violates(LINEARIZABLE, 9, || {
-            let world = world(3, CP_ONCE, &["A", "?"], Detail::Calls, &Variant::correct);
+            let world = world(
+                3,
+                CP_ONCE,
+                &[&[Put("A")], &[Get]],
+                Detail::Calls,
+                &Variant::correct,
+            );
             faulty(of_cp(world), CRASH)
                 .disk(Disk::Lying)
                 .named("lying-disk")
                 .describe("CP: a disk loses acknowledged writes")
         }),
         Check::violates(ONE_VALUE, 5, move || {
-            faulty(of_ap(ap(&["AB"], Detail::Order)), CRASH)
+            faulty(of_ap(ap(&[&[Put("A"), Put("B")]], Detail::Order)), CRASH)
                 .disk(Disk::Lying)
                 .named("lying-disk-in-ap")
                 .describe("AP: a disk loses acknowledged writes, so that a tag is used twice")
@@ -579,15 +618,17 @@ fn weakened() -> Vec<Check> {
 
 fn obligations() -> Vec<Obligation> {
     vec![
-        Obligation::obsolete("obsolete with a crash", || cp(CP, &["A"], CRASH)),
-        Obligation::obsolete("obsolete get", || cp(CP_ONCE, &["A", "?"], NONE)),
-        Obligation::obsolete("obsolete in AP", || ap(2, &["A-?", "B"], CRASH)),
+        Obligation::obsolete("obsolete with a crash", || cp(CP, &[&[Put("A")]], CRASH)),
+        Obligation::obsolete("obsolete get", || cp(CP_ONCE, &[&[Put("A")], &[Get]], NONE)),
+        Obligation::obsolete("obsolete in AP", || {
+            ap(2, &[&[Put("A"), Delete, Get], &[Put("B")]], CRASH)
+        }),
         Obligation::obsolete("obsolete to a mutant that rewrites", || {
-            rewriting_mutant(&["A"]).crashes(NodeSet::first(1), 1)
+            rewriting_mutant(&[&[Put("A")]]).crashes(NodeSet::first(1), 1)
         }),
         // A node that forgets its epoch may join again the one that a query asks it to join.
         Obligation::obsolete("answered queries are obsolete to a forgetful node", || {
-            cp_mutant(Mutant::ForgetsEpoch, &["A"], CRASH)
+            cp_mutant(Mutant::ForgetsEpoch, &[&[Put("A")]], CRASH)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),

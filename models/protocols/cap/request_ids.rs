@@ -6,7 +6,9 @@ use quorate_protocols::values::kv::{self, Reply, RequestId};
 
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::LINEARIZABLE;
-use super::{KEY, Scripts, machines, recovering};
+use super::script::CommandOp::{DeleteWithSameId, Get, Increment, Put, PutOtherKey, Retry};
+use super::script::CommandScript;
+use super::{KEY, machines, recovering};
 use crate::kv::{
     CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, ignore_conflict, operation_id,
     without_expiry,
@@ -65,40 +67,41 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     }
 }
 
-/// Translates a script into the calls of one client. `+` increments under a new request id, `*`
-/// retries the previous command, and `-` deletes under the previous request id. A lowercase letter
-/// puts a value under another key. Other characters are as in [`super::call`].
-fn script(client: u64, letters: &str, call_ids: &mut CallId) -> Vec<Call> {
+/// Translates a script into the calls of one client.
+fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
     let mut serial = 0;
-    for letter in letters.chars() {
+    for &op in ops {
         let mut last = calls.last().cloned();
-        if let ('*', Some(Call::Command { call_id, .. })) = (letter, &mut last) {
+        if let (Retry, Some(Call::Command { call_id, .. })) = (op, &mut last) {
             *call_id += RETRY;
             calls.extend(last);
             continue;
         }
         let call_id = *call_ids;
         *call_ids += 1;
-        serial += u64::from(letter == '+');
+        serial += u64::from(op == Increment);
         let key = KEY.to_owned();
-        let operation = match letter {
-            '+' => kv::Operation::Increment { key, by: 1 },
-            '-' => kv::Operation::Delete { key },
-            letter => {
-                let key = if letter.is_ascii_lowercase() {
-                    "y"
-                } else {
-                    KEY
-                };
-                calls.push(super::call(letter, call_id, key));
-                continue;
-            }
-        };
-        calls.push(Call::Command {
+        let command = |operation| Call::Command {
             call_id,
             request_id: RequestId::new(client, serial),
             operation,
+        };
+        calls.push(match op {
+            Increment => command(kv::Operation::Increment { key, by: 1 }),
+            DeleteWithSameId => command(kv::Operation::Delete { key }),
+            Get => Call::Get { call_id, key },
+            Put(value) => Call::Put {
+                call_id,
+                key,
+                value: value.to_owned(),
+            },
+            PutOtherKey(value) => Call::Put {
+                call_id,
+                key: "y".to_owned(),
+                value: value.to_owned(),
+            },
+            Retry => unreachable!("a retry follows a command"),
         });
     }
     calls
@@ -109,7 +112,7 @@ fn script(client: u64, letters: &str, call_ids: &mut CallId) -> Vec<Call> {
 fn world(
     nodes: usize,
     clients_max: u32,
-    scripts: Scripts,
+    scripts: &[CommandScript],
     make: Make<'_, Cap>,
 ) -> World<Variant<Cap>, History> {
     let setting = Setting::Leader {
@@ -118,8 +121,8 @@ fn world(
     };
     let mut world = without_clients(machines(nodes, setting, make));
     let mut call_ids = 0;
-    for (client, letters) in (0..).zip(scripts) {
-        world = world.client(script(client, letters, &mut call_ids));
+    for (client, ops) in (0..).zip(scripts) {
+        world = world.client(script(client, ops, &mut call_ids));
     }
     world
 }
@@ -134,30 +137,35 @@ pub(super) fn without_clients(machines: Vec<Variant<Cap>>) -> World<Variant<Cap>
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(2_281, 7_153, || {
-            world(3, 2, &["+*"], &Variant::correct)
+            world(3, 2, &[&[Increment, Retry]], &Variant::correct)
                 .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
                 .named("cp-retry")
                 .describe("CP: three nodes; a client increments, and retries that")
         }),
         Check::holds_by_subsumption(194_017, 205_685, || {
-            world(3, 2, &["+*", "A"], &Variant::correct)
+            world(3, 2, &[&[Increment, Retry], &[Put("A")]], &Variant::correct)
                 .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
                 .named("cp-retry-between-puts")
                 .describe("CP: three nodes; one client retries an increment, another puts")
         }),
         Check::holds(2_452, 7_432, || {
-            world(3, 2, &["+-"], &Variant::correct)
+            world(3, 2, &[&[Increment, DeleteWithSameId]], &Variant::correct)
                 .sometimes_observed(CONFLICT, |seen| seen.ghost.0.has_conflict())
                 .named("cp-id-conflict")
                 .describe("CP: three nodes; a client uses one request id for two commands")
         }),
         Check::holds(9_845, 30_732, || {
-            world(2, 1, &["+*", "+"], &Variant::correct)
-                .sometimes_observed(FORGOTTEN, |seen| seen.ghost.0.forgotten)
-                .named("cp-session-expiry")
-                .describe(
-                    "CP: two nodes that keep the record of one client; two increment, one retries",
-                )
+            world(
+                2,
+                1,
+                &[&[Increment, Retry], &[Increment]],
+                &Variant::correct,
+            )
+            .sometimes_observed(FORGOTTEN, |seen| seen.ghost.0.forgotten)
+            .named("cp-session-expiry")
+            .describe(
+                "CP: two nodes that keep the record of one client; two increment, one retries",
+            )
         }),
     ]
 }
@@ -168,34 +176,52 @@ pub(super) fn mutants() -> Vec<Check> {
     };
     vec![
         Check::violates(LINEARIZABLE, 9, move || {
-            mutant(Mutant::NoRequestIds, 2, 2, &["+*"])
+            mutant(Mutant::NoRequestIds, 2, 2, &[&[Increment, Retry]])
                 .named("cp-no-request-ids")
                 .describe("a retried command is executed again")
         }),
         Check::violates(LINEARIZABLE, 9, move || {
-            mutant(Mutant::IdConflictIgnored, 2, 2, &["+-"])
-                .named("cp-id-conflict-ignored")
-                .describe("a command gets the reply of another one with its request id")
+            mutant(
+                Mutant::IdConflictIgnored,
+                2,
+                2,
+                &[&[Increment, DeleteWithSameId]],
+            )
+            .named("cp-id-conflict-ignored")
+            .describe("a command gets the reply of another one with its request id")
         }),
         Check::violates(LINEARIZABLE, 10, move || {
-            mutant(Mutant::BlindPuts, 3, 2, &["+*", "aA"])
-                .begins_after(super::FIRST_WRITE_DONE)
-                .named("cp-blind-puts")
-                .describe(
-                    "a new leader puts without a query, and drops the records of earlier commands",
-                )
+            mutant(
+                Mutant::BlindPuts,
+                3,
+                2,
+                &[&[Increment, Retry], &[PutOtherKey("a"), Put("A")]],
+            )
+            .begins_after(super::FIRST_WRITE_DONE)
+            .named("cp-blind-puts")
+            .describe(
+                "a new leader puts without a query, and drops the records of earlier commands",
+            )
         }),
         Check::violates(LINEARIZABLE, 8, move || {
-            mutant(Mutant::RetryAnsweredLocally, 3, 2, &["+*?"])
-                .named("cp-retry-answered-locally")
-                .describe(
-                    "a leader replies to a retry from its own record, which a majority may lack",
-                )
+            mutant(
+                Mutant::RetryAnsweredLocally,
+                3,
+                2,
+                &[&[Increment, Retry, Get]],
+            )
+            .named("cp-retry-answered-locally")
+            .describe("a leader replies to a retry from its own record, which a majority may lack")
         }),
         Check::violates(LINEARIZABLE, 12, move || {
-            mutant(Mutant::ExpiredSessionAccepted, 2, 1, &["+*", "+"])
-                .named("cp-expired-session-accepted")
-                .describe("a client whose record is forgotten counts as a new one")
+            mutant(
+                Mutant::ExpiredSessionAccepted,
+                2,
+                1,
+                &[&[Increment, Retry], &[Increment]],
+            )
+            .named("cp-expired-session-accepted")
+            .describe("a client whose record is forgotten counts as a new one")
         }),
     ]
 }

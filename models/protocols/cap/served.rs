@@ -15,6 +15,7 @@ use super::rules::{
     has_its_timers, ignores_invalid_messages, is_busy_when_full, refuses_exactly,
     spreads_in_batches,
 };
+use super::script::Op::{Delete, Get, Put};
 use super::{KEY, Model, Scripts, call, machines, serving, world};
 use crate::kv::{RETRIED, RETRY};
 use crate::prelude::*;
@@ -60,7 +61,7 @@ fn prompt<G: Ghost<Variant<Cap>>>(world: Of<G>, call: Call) -> Of<G> {
 
 fn cp(nodes: usize, scripts: Scripts, make: Make<'_, Cap>) -> Model {
     let world = of_cp(world(nodes, Setting::CP, scripts, Detail::Calls, make));
-    prompt(with_trials(world), call('?', 998, KEY))
+    prompt(with_trials(world), call(Get, 998, KEY))
 }
 
 fn ap(nodes: usize, scripts: Scripts, make: Make<'_, Cap>) -> Model {
@@ -121,7 +122,7 @@ fn cp_worlds() -> Vec<Check> {
     vec![
         Check::holds(8_137, 24_204, || {
             let world = serving(MAJORITY_SERVES, Required::InMajority, || {
-                cp(3, &["A?"], &Variant::correct).crashes(0..1, 1)
+                cp(3, &[&[Put("A"), Get]], &Variant::correct).crashes(0..1, 1)
             });
             trials::always(world, BUSY, is_busy_when_full)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
@@ -130,8 +131,8 @@ fn cp_worlds() -> Vec<Check> {
         }),
         Check::holds(2_426, 6_151, || {
             cp(2, &[], &Variant::correct)
-                .client_at(NodeId(0), [call('A', 0, KEY)])
-                .client_at(NodeId(1), [call('?', 1, KEY)])
+                .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
+                .client_at(NodeId(1), [call(Get, 1, KEY)])
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .sometimes_observed("the nodes depose each other again and again", |seen| {
                     seen.ghost.epochs.iter().any(|epoch| epoch.number > 8)
@@ -156,7 +157,11 @@ fn cp_worlds() -> Vec<Check> {
                 .describe("CP as served: one node, one crash; a client sends every kind of command")
         }),
         Check::holds(3_494, 16_023, || {
-            let calls = [call('B', 1, "y"), call('A', 2, KEY), increment(RETRY)];
+            let calls = [
+                call(Put("B"), 1, "y"),
+                call(Put("A"), 2, KEY),
+                increment(RETRY),
+            ];
             commands(3)
                 .client_at(NodeId(0), [increment(0)])
                 .client_at(NodeId(2), calls)
@@ -179,12 +184,12 @@ fn ap_worlds() -> Vec<Check> {
     };
     vec![
         Check::holds(4_927, 15_933, move || {
-            correct(3, &["A", "B"])
+            correct(3, &[&[Put("A")], &[Put("B")]])
                 .named("served-ap-crash")
                 .describe("AP as served: three nodes, n0 may crash; two clients put")
         }),
         Check::holds(5_175, 10_300, move || {
-            correct(2, &["A-?", "B"])
+            correct(2, &[&[Put("A"), Delete, Get], &[Put("B")]])
                 .named("served-ap-delete")
                 .describe(
                     "AP as served: two nodes, n0 may crash; two clients put, one deletes and gets",
@@ -193,7 +198,7 @@ fn ap_worlds() -> Vec<Check> {
         Check::holds(6_465, 22_969, move || {
             correct(2, &[])
                 .client_at(NodeId(0), long_puts())
-                .client_at(NodeId(1), [call('A', 0, KEY)])
+                .client_at(NodeId(1), [call(Put("A"), 0, KEY)])
                 .except("two writes have one time")
                 .sometimes("anti-entropy stops between two batches", |state| {
                     (state.running()).any(|(_, node)| !node.volatile.spread.is_empty())
@@ -205,7 +210,7 @@ fn ap_worlds() -> Vec<Check> {
 }
 
 pub(super) fn mutants() -> Vec<Check> {
-    let seeded = |bug: Bug| bug.label(cp(2, &["A"], &with(bug)));
+    let seeded = |bug: Bug| bug.label(cp(2, &[&[Put("A")]], &with(bug)));
     vec![
         Check::violates(REFUSALS, 0, move || seeded(Bug::SilentRefusals)),
         Check::violates(BUSY, 0, move || {
@@ -215,7 +220,7 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(TIMERS, 2, move || seeded(Bug::TimersNotCancelled)),
         Check::violates(PROMPT, 0, move || seeded(Bug::SentOnlyByTimers)),
         Check::violates(BATCHES, 0, || {
-            ap(2, &["A"], &with(FirstBatchOnly))
+            ap(2, &[&[Put("A")]], &with(FirstBatchOnly))
                 .named("first-batch-only")
                 .describe("anti-entropy forgets where it stopped, and repeats its first batch")
         }),

@@ -13,6 +13,7 @@ mod mutants;
 mod obsolete;
 mod properties;
 mod rules;
+mod script;
 mod served;
 
 use history::History;
@@ -25,6 +26,8 @@ use properties::{
 };
 
 use crate::prelude::*;
+use script::Op::{Get, Put};
+use script::{Op, Script};
 
 /// No node delivers an update twice.
 pub const NO_DUPLICATION: &str = "no duplication";
@@ -100,35 +103,32 @@ impl Cluster {
     }
 }
 
-/// The script of each client: `xA` puts A to x, `x?` gets x. Tokens are added when the calls are
-/// made.
-fn scripts(clients: &[&str]) -> Vec<Vec<Call>> {
+/// The calls of each client. Tokens are added when the calls are made.
+fn scripts(clients: &[Script]) -> Vec<Vec<Call>> {
     let mut call_ids = 0..;
-    let mut call = |word: &str| {
-        let (key, value) = word.split_at(1);
-        let (key, token) = (key.to_owned(), Vector::new());
+    let mut call = |op: &Op| {
+        let token = Vector::new();
         let call_id = call_ids.next().unwrap_or_default();
-        if value == "?" {
-            return Call::Get {
+        match *op {
+            Get(key) => Call::Get {
                 call_id,
                 token,
-                key,
-            };
-        }
-        let value = value.to_owned();
-        Call::Put {
-            call_id,
-            token,
-            key,
-            value,
+                key: key.to_owned(),
+            },
+            Put(key, value) => Call::Put {
+                call_id,
+                token,
+                key: key.to_owned(),
+                value: value.to_owned(),
+            },
         }
     };
-    let script = |words: &&str| words.split(' ').map(&mut call).collect();
+    let script = |ops: &Script| ops.iter().map(&mut call).collect();
     clients.iter().map(script).collect()
 }
 
 /// A world with one property: [`SURVIVORS`].
-fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Causal>) -> Model {
+fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let scripts = scripts(clients);
     let sessions = scripts.iter().filter(|_| cluster.has_tokens);
     let sessions = sessions.map(|script| script.iter().map(Call::call_id).collect());
@@ -150,27 +150,27 @@ fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Causal>)
     with_survivors(scripts.into_iter().fold(world, Model::client))
 }
 
-fn broadcasts(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Causal>) -> Model {
+fn broadcasts(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
     with_broadcast_properties(world(name, cluster, clients, make), cluster.held_max)
 }
 
-fn sessions(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Causal>) -> Model {
+fn sessions(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
     with_session_properties(world(name, cluster, clients, make))
 }
 
-fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
+fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     broadcasts(name, cluster, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
 /// A world of the correct machine with the session properties. Obsolete messages are dropped.
-fn correct_sessions(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
+fn correct_sessions(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     sessions(name, cluster, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
 /// A world in which a node that crashes stops permanently.
-fn survivors(name: &str, clients: &[&str], make: Make<'_, Causal>) -> Model {
+fn survivors(name: &str, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let cluster = Cluster {
         can_restart: false,
         ..THREE
@@ -205,63 +205,89 @@ const RESENT: &str = "fire Push";
 fn broadcast_worlds() -> Vec<Check> {
     vec![
         Check::holds(785, 1_545, || {
-            with_conflicts(correct("two-nodes", TWO, &["xA xB", "xC"]))
-                .describe("two nodes; one client puts twice to a key, another once")
-                .never(RESENT)
+            with_conflicts(correct(
+                "two-nodes",
+                TWO,
+                &[&[Put("x", "A"), Put("x", "B")], &[Put("x", "C")]],
+            ))
+            .describe("two nodes; one client puts twice to a key, another once")
+            .never(RESENT)
         })
         .cross_checked(),
         Check::holds(8_134, 50_486, || {
-            with_answers(correct("answer", THREE, &["xA", "yB"]))
-                .describe("three nodes; two clients put, each to a key of its own")
-                .symmetric(THREE.all())
+            with_answers(correct(
+                "answer",
+                THREE,
+                &[&[Put("x", "A")], &[Put("y", "B")]],
+            ))
+            .describe("three nodes; two clients put, each to a key of its own")
+            .symmetric(THREE.all())
         }),
         Check::holds(38_482, 243_715, || {
             // Not symmetric: at two nodes the puts may be concurrent, and node ids order them.
-            with_series(correct("series", THREE, &["xA xB"]))
+            with_series(correct("series", THREE, &[&[Put("x", "A"), Put("x", "B")]]))
                 .describe("three nodes; one client puts twice")
         }),
         Check::holds_by_subsumption(108_901, 141_559, || {
-            with_answers(correct("answers", THREE, &["xA", "yB", "zC"]))
-                .describe("three nodes; three clients put, each to a key of its own")
-                .symmetric(THREE.all())
+            with_answers(correct(
+                "answers",
+                THREE,
+                &[&[Put("x", "A")], &[Put("y", "B")], &[Put("z", "C")]],
+            ))
+            .describe("three nodes; three clients put, each to a key of its own")
+            .symmetric(THREE.all())
         })
         .deep(),
         Check::holds_by_subsumption(82_144, 110_266, || {
-            let world = correct("series-and-answers", THREE, &["xA yB", "zC"]);
+            let world = correct(
+                "series-and-answers",
+                THREE,
+                &[&[Put("x", "A"), Put("y", "B")], &[Put("z", "C")]],
+            );
             with_series(with_answers(world))
                 .describe("three nodes; one client puts twice, another once")
                 .symmetric(THREE.all())
         })
         .deep(),
         Check::holds(48_565, 301_423, || {
-            with_conflicts(correct("conflicts", THREE, &["xA", "xB"]))
-                .describe("three nodes; two clients put to one key")
+            with_conflicts(correct(
+                "conflicts",
+                THREE,
+                &[&[Put("x", "A")], &[Put("x", "B")]],
+            ))
+            .describe("three nodes; two clients put to one key")
         }),
         Check::holds(40_424, 249_915, || {
-            correct("crash", THREE, &["xA", "yB"])
+            correct("crash", THREE, &[&[Put("x", "A")], &[Put("y", "B")]])
                 .describe("three nodes, one crash of any; two clients put")
                 .crashes(THREE.all(), 1)
                 .symmetric(THREE.all())
         }),
         Check::holds_by_subsumption(15_540, 17_374, || {
-            correct("cut", THREE, &["xA", "yB"])
+            correct("cut", THREE, &[&[Put("x", "A")], &[Put("y", "B")]])
                 .describe("three nodes, one cut of any shape; two clients put")
                 .cuts(Cut::all(3), 1)
                 .symmetric(THREE.all())
         }),
         Check::holds(361, 703, || {
             let cluster = Cluster { held_max: 1, ..TWO };
-            with_series(correct("one-held", cluster, &["xA xB xC"]))
-                .describe(
-                    "two nodes that hold back at most one update; one client puts three times",
-                )
-                .never(RESENT)
+            with_series(correct(
+                "one-held",
+                cluster,
+                &[&[Put("x", "A"), Put("x", "B"), Put("x", "C")]],
+            ))
+            .describe("two nodes that hold back at most one update; one client puts three times")
+            .never(RESENT)
         })
         .cross_checked(),
         Check::holds_by_subsumption(8_820, 10_388, || {
-            survivors("survivors", &["xA", "yB"], &Variant::correct)
-                .describe("three nodes, of which one may stop for good; two clients put")
-                .symmetric(THREE.all())
+            survivors(
+                "survivors",
+                &[&[Put("x", "A")], &[Put("y", "B")]],
+                &Variant::correct,
+            )
+            .describe("three nodes, of which one may stop for good; two clients put")
+            .symmetric(THREE.all())
         }),
     ]
 }
@@ -269,26 +295,42 @@ fn broadcast_worlds() -> Vec<Check> {
 fn session_worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(45_505, 50_728, || {
-            let world = correct_sessions("put-and-get", THREE_TOKENS, &["xA x?", "xB"]);
+            let world = correct_sessions(
+                "put-and-get",
+                THREE_TOKENS,
+                &[&[Put("x", "A"), Get("x")], &[Put("x", "B")]],
+            );
             with_premise(world, READ_YOUR_WRITES)
                 .describe("three nodes; a client puts and gets, another puts to the same key")
         }),
         Check::holds(1_276, 5_628, || {
-            let world = correct_sessions("get-and-get", THREE_TOKENS, &["xA", "x? x?"]);
+            let world = correct_sessions(
+                "get-and-get",
+                THREE_TOKENS,
+                &[&[Put("x", "A")], &[Get("x"), Get("x")]],
+            );
             with_premise(world, MONOTONIC_READS)
                 .describe("three nodes; a client puts, another gets twice")
                 .symmetric(THREE.all())
         })
         .cross_checked(),
         Check::holds(1_855, 10_369, || {
-            let world = correct_sessions("put-and-put", THREE_TOKENS, &["xA yB"]);
+            let world = correct_sessions(
+                "put-and-put",
+                THREE_TOKENS,
+                &[&[Put("x", "A"), Put("y", "B")]],
+            );
             with_premise(world, MONOTONIC_WRITES)
                 .describe("three nodes; a client puts twice")
                 .symmetric(THREE.all())
         })
         .cross_checked(),
         Check::holds(29_549, 180_233, || {
-            let world = correct_sessions("get-and-put", THREE_TOKENS, &["xA", "x? yB"]);
+            let world = correct_sessions(
+                "get-and-put",
+                THREE_TOKENS,
+                &[&[Put("x", "A")], &[Get("x"), Put("y", "B")]],
+            );
             with_premise(world, WRITES_FOLLOW_READS)
                 .describe("three nodes; a client puts, another gets the value and puts")
                 .symmetric(THREE.all())
@@ -298,7 +340,7 @@ fn session_worlds() -> Vec<Check> {
 
 /// A world with a seeded bug. It keeps obsolete messages, since the reduction is proven for the
 /// correct machine.
-fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
+fn mutant(mutant: Mutant, cluster: Cluster, clients: &[Script]) -> Model {
     broadcasts(&name_of(mutant), cluster, clients, &with(mutant))
 }
 
@@ -306,86 +348,122 @@ fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
 fn broadcast_mutants() -> Vec<Check> {
     vec![
         Check::violates(NO_NEEDLESS_DELAY, 2, || {
-            mutant(Mutant::MergedFirst, TWO, &["xA"]).describe(
+            mutant(Mutant::MergedFirst, TWO, &[&[Put("x", "A")]]).describe(
                 "the stamp of an update is merged before the check whether it is the next",
             )
         }),
         Check::violates(NO_NEEDLESS_DELAY, 4, || {
-            mutant(Mutant::ReceiptTicks, TWO, &["xA", "xB"])
-                .describe("a receipt counts in the clock that numbers the node's own updates")
+            mutant(
+                Mutant::ReceiptTicks,
+                TWO,
+                &[&[Put("x", "A")], &[Put("x", "B")]],
+            )
+            .describe("a receipt counts in the clock that numbers the node's own updates")
         }),
         Check::violates(NO_DUPLICATION, 5, || {
-            mutant(Mutant::BatchByOneClock, TWO, &["xA xB"]).describe(
-                "all held updates are checked against one clock and then delivered together",
+            mutant(
+                Mutant::BatchByOneClock,
+                TWO,
+                &[&[Put("x", "A"), Put("x", "B")]],
             )
+            .describe("all held updates are checked against one clock and then delivered together")
         }),
         Check::violates(BOUNDED, 3, || {
-            mutant(Mutant::DuplicatesHeld, TWO, &["xA"])
+            mutant(Mutant::DuplicatesHeld, TWO, &[&[Put("x", "A")]])
                 .describe("an update that was delivered and arrives again is held back forever")
         }),
         Check::violates(BOUNDED, 5, || {
             let cluster = Cluster { held_max: 1, ..TWO };
-            let clients = &["xA xB xC"];
+            let clients: &[Script] = &[&[Put("x", "A"), Put("x", "B"), Put("x", "C")]];
             mutant(Mutant::HeldWithoutBound, cluster, clients)
                 .describe("the hold-back queue has no limit")
         }),
         Check::violates(CLOCK_ORDER, 3, || {
-            let clients = &["xA", "yB"];
+            let clients: &[Script] = &[&[Put("x", "A")], &[Put("y", "B")]];
             mutant(Mutant::LaterMembersDropped, THREE, clients)
                 .describe("stamps leave out the counts of n2, which joined later")
         }),
         Check::violates(CONVERGENCE, 4, || {
-            mutant(Mutant::ArrivalWins, TWO, &["xA", "xB"])
-                .describe("the last update of a key to arrive wins")
+            mutant(
+                Mutant::ArrivalWins,
+                TWO,
+                &[&[Put("x", "A")], &[Put("x", "B")]],
+            )
+            .describe("the last update of a key to arrive wins")
         }),
         Check::violates(DELIVERY, 1, || {
-            mutant(Mutant::SentOnce, TWO, &["xA"]).describe("updates are sent once")
+            mutant(Mutant::SentOnce, TWO, &[&[Put("x", "A")]]).describe("updates are sent once")
         }),
         Check::violates(CAUSAL_DELIVERY, 4, || {
-            mutant(Mutant::StampNotSent, THREE, &["xA", "yB"])
-                .describe("a message has the number of its update, and not the causes")
+            mutant(
+                Mutant::StampNotSent,
+                THREE,
+                &[&[Put("x", "A")], &[Put("y", "B")]],
+            )
+            .describe("a message has the number of its update, and not the causes")
         }),
         Check::violates(CAUSAL_DELIVERY, 4, || {
-            mutant(Mutant::FifoForCausal, THREE, &["xA", "yB"])
-                .describe("the next update of a node is delivered, whatever its causes")
+            mutant(
+                Mutant::FifoForCausal,
+                THREE,
+                &[&[Put("x", "A")], &[Put("y", "B")]],
+            )
+            .describe("the next update of a node is delivered, whatever its causes")
         }),
         Check::violates(FIFO, 3, || {
-            mutant(Mutant::DeliversPastGaps, TWO, &["xA xB"])
-                .describe("any later update of a node is delivered, not only the next")
+            mutant(
+                Mutant::DeliversPastGaps,
+                TWO,
+                &[&[Put("x", "A"), Put("x", "B")]],
+            )
+            .describe("any later update of a node is delivered, not only the next")
         }),
         Check::violates(NO_NEEDLESS_DELAY, 4, || {
-            mutant(Mutant::DependencyOffByOne, TWO, &["xA", "xB"]).describe(
+            mutant(
+                Mutant::DependencyOffByOne,
+                TWO,
+                &[&[Put("x", "A")], &[Put("x", "B")]],
+            )
+            .describe(
                 "an update waits for one more update of each other node than its stamp counts",
             )
         }),
         Check::violates(CLOCK_ORDER, 2, || {
-            mutant(Mutant::SentBeforeCounted, TWO, &["xA", "xB"])
-                .describe("the stamp is made before the update is counted")
+            mutant(
+                Mutant::SentBeforeCounted,
+                TWO,
+                &[&[Put("x", "A")], &[Put("x", "B")]],
+            )
+            .describe("the stamp is made before the update is counted")
         }),
         Check::violates(NO_DUPLICATION, 2, || {
-            mutant(Mutant::SelfDelivery, TWO, &["xA"]).describe(
+            mutant(Mutant::SelfDelivery, TWO, &[&[Put("x", "A")]]).describe(
                 "a node sends its updates to itself too, as first written by Raynal et al., 1991",
             )
         }),
         Check::violates(FORGOTTEN, 4, || {
-            let clients = &["xA xB"];
+            let clients: &[Script] = &[&[Put("x", "A"), Put("x", "B")]];
             mutant(Mutant::HeldIsAcknowledged, TWO, clients).describe(
                 "held updates are acknowledged, and with them the missing ones before them",
             )
         }),
         Check::violates(FORGOTTEN, 2, || {
-            mutant(Mutant::TruncatesAtTwoAcks, THREE, &["xA"])
+            mutant(Mutant::TruncatesAtTwoAcks, THREE, &[&[Put("x", "A")]])
                 .describe("a log forgets an update that two nodes have delivered")
         }),
         Check::violates(NO_CREATION, 4, || {
-            mutant(Mutant::ClockForgotten, TWO, &["xA xB"])
-                .describe("the clock begins anew after a restart, and so do the names of updates")
-                .crashes(TWO.all(), 1)
+            mutant(
+                Mutant::ClockForgotten,
+                TWO,
+                &[&[Put("x", "A"), Put("x", "B")]],
+            )
+            .describe("the clock begins anew after a restart, and so do the names of updates")
+            .crashes(TWO.all(), 1)
         }),
         Check::violates(SURVIVORS, 2, || {
             survivors(
                 "resends-only-own-updates",
-                &["xA"],
+                &[&[Put("x", "A")]],
                 &with(Mutant::ResendsOnlyOwnUpdates),
             )
             .describe("a node resends only its own updates, and never those of a crashed node")
@@ -394,103 +472,140 @@ fn broadcast_mutants() -> Vec<Check> {
 }
 
 fn session_mutants() -> Vec<Check> {
-    let mutant = |mutant: Mutant, clients: &[&str]| {
+    let mutant = |mutant: Mutant, clients: &[Script]| {
         sessions(&name_of(mutant), TWO_TOKENS, clients, &with(mutant))
     };
     vec![
         Check::violates(CALLS_RETURN, 5, move || {
-            mutant(Mutant::WaitForever, &["xA x?"])
+            mutant(Mutant::WaitForever, &[&[Put("x", "A"), Get("x")]])
                 .named("waits-for-ever")
                 .describe("a call waits without a timeout for an update that a disk has lost")
                 .crashes(TWO.all(), 1)
                 .disk(Disk::Lying)
         }),
         Check::violates(CALLS_RETURN, 2, move || {
-            mutant(Mutant::EqualIsConcurrent, &["xA x?"])
+            mutant(Mutant::EqualIsConcurrent, &[&[Put("x", "A"), Get("x")]])
                 .describe("a call waits at a node whose clock equals its token")
         }),
         Check::violates(READ_YOUR_WRITES, 3, move || {
-            mutant(Mutant::TokenIgnored, &["xA x?"]).describe("nodes ignore the token")
+            mutant(Mutant::TokenIgnored, &[&[Put("x", "A"), Get("x")]])
+                .describe("nodes ignore the token")
         }),
         Check::violates(READ_YOUR_WRITES, 6, move || {
-            mutant(Mutant::GapsCounted, &["xA xB x?"]).describe(
-                "the clock counts held updates, and with them the missing ones before them",
+            mutant(
+                Mutant::GapsCounted,
+                &[&[Put("x", "A"), Put("x", "B"), Get("x")]],
             )
+            .describe("the clock counts held updates, and with them the missing ones before them")
         }),
         Check::violates(MONOTONIC_READS, 4, move || {
-            mutant(Mutant::GetNotInToken, &["xA", "x? x?"])
-                .describe("a get returns the token unchanged")
+            mutant(
+                Mutant::GetNotInToken,
+                &[&[Put("x", "A")], &[Get("x"), Get("x")]],
+            )
+            .describe("a get returns the token unchanged")
         }),
         Check::violates(MONOTONIC_WRITES, 3, move || {
-            mutant(Mutant::PutNotInToken, &["xA yB"]).describe("a put returns the token unchanged")
+            mutant(Mutant::PutNotInToken, &[&[Put("x", "A"), Put("y", "B")]])
+                .describe("a put returns the token unchanged")
         }),
         Check::violates(CONVERGENT, 6, move || {
-            mutant(Mutant::RankByOwnCount, &["xA xB x?"])
-                .describe("of two versions the one with the larger count of its own node wins")
+            mutant(
+                Mutant::RankByOwnCount,
+                &[&[Put("x", "A"), Put("x", "B"), Get("x")]],
+            )
+            .describe("of two versions the one with the larger count of its own node wins")
         }),
     ]
 }
 
 /// Worlds in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
-    let no_token = |name: &str, clients: &[&str]| sessions(name, TWO, clients, &Variant::correct);
+    let no_token = |name: &str, clients: &[Script]| sessions(name, TWO, clients, &Variant::correct);
     vec![
         Check::violates(READ_YOUR_WRITES, 2, move || {
-            no_token("no-token-put-and-get", &["xA x?"])
+            no_token("no-token-put-and-get", &[&[Put("x", "A"), Get("x")]])
                 .describe("a client puts, and gets at another node without its token")
         }),
         Check::violates(MONOTONIC_READS, 3, move || {
-            no_token("no-token-get-and-get", &["xA", "x? x?"])
-                .describe("a client gets, and gets at another node without its token")
+            no_token(
+                "no-token-get-and-get",
+                &[&[Put("x", "A")], &[Get("x"), Get("x")]],
+            )
+            .describe("a client gets, and gets at another node without its token")
         }),
         Check::violates(MONOTONIC_WRITES, 2, move || {
-            no_token("no-token-put-and-put", &["xA yB"])
+            no_token("no-token-put-and-put", &[&[Put("x", "A"), Put("y", "B")]])
                 .describe("a client puts, and puts at another node without its token")
         }),
         Check::violates(WRITES_FOLLOW_READS, 3, move || {
-            no_token("no-token-get-and-put", &["xA", "x? yB"])
-                .describe("a client gets, and puts at another node without its token")
+            no_token(
+                "no-token-get-and-put",
+                &[&[Put("x", "A")], &[Get("x"), Put("y", "B")]],
+            )
+            .describe("a client gets, and puts at another node without its token")
         }),
         Check::violates(NO_CREATION, 4, || {
-            broadcasts("lying-disk", TWO, &["xA xB"], &Variant::correct)
-                .describe("a disk forgets an update that was sent, and its name is used again")
-                .crashes(TWO.all(), 1)
-                .disk(Disk::Lying)
+            broadcasts(
+                "lying-disk",
+                TWO,
+                &[&[Put("x", "A"), Put("x", "B")]],
+                &Variant::correct,
+            )
+            .describe("a disk forgets an update that was sent, and its name is used again")
+            .crashes(TWO.all(), 1)
+            .disk(Disk::Lying)
         }),
     ]
 }
 
 fn obligations() -> Vec<Obligation> {
     vec![
-        Obligation::obsolete("obsolete put", || correct("", THREE, &["xA"])),
-        Obligation::obsolete("obsolete series", || correct("", TWO, &["xA xB", "xC"])),
+        Obligation::obsolete("obsolete put", || correct("", THREE, &[&[Put("x", "A")]])),
+        Obligation::obsolete("obsolete series", || {
+            correct(
+                "",
+                TWO,
+                &[&[Put("x", "A"), Put("x", "B")], &[Put("x", "C")]],
+            )
+        }),
         Obligation::obsolete("obsolete with a crash", || {
-            correct("", TWO, &["xA", "yB"]).crashes(TWO.all(), 1)
+            correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).crashes(TWO.all(), 1)
         }),
         Obligation::obsolete("obsolete with a cut", || {
-            correct("", TWO, &["xA", "yB"]).cuts(Cut::all(2), 1)
+            correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).cuts(Cut::all(2), 1)
         }),
         Obligation::obsolete("obsolete with tokens", || {
-            correct_sessions("", TWO_TOKENS, &["xA", "x? yB"])
+            correct_sessions(
+                "",
+                TWO_TOKENS,
+                &[&[Put("x", "A")], &[Get("x"), Put("y", "B")]],
+            )
         }),
         Obligation::obsolete("obsolete with a lying disk", || {
-            let world = correct("", TWO, &["xA"]).crashes(TWO.all(), 1);
+            let world = correct("", TWO, &[&[Put("x", "A")]]).crashes(TWO.all(), 1);
             world.disk(Disk::Lying)
         })
         .refuted(),
         Obligation::symmetric("symmetric nodes", || {
-            correct("", THREE, &["xA"]).symmetric(THREE.all())
+            correct("", THREE, &[&[Put("x", "A")]]).symmetric(THREE.all())
         }),
         Obligation::symmetric("symmetric nodes with a crash", || {
-            let world = correct("", TWO, &["xA", "yB"]).crashes(TWO.all(), 1);
+            let world =
+                correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).crashes(TWO.all(), 1);
             world.symmetric(TWO.all())
         }),
         Obligation::symmetric("symmetric nodes with tokens", || {
-            correct_sessions("", TWO_TOKENS, &["xA", "x? yB"]).symmetric(TWO.all())
+            correct_sessions(
+                "",
+                TWO_TOKENS,
+                &[&[Put("x", "A")], &[Get("x"), Put("y", "B")]],
+            )
+            .symmetric(TWO.all())
         }),
         // Node ids order concurrent puts to one key.
         Obligation::symmetric("symmetric writers of one key", || {
-            correct("", TWO, &["xA", "xB"]).symmetric(TWO.all())
+            correct("", TWO, &[&[Put("x", "A")], &[Put("x", "B")]]).symmetric(TWO.all())
         })
         .refuted(),
     ]

@@ -11,6 +11,8 @@ use super::properties::{
     with_session_properties,
 };
 use super::rules::{has_its_timers, ignores_invalid_messages, is_busy_when_full, refuses_exactly};
+use super::script::Op::{Get, Put};
+use super::script::Script;
 use super::{
     CONVERGENCE, Cluster, FREED, MONOTONIC_WRITES, Model, READ_YOUR_WRITES, RESENT, SERVES,
     TWO_TOKENS, world,
@@ -29,7 +31,7 @@ fn always(world: Model, name: &'static str, passes: fn(&Trial<Causal>) -> bool) 
 }
 
 /// A world with all properties but [`BUSY`].
-fn served(nodes: usize, clients: &[&str], make: Make<'_, Causal>) -> Model {
+fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let cluster = Cluster {
         nodes,
         ..TWO_TOKENS
@@ -50,7 +52,7 @@ fn served(nodes: usize, clients: &[&str], make: Make<'_, Causal>) -> Model {
 }
 
 /// A world of the correct machine, in which any node may crash once.
-fn correct(nodes: usize, clients: &[&str]) -> Model {
+fn correct(nodes: usize, clients: &[Script]) -> Model {
     served(nodes, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .crashes(NodeSet::first(nodes), 1)
@@ -70,7 +72,7 @@ fn of_one_put(world: Model) -> Model {
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(126, 126, || {
-            let world = served(3, &["xA", "yB"], &Variant::correct)
+            let world = served(3, &[&[Put("x", "A")], &[Put("y", "B")]], &Variant::correct)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .except("a call waits for what its session has seen")
                 .never("call Put")
@@ -84,7 +86,7 @@ pub(super) fn worlds() -> Vec<Check> {
             )
         }),
         Check::holds_by_subsumption(130, 150, || {
-            under_cuts(inquiring(correct(3, &["xA"])).contacts(NodeSet::first(1)))
+            under_cuts(inquiring(correct(3, &[&[Put("x", "A")]])).contacts(NodeSet::first(1)))
                 .named("served-inquiries")
                 .describe(
                     "as served: three nodes, one crash; a client puts, the nodes pass on each \
@@ -92,13 +94,20 @@ pub(super) fn worlds() -> Vec<Check> {
                 )
         }),
         Check::holds(9_166, 52_245, || {
-            with_premise(correct(3, &["xA yB"]), MONOTONIC_WRITES)
-                .named("served-crash")
-                .describe("as served: three nodes, one crash; a client puts twice")
-                .symmetric(NodeSet::first(3))
+            with_premise(
+                correct(3, &[&[Put("x", "A"), Put("y", "B")]]),
+                MONOTONIC_WRITES,
+            )
+            .named("served-crash")
+            .describe("as served: three nodes, one crash; a client puts twice")
+            .symmetric(NodeSet::first(3))
         }),
         Check::holds(1_506, 4_067, || {
-            let world = always(correct(2, &["xA x?", "xB"]), BUSY, is_busy_when_full);
+            let world = always(
+                correct(2, &[&[Put("x", "A"), Get("x")], &[Put("x", "B")]]),
+                BUSY,
+                is_busy_when_full,
+            );
             with_conflicts(with_premise(world, READ_YOUR_WRITES))
                 .named("served-conflicts")
                 .describe(
@@ -108,17 +117,20 @@ pub(super) fn worlds() -> Vec<Check> {
                 .never(RESENT)
         }),
         Check::holds(73, 93, || {
-            with_premise(correct(1, &["x? xA x?", "xB"]), READ_YOUR_WRITES)
-                .named("served-alone")
-                .describe("as served: one node, one crash; two clients put, one of them gets")
-                .except("an update is held back")
-                .except("a call waits for what its session has seen")
+            with_premise(
+                correct(1, &[&[Get("x"), Put("x", "A"), Get("x")], &[Put("x", "B")]]),
+                READ_YOUR_WRITES,
+            )
+            .named("served-alone")
+            .describe("as served: one node, one crash; two clients put, one of them gets")
+            .except("an update is held back")
+            .except("a call waits for what its session has seen")
         }),
     ]
 }
 
 pub(super) fn mutants() -> Vec<Check> {
-    let seeded = |bug: Bug| bug.label(served(2, &["xA"], &with(bug)));
+    let seeded = |bug: Bug| bug.label(served(2, &[&[Put("x", "A")]], &with(bug)));
     vec![
         Check::violates(REFUSALS, 0, move || seeded(Bug::SilentRefusals)),
         Check::violates(BUSY, 0, move || {
@@ -129,16 +141,20 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(PROMPT, 0, move || seeded(Bug::SentOnlyByTimers)),
         Check::violates(FREED, 1, || {
             let bug = Mutant::DirectAcknowledgementsOnly;
-            under_cuts(served(3, &["xA"], &with(bug)))
+            under_cuts(served(3, &[&[Put("x", "A")]], &with(bug)))
                 .named(&name_of(bug))
                 .describe(
                     "no node passes on an acknowledgement, so the logs at a cut link never shrink",
                 )
         }),
         Check::violates(SERVES, 0, || {
-            under_cuts(served(3, &["xA"], &with(Mutant::ResendsOnlyOwnUpdates)))
-                .named("resends-only-own-updates-under-a-cut")
-                .describe("no node carries the updates of another around a cut link")
+            under_cuts(served(
+                3,
+                &[&[Put("x", "A")]],
+                &with(Mutant::ResendsOnlyOwnUpdates),
+            ))
+            .named("resends-only-own-updates-under-a-cut")
+            .describe("no node carries the updates of another around a cut link")
         }),
     ]
 }

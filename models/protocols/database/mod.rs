@@ -16,6 +16,7 @@ pub(crate) mod obsolete;
 pub(crate) mod properties;
 mod repair;
 mod request_ids;
+pub(crate) mod script;
 mod sessions;
 pub(crate) mod transactions;
 
@@ -29,6 +30,8 @@ use properties::{
 };
 
 use crate::prelude::*;
+use script::Op::{Delete, Read, SetClockBack, SuspectFirst, Write, WriteBothKeys};
+use script::Script;
 
 /// The key of most worlds.
 pub(crate) const KEY: &str = "x";
@@ -158,54 +161,55 @@ impl Cluster {
 
 /// Translates scripts into the calls of each client. A client's clock shows 10 at its first call,
 /// 20 at its second, and so on.
-///
-/// - A capital letter writes that letter as the value, `-` deletes, and `r` reads.
-/// - A lowercase letter from `a` to `e` is a batch that also writes the key `y`.
-/// - A digit n makes the node suspect the first n replicas.
-/// - `<` sets the client's clock back to 1.
-fn scripts(clients: &[&str], cluster: Cluster) -> Vec<Vec<Call>> {
+fn scripts(clients: &[Script], cluster: Cluster) -> Vec<Vec<Call>> {
     let mut call_ids = 0;
-    let scripts = clients.iter().map(|letters| {
+    let scripts = clients.iter().map(|ops| {
         let mut now = 10;
         let mut calls = Vec::new();
-        for letter in letters.chars() {
-            if letter == '<' {
-                now = 1;
-            } else if let Some(count) = letter.to_digit(10) {
-                let nodes = NodeSet::first(count as usize);
-                calls.push(Call::Suspect { nodes });
-            } else {
-                calls.push(call(letter, cluster, call_ids, now));
-                call_ids += 1;
-                now += 10;
-            }
+        for &op in *ops {
+            let write = |writes| write_call(writes, cluster, call_ids, now);
+            let cell = |key: &str, value: &str| (key.to_owned(), Some(value.to_owned()));
+            let call = match op {
+                SetClockBack => {
+                    now = 1;
+                    continue;
+                }
+                SuspectFirst(count) => {
+                    let nodes = NodeSet::first(count);
+                    calls.push(Call::Suspect { nodes });
+                    continue;
+                }
+                Read => Call::Read {
+                    call_id: call_ids,
+                    key: KEY.to_owned(),
+                    level: cluster.read,
+                    token: Token::default(),
+                },
+                Write(value) => write(vec![cell(KEY, value)]),
+                WriteBothKeys(value) => write(vec![cell(KEY, value), cell("y", value)]),
+                Delete => write(vec![(KEY.to_owned(), None)]),
+            };
+            calls.push(call);
+            call_ids += 1;
+            now += 10;
         }
         calls
     });
     scripts.collect()
 }
 
-fn call(letter: char, cluster: Cluster, call_id: CallId, now: u64) -> Call {
-    let (key, value, token) = (KEY.to_owned(), Some(letter.to_string()), Token::default());
-    let writes = match letter {
-        'r' => {
-            return Call::Read {
-                call_id,
-                key,
-                level: cluster.read,
-                token,
-            };
-        }
-        '-' => vec![(key, None)],
-        'a'..='e' => vec![(key, value.clone()), ("y".to_owned(), value)],
-        _ => vec![(key, value)],
-    };
+fn write_call(
+    writes: Vec<(String, Option<String>)>,
+    cluster: Cluster,
+    call_id: CallId,
+    now: u64,
+) -> Call {
     Call::Write {
         call_id,
         now,
         writes,
         level: cluster.write,
-        token,
+        token: Token::default(),
     }
 }
 
@@ -238,7 +242,8 @@ const NEW_CALL: u64 = 2_000;
 
 /// A write after a recovery.
 pub(crate) fn new_write() -> Call {
-    call('Z', QUORUM, NEW_CALL, NEW_CALL)
+    let writes = vec![(KEY.to_owned(), Some("Z".to_owned()))];
+    write_call(writes, QUORUM, NEW_CALL, NEW_CALL)
 }
 
 /// True for the answer to a call after a recovery, if it succeeded.
@@ -293,22 +298,22 @@ fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
 fn clients<G: Ghost<Variant<Database>>>(
     name: &str,
     cluster: Cluster,
-    letters: &[&str],
+    ops: &[Script],
     ghost: G,
     make: Make<'_, Database>,
 ) -> Model<G> {
     let world = World::new(name, cluster.machines(make), ghost);
-    let scripts = scripts(letters, cluster).into_iter();
+    let scripts = scripts(ops, cluster).into_iter();
     let world = scripts.fold(world, World::client);
     serving(world.contacts(cluster.contacts()), cluster, new_write())
 }
 
 /// A world of reads and writes.
-fn world(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database>) -> Model {
+fn world(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
     let observed = [REGULAR, MONOTONIC, RETURN_ONCE].into_iter();
     observed
         .fold(
-            clients(name, cluster, letters, History::default(), make),
+            clients(name, cluster, ops, History::default(), make),
             |world, property| {
                 world.always_observed(property, move |seen| !seen.ghost.violations.of(property))
             },
@@ -321,7 +326,7 @@ fn world(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database
         // Each call in progress needs its own retry timer, once.
         .recovers_for_clients(
             CALLS_RETURN,
-            letters.len().try_into().unwrap_or(u32::MAX),
+            ops.len().try_into().unwrap_or(u32::MAX),
             nobody_waits,
         )
         .sometimes_observed("a read finds a write", |seen| seen.ghost.is_found)
@@ -331,8 +336,8 @@ fn world(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database
 }
 
 /// A world of the correct machine.
-fn correct(name: &str, cluster: Cluster, letters: &[&str]) -> Model {
-    let world = world(name, cluster, letters, &Variant::correct)
+fn correct(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
+    let world = world(name, cluster, ops, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         // A retry only repeats messages that are already in the network, so retries matter only to
         // *calls return*.
@@ -360,7 +365,7 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
         ..QUORUM
     };
     let replicas = cluster.replicas();
-    world(name, cluster, &["A", "r"], make)
+    world(name, cluster, &[&[Write("A")], &[Read]], make)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .contacts(NodeSet::first(2))
         .tolerates_cuts(
@@ -382,8 +387,8 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
 
 /// A world with a seeded bug. It keeps obsolete messages, since they may matter to the buggy
 /// machine.
-fn mutant(cluster: Cluster, letters: &[&str], bug: Mutant) -> Model {
-    world(&name_of(bug), cluster, letters, &with(bug))
+fn mutant(cluster: Cluster, ops: &[Script], bug: Mutant) -> Model {
+    world(&name_of(bug), cluster, ops, &with(bug))
 }
 
 /// The database, its worlds and its seeded bugs.
@@ -422,21 +427,25 @@ pub fn protocol() -> Protocol {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(17_200, 85_689, || {
-            correct("quorum", QUORUM, &["A", "rr"])
+            correct("quorum", QUORUM, &[&[Write("A")], &[Read, Read]])
                 .describe("one client writes, another reads twice, all at QUORUM")
                 .symmetric(QUORUM.replicas())
         }),
         Check::holds_by_subsumption(27_459, 28_371, || {
-            correct("two-writers", QUORUM, &["A", "B", "r"])
-                .describe("two clients write, a third reads, all at QUORUM")
-                .symmetric(QUORUM.replicas())
+            correct(
+                "two-writers",
+                QUORUM,
+                &[&[Write("A")], &[Write("B")], &[Read]],
+            )
+            .describe("two clients write, a third reads, all at QUORUM")
+            .symmetric(QUORUM.replicas())
         }),
         Check::holds(1_729, 6_031, || {
             let replicas = Cluster {
                 coordinators: 0,
                 ..QUORUM
             };
-            correct("replicas-coordinate", replicas, &["A", "r"])
+            correct("replicas-coordinate", replicas, &[&[Write("A")], &[Read]])
                 .describe("one client writes, another reads, both called at replicas")
                 .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
         })
@@ -447,7 +456,7 @@ fn worlds() -> Vec<Check> {
                 .describe("a cut begins during a write and a read, and a transaction follows")
         }),
         Check::holds_by_subsumption(19_086, 20_328, || {
-            correct("crash", QUORUM, &["A", "rr"])
+            correct("crash", QUORUM, &[&[Write("A")], &[Read, Read]])
                 .describe("one client writes, another reads twice; any one node crashes")
                 .symmetric(QUORUM.replicas())
                 .crashes(QUORUM.nodes(), 1)
@@ -458,7 +467,7 @@ fn worlds() -> Vec<Check> {
                 write: Level::All,
                 ..QUORUM
             };
-            correct("one-and-all", levels, &["A", "rr"])
+            correct("one-and-all", levels, &[&[Write("A")], &[Read, Read]])
                 .describe("one client writes at ALL, another reads twice at ONE")
                 // The second read may ask another replica.
                 .except(MONOTONIC)
@@ -470,7 +479,7 @@ fn worlds() -> Vec<Check> {
                 write: Level::One,
                 ..QUORUM
             };
-            correct("all-and-one", levels, &["A", "rr"])
+            correct("all-and-one", levels, &[&[Write("A")], &[Read, Read]])
                 .describe("one client writes at ONE, another reads twice at ALL")
                 .symmetric(QUORUM.replicas())
         }),
@@ -480,19 +489,27 @@ fn worlds() -> Vec<Check> {
                 write: Level::Two,
                 ..QUORUM
             };
-            correct("two-and-two", levels, &["AB", "r"])
+            correct("two-and-two", levels, &[&[Write("A"), Write("B")], &[Read]])
                 .describe("one client writes twice, another reads, all at TWO")
                 .symmetric(QUORUM.replicas())
         }),
         Check::holds(13_730, 69_359, || {
-            correct("no-read-repair", NO_READ_REPAIR, &["A", "rr"])
-                .describe("reads repair nothing, and are still regular")
-                .symmetric(QUORUM.replicas())
+            correct(
+                "no-read-repair",
+                NO_READ_REPAIR,
+                &[&[Write("A")], &[Read, Read]],
+            )
+            .describe("reads repair nothing, and are still regular")
+            .symmetric(QUORUM.replicas())
         }),
         Check::holds(14_301, 81_016, || {
-            correct("suspicions", ONE_COORDINATOR, &["A", "r", "13"])
-                .describe("a failure detector suspects one replica, then all three, and is wrong")
-                .sometimes_observed("a call is refused", |seen| seen.ghost.is_refused)
+            correct(
+                "suspicions",
+                ONE_COORDINATOR,
+                &[&[Write("A")], &[Read], &[SuspectFirst(1), SuspectFirst(3)]],
+            )
+            .describe("a failure detector suspects one replica, then all three, and is wrong")
+            .sometimes_observed("a call is refused", |seen| seen.ghost.is_refused)
         }),
         Check::holds(12_386, 83_546, || {
             let local = Cluster {
@@ -503,7 +520,7 @@ fn worlds() -> Vec<Check> {
                 write: Level::LocalQuorum,
                 ..QUORUM
             };
-            correct("local-quorum", local, &["A", "r"])
+            correct("local-quorum", local, &[&[Write("A")], &[Read]])
                 .describe("four replicas, one of them in another data centre; all at LOCAL_QUORUM")
                 .symmetric(NodeSet::first(3))
         }),
@@ -512,11 +529,16 @@ fn worlds() -> Vec<Check> {
                 retries_max: Some(1),
                 ..ONE_COORDINATOR
             };
-            world("timeout", impatient, &["A", "r"], &Variant::correct)
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                .describe("a call fails after one retry")
-                .symmetric(QUORUM.replicas())
-                .sometimes_observed("a call is given up", |seen| seen.ghost.is_failed)
+            world(
+                "timeout",
+                impatient,
+                &[&[Write("A")], &[Read]],
+                &Variant::correct,
+            )
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            .describe("a call fails after one retry")
+            .symmetric(QUORUM.replicas())
+            .sometimes_observed("a call is given up", |seen| seen.ghost.is_failed)
         })
         .cross_checked(),
     ]
@@ -526,48 +548,72 @@ fn worlds() -> Vec<Check> {
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(ONE_VERSION, 2, || {
-            mutant(QUORUM, &["A"], Mutant::StampPerReplica)
+            mutant(QUORUM, &[&[Write("A")]], Mutant::StampPerReplica)
                 .describe("each replica gives a write its own stamp")
         }),
         Check::violates(REGULAR, 17, || {
-            mutant(ONE_COORDINATOR, &["ABr"], Mutant::StampPerReplica)
-                .named("stamp-per-replica-loses-write")
-                .describe("each replica gives a write its own stamp, and a later write is lost")
+            mutant(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Write("B"), Read]],
+                Mutant::StampPerReplica,
+            )
+            .named("stamp-per-replica-loses-write")
+            .describe("each replica gives a write its own stamp, and a later write is lost")
         }),
         Check::violates(PLACEMENT, 3, || {
             let two = Cluster {
                 replicas: 2,
                 ..ONE_COORDINATOR
             };
-            mutant(two, &["A"], Mutant::ForwardsToAllNodes)
+            mutant(two, &[&[Write("A")]], Mutant::ForwardsToAllNodes)
                 .describe("each replica forwards a write to all nodes, and they store it")
         }),
         Check::violates(CALLS_RETURN, 0, || {
-            mutant(ONE_COORDINATOR, &["r"], Mutant::IgnoresEmptyReplies)
+            mutant(ONE_COORDINATOR, &[&[Read]], Mutant::IgnoresEmptyReplies)
                 .describe("an answer without a value does not count")
         }),
         Check::violates(REGULAR, 9, || {
-            mutant(QUORUM, &["2Ar"], Mutant::QuorumOfTheUnsuspected)
-                .describe("quorums are counted from the nodes that are not suspected")
+            mutant(
+                QUORUM,
+                &[&[SuspectFirst(2), Write("A"), Read]],
+                Mutant::QuorumOfTheUnsuspected,
+            )
+            .describe("quorums are counted from the nodes that are not suspected")
         }),
         Check::violates(MONOTONIC, 12, || {
-            mutant(QUORUM, &["A", "rr"], Mutant::RepairAfterTheAnswer)
-                .describe("a read returns first and repairs afterwards")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(
+                QUORUM,
+                &[&[Write("A")], &[Read, Read]],
+                Mutant::RepairAfterTheAnswer,
+            )
+            .describe("a read returns first and repairs afterwards")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(REGULAR, 8, || {
-            mutant(ONE_COORDINATOR, &["Ar"], Mutant::ReplyCountedTwice)
-                .describe("a repeated answer counts again")
+            mutant(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Read]],
+                Mutant::ReplyCountedTwice,
+            )
+            .describe("a repeated answer counts again")
         }),
         Check::violates(REGULAR, 16, || {
-            mutant(ONE_COORDINATOR, &["ABr"], Mutant::StoreUnconditionally)
-                .named("unconditional-store")
-                .describe("a replica stores the cell that arrives last, whatever its stamp")
+            mutant(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Write("B"), Read]],
+                Mutant::StoreUnconditionally,
+            )
+            .named("unconditional-store")
+            .describe("a replica stores the cell that arrives last, whatever its stamp")
         }),
         Check::violates(REGULAR, 13, || {
-            mutant(ONE_COORDINATOR, &["ABr"], Mutant::IncarnationForgotten)
-                .describe("after a restart, operation numbers begin anew")
-                .crashes(ONE_COORDINATOR.nodes(), 1)
+            mutant(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Write("B"), Read]],
+                Mutant::IncarnationForgotten,
+            )
+            .describe("after a restart, operation numbers begin anew")
+            .crashes(ONE_COORDINATOR.nodes(), 1)
         }),
         Check::violates(SERVED, 3, || {
             let replicas = Cluster {
@@ -577,13 +623,13 @@ fn mutants() -> Vec<Check> {
             world(
                 "coordinator-not-repaired",
                 replicas,
-                &["A", "r"],
+                &[&[Write("A")], &[Read]],
                 &with(CoordinatorNotRepaired),
             )
             .describe("a read repairs every stale replica but the one that coordinates it")
         }),
         Check::violates(RETURN_ON_FAIR_RUNS, 4, || {
-            mutant(ONE_COORDINATOR, &["r"], Mutant::IgnoresEmptyReplies).named("read-never-returns")
+            mutant(ONE_COORDINATOR, &[&[Read]], Mutant::IgnoresEmptyReplies).named("read-never-returns")
             .describe(
                 "an answer without a value does not count, so a fair run ends with a read waiting",
             )
@@ -595,7 +641,7 @@ fn mutants() -> Vec<Check> {
                 .describe("a write at QUORUM waits for all replicas")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(ONE_COORDINATOR, &["A"], Mutant::NoRetries)
+            mutant(ONE_COORDINATOR, &[&[Write("A")]], Mutant::NoRetries)
                 .describe("lost messages are not sent again")
         }),
     ]
@@ -603,19 +649,23 @@ fn mutants() -> Vec<Check> {
 
 /// Worlds in which the correct machine fails, because an assumption or a feature is removed.
 fn weakened() -> Vec<Check> {
-    let weak = |name, cluster, letters: &[&str]| world(name, cluster, letters, &Variant::correct);
+    let weak = |name, cluster, ops: &[Script]| world(name, cluster, ops, &Variant::correct);
     vec![
         Check::violates(MONOTONIC, 12, move || {
-            weak("unrepaired", NO_READ_REPAIR, &["A", "rr"])
-                .describe("reads repair nothing")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            weak(
+                "unrepaired",
+                NO_READ_REPAIR,
+                &[&[Write("A")], &[Read, Read]],
+            )
+            .describe("reads repair nothing")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(REGULAR, 8, move || {
             let levels = Cluster {
                 read: Level::One,
                 ..ONE_COORDINATOR
             };
-            weak("quorum-and-one", levels, &["Ar"])
+            weak("quorum-and-one", levels, &[&[Write("A"), Read]])
                 .describe("writes at QUORUM and reads at ONE need not intersect")
         }),
         Check::violates(VISIBLE, 4, move || {
@@ -623,11 +673,11 @@ fn weakened() -> Vec<Check> {
                 coordinators: 1,
                 ..SLOPPY
             };
-            weak("sloppy", sloppy, &["A"])
+            weak("sloppy", sloppy, &[&[Write("A")]])
                 .describe("in a sloppy quorum, a hint counts as an acknowledgement")
         }),
         Check::violates(REGULAR, 9, move || {
-            weak("sloppy-and-read", SLOPPY, &["A", "r"])
+            weak("sloppy-and-read", SLOPPY, &[&[Write("A")], &[Read]])
                 .describe("a read at QUORUM misses a write with a sloppy quorum")
         }),
         Check::violates(REGULAR, 6, move || {
@@ -638,20 +688,24 @@ fn weakened() -> Vec<Check> {
                 write: Level::LocalQuorum,
                 ..QUORUM
             };
-            weak("two-data-centres", local, &["Ar"]).describe(
+            weak("two-data-centres", local, &[&[Write("A"), Read]]).describe(
                 "a client writes at LOCAL_QUORUM in one data centre and reads so in another",
             )
         }),
         Check::violates(VISIBLE, 7, move || {
-            weak("lying-disk", ONE_COORDINATOR, &["A"])
+            weak("lying-disk", ONE_COORDINATOR, &[&[Write("A")]])
                 .describe("a disk loses what it acknowledged")
                 .crashes(ONE_COORDINATOR.nodes(), 1)
                 .disk(Disk::Lying)
         }),
         Check::violates(NEWER_WINS, 10, move || {
-            weak("slow-clock", QUORUM, &["A", "<B"])
-                .describe("the second of two writers has a slow clock and has read nothing")
-                .always_observed(NEWER_WINS, |seen| !seen.ghost.violations.of(NEWER_WINS))
+            weak(
+                "slow-clock",
+                QUORUM,
+                &[&[Write("A")], &[SetClockBack, Write("B")]],
+            )
+            .describe("the second of two writers has a slow clock and has read nothing")
+            .always_observed(NEWER_WINS, |seen| !seen.ghost.violations.of(NEWER_WINS))
         }),
     ]
 }
@@ -664,42 +718,49 @@ fn obligations() -> Vec<Obligation> {
         coordinators: 1,
         ..cluster
     };
-    let symmetric = |name, cluster: Cluster, letters: &'static [&'static str]| {
+    let symmetric = |name, cluster: Cluster, ops: &'static [Script]| {
         Obligation::symmetric(name, move || {
-            correct("", cluster, letters).symmetric(cluster.replicas())
+            correct("", cluster, ops).symmetric(cluster.replicas())
         })
     };
-    let obsolete = |name, letters: &'static [&'static str], bug| {
+    let obsolete = |name, ops: &'static [Script], bug| {
         Obligation::obsolete(name, move || {
-            mutant(two(QUORUM), letters, bug)
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(two(QUORUM), ops, bug).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
     vec![
         Obligation::obsolete("obsolete reads and writes", move || {
-            correct("", two(QUORUM), &["A", "r"])
+            correct("", two(QUORUM), &[&[Write("A")], &[Read]])
         }),
         Obligation::obsolete("obsolete without read repair", move || {
-            correct("", two(NO_READ_REPAIR), &["A", "r"])
+            correct("", two(NO_READ_REPAIR), &[&[Write("A")], &[Read]])
         }),
         Obligation::obsolete("obsolete with a crash", move || {
-            correct("", two(LEVEL_ONE), &["A", "r"]).crashes(NodeSet::first(3), 1)
+            correct("", two(LEVEL_ONE), &[&[Write("A")], &[Read]]).crashes(NodeSet::first(3), 1)
         }),
-        obsolete("obsolete repair", &["A", "r"], Mutant::RepairAfterTheAnswer),
+        obsolete(
+            "obsolete repair",
+            &[&[Write("A")], &[Read]],
+            Mutant::RepairAfterTheAnswer,
+        ),
         obsolete(
             "unconditional stores are obsolete",
-            &["A", "B"],
+            &[&[Write("A")], &[Write("B")]],
             Mutant::StoreUnconditionally,
         )
         .refuted(),
-        symmetric("symmetric replicas", ONE_COORDINATOR, &["A", "r"]),
+        symmetric(
+            "symmetric replicas",
+            ONE_COORDINATOR,
+            &[&[Write("A")], &[Read]],
+        ),
         symmetric(
             "two symmetric replicas",
             Cluster {
                 replicas: 2,
                 ..QUORUM
             },
-            &["A", "B", "r"],
+            &[&[Write("A")], &[Write("B")], &[Read]],
         ),
         symmetric(
             "symmetric coordinators",
@@ -708,7 +769,7 @@ fn obligations() -> Vec<Obligation> {
                 coordinators: 0,
                 ..QUORUM
             },
-            &["A", "B"],
+            &[&[Write("A")], &[Write("B")]],
         )
         .refuted(),
     ]

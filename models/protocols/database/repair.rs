@@ -12,6 +12,8 @@ use super::properties::{
     RETURN_ONCE, SWEPT_STAYS, WHOLE, has_collected, has_half_a_batch, have_converged, have_newest,
     nothing_comes_back, stamps_kept, stamps_sent,
 };
+use super::script::Op::{Delete, Read, Write, WriteBothKeys};
+use super::script::Script;
 use super::{
     Cluster, History, KEY, LEVEL_ONE, Model, NO_READ_REPAIR, ROUNDS, SLOPPY, clients, world,
 };
@@ -53,8 +55,8 @@ const COLLECTED_ALONE: Cluster = Cluster {
 };
 
 /// A world in which replicas must converge.
-fn repairing(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database>) -> Model {
-    clients(name, cluster, letters, History::default(), make)
+fn repairing(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
+    clients(name, cluster, ops, History::default(), make)
         .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
         .recovers(CONVERGE, ROUNDS, move |snapshot| {
             nobody_waits(snapshot.clients) && have_converged(snapshot, cluster)
@@ -73,8 +75,8 @@ fn repairing(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Data
 }
 
 /// A world of hints that do not expire before the recovery.
-fn hinted(name: &str, letters: &[&str], make: Make<'_, Database>) -> Model {
-    clients(name, HINTS, letters, History::default(), make)
+fn hinted(name: &str, ops: &[Script], make: Make<'_, Database>) -> Model {
+    clients(name, HINTS, ops, History::default(), make)
         .always_observed(RETURN_ONCE, |seen| !seen.ghost.violations.of(RETURN_ONCE))
         .recovers(HINTED, ROUNDS, move |snapshot| {
             nobody_waits(snapshot.clients) && have_newest(snapshot, HINTS)
@@ -107,28 +109,34 @@ fn batches(name: &str, make: Make<'_, Database>) -> Model {
             ..database
         })
     };
-    clients(name, cluster, &["a"], History::default(), &on_ring)
-        .always_of_nodes(PLACEMENT, |nodes| {
-            let keys = [&[KEY] as &[&str], &["y"], &[]];
-            nodes.iter().zip(keys).all(|(node, keys)| {
-                let mut cells = node
-                    .durable()
-                    .into_iter()
-                    .flat_map(|it| it.table.cells.keys());
-                cells.all(|key| keys.contains(&key.as_str()))
-            })
+    clients(
+        name,
+        cluster,
+        &[&[WriteBothKeys("a")]],
+        History::default(),
+        &on_ring,
+    )
+    .always_of_nodes(PLACEMENT, |nodes| {
+        let keys = [&[KEY] as &[&str], &["y"], &[]];
+        nodes.iter().zip(keys).all(|(node, keys)| {
+            let mut cells = node
+                .durable()
+                .into_iter()
+                .flat_map(|it| it.table.cells.keys());
+            cells.all(|key| keys.contains(&key.as_str()))
         })
-        .recovers(WHOLE, ROUNDS, |snapshot| {
-            nobody_waits(snapshot.clients) && !has_half_a_batch(snapshot)
-        })
-        .sometimes(
-            "half of a batch is there, and its call is forgotten",
-            |snapshot| has_half_a_batch(snapshot) && nobody_waits(snapshot.clients),
-        )
-        .crashes(cluster.nodes(), 1)
-        // A retry only repeats messages that are already in the network.
-        .never("fire Retry")
-        .never("fire Deliver")
+    })
+    .recovers(WHOLE, ROUNDS, |snapshot| {
+        nobody_waits(snapshot.clients) && !has_half_a_batch(snapshot)
+    })
+    .sometimes(
+        "half of a batch is there, and its call is forgotten",
+        |snapshot| has_half_a_batch(snapshot) && nobody_waits(snapshot.clients),
+    )
+    .crashes(cluster.nodes(), 1)
+    // A retry only repeats messages that are already in the network.
+    .never("fire Retry")
+    .never("fire Deliver")
 }
 
 /// A world of two concurrent writes.
@@ -145,7 +153,7 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
     clients(
         name,
         cluster,
-        &["A", "B"],
+        &[&[Write("A")], &[Write("B")]],
         History::default(),
         &Variant::correct,
     )
@@ -164,8 +172,8 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
 }
 
 /// A world of tombstones.
-fn deleting(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database>) -> Model {
-    world(name, cluster, letters, make)
+fn deleting(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
+    world(name, cluster, ops, make)
         .except(MONOTONIC)
         .except("a read finds a write")
         .except("a read finds a write that has not returned")
@@ -177,16 +185,16 @@ fn deleting(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Datab
 }
 
 /// A world of replicas that collect tombstones. Clients call one of them.
-fn collecting(name: &str, cluster: Cluster, letters: &[&str]) -> Model {
-    deleting(name, cluster, letters, &Variant::correct)
+fn collecting(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
+    deleting(name, cluster, ops, &Variant::correct)
         .contacts(NodeSet::first(1))
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
 pub(super) fn worlds() -> Vec<Check> {
-    let tombstones = |name, cluster, letters: &'static str| {
+    let tombstones = |name, cluster, ops: Script| {
         // A retry only repeats messages that are already in the network.
-        collecting(name, cluster, &[letters]).never("fire Retry")
+        collecting(name, cluster, &[ops]).never("fire Retry")
     };
     let three = Cluster {
         replicas: 3,
@@ -194,16 +202,21 @@ pub(super) fn worlds() -> Vec<Check> {
     };
     vec![
         Check::holds(16_143, 77_689, || {
-            repairing("anti-entropy", ANTI_ENTROPY, &["A", "B"], &Variant::correct)
-                .describe("two writes at level ONE, one crash of any node, and anti-entropy alone")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                .fires_only_in_recovery(|_| true)
-                .crashes(ANTI_ENTROPY.nodes(), 1)
-                .never("deliver Compare")
-                .never("deliver Entries")
+            repairing(
+                "anti-entropy",
+                ANTI_ENTROPY,
+                &[&[Write("A")], &[Write("B")]],
+                &Variant::correct,
+            )
+            .describe("two writes at level ONE, one crash of any node, and anti-entropy alone")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            .fires_only_in_recovery(|_| true)
+            .crashes(ANTI_ENTROPY.nodes(), 1)
+            .never("deliver Compare")
+            .never("deliver Entries")
         }),
         Check::holds(95_371, 413_675, || {
-            hinted("hints", &["A", "B"], &Variant::correct)
+            hinted("hints", &[&[Write("A")], &[Write("B")]], &Variant::correct)
                 .describe("two writes at level ONE, one crash of any node, and hints alone")
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .crashes(HINTS.nodes(), 1)
@@ -216,31 +229,44 @@ pub(super) fn worlds() -> Vec<Check> {
                 anti_entropy: true,
                 ..SLOPPY
             };
-            repairing("sloppy-healed", repaired, &["A", "B"], &Variant::correct)
-                .describe("two writes with sloppy quorums, and then hints and anti-entropy")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                .fires_only_in_recovery(|timer| !matches!(timer, Timer::Retry(_)))
+            repairing(
+                "sloppy-healed",
+                repaired,
+                &[&[Write("A")], &[Write("B")]],
+                &Variant::correct,
+            )
+            .describe("two writes with sloppy quorums, and then hints and anti-entropy")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            .fires_only_in_recovery(|timer| !matches!(timer, Timer::Retry(_)))
         }),
         Check::holds_by_subsumption(220, 220, move || {
             let compared = Cluster {
                 anti_entropy: true,
                 ..COLLECTED_ALONE
             };
-            tombstones("tombstones", compared, "A-r").describe(
+            tombstones("tombstones", compared, &[Write("A"), Delete, Read]).describe(
                 "a client writes, deletes and reads, while two replicas repair and collect",
             )
         }),
         Check::holds(269, 744, move || {
-            tombstones("tombstones-unrepaired", COLLECTED_ALONE, "A-r")
-                .describe("a client writes, deletes and reads, while two replicas collect")
+            tombstones(
+                "tombstones-unrepaired",
+                COLLECTED_ALONE,
+                &[Write("A"), Delete, Read],
+            )
+            .describe("a client writes, deletes and reads, while two replicas collect")
         }),
         Check::holds(5_674, 27_569, move || {
-            tombstones("tombstones-of-three", three, "A-")
+            tombstones("tombstones-of-three", three, &[Write("A"), Delete])
                 .describe("a client writes and deletes, while three replicas collect")
         }),
         Check::holds_by_subsumption(2_845, 3_273, move || {
-            tombstones("tombstones-of-three-read", three, "A-r")
-                .describe("a client writes, deletes and reads, while three replicas collect")
+            tombstones(
+                "tombstones-of-three-read",
+                three,
+                &[Write("A"), Delete, Read],
+            )
+            .describe("a client writes, deletes and reads, while three replicas collect")
         }),
         Check::holds(80, 151, || {
             batches("batches", &Variant::correct)
@@ -264,19 +290,24 @@ pub(super) fn mutants() -> Vec<Check> {
     vec![
         Check::violates(CONVERGE, 2, || {
             let make = with(Mutant::NoTieBreak);
-            repairing("no-tie-break", ANTI_ENTROPY, &["A", "B"], &make)
-                .describe("of two writes with equal times, the one that arrived first stays")
-                .fires_only_in_recovery(|_| true)
+            repairing(
+                "no-tie-break",
+                ANTI_ENTROPY,
+                &[&[Write("A")], &[Write("B")]],
+                &make,
+            )
+            .describe("of two writes with equal times, the one that arrived first stays")
+            .fires_only_in_recovery(|_| true)
         }),
         Check::violates(HINTED, 2, || {
             let make = with(Mutant::HintsOnlyOnTimeout);
-            hinted("hints-only-on-timeout", &["A"], &make)
+            hinted("hints-only-on-timeout", &[&[Write("A")]], &make)
                 .describe("a hint is kept only from the first timeout on")
                 .crashes(HINTS.nodes(), 1)
         }),
         Check::violates(HINTED, 3, || {
             let make = with(Mutant::HintForgottenTooEarly);
-            hinted("hint-forgotten-too-early", &["A"], &make)
+            hinted("hint-forgotten-too-early", &[&[Write("A")]], &make)
                 .describe("a hint is dropped when the first replica has acknowledged the write")
         }),
         Check::violates(WHOLE, 3, || {
@@ -288,8 +319,13 @@ pub(super) fn mutants() -> Vec<Check> {
                 coordinators: 1,
                 ..NO_READ_REPAIR
             };
-            deleting("no-tombstones", kept, &["A-r"], &with(Mutant::NoTombstones))
-                .describe("a delete removes the key")
+            deleting(
+                "no-tombstones",
+                kept,
+                &[&[Write("A"), Delete, Read]],
+                &with(Mutant::NoTombstones),
+            )
+            .describe("a delete removes the key")
         }),
         Check::violates(DELETED_STAYS, 12, || {
             let levels = Cluster {
@@ -298,43 +334,68 @@ pub(super) fn mutants() -> Vec<Check> {
                 ..COLLECTED
             };
             let make = with(Mutant::CollectedByTime);
-            deleting("collected-by-time", levels, &["A-r"], &make)
-                .describe("tombstones go after a while, whichever replicas have them")
+            deleting(
+                "collected-by-time",
+                levels,
+                &[&[Write("A"), Delete, Read]],
+                &make,
+            )
+            .describe("tombstones go after a while, whichever replicas have them")
         }),
         Check::violates(DELETED_STAYS, 15, || {
             let make = with(Mutant::CollectedWithoutFence);
-            deleting("collected-without-fence", COLLECTED_ALONE, &["A-r"], &make)
-                .describe(
-                    "tombstones go when all replicas are equal, though an older write is under way",
-                )
-                .contacts(NodeSet::first(1))
+            deleting(
+                "collected-without-fence",
+                COLLECTED_ALONE,
+                &[&[Write("A"), Delete, Read]],
+                &make,
+            )
+            .describe(
+                "tombstones go when all replicas are equal, though an older write is under way",
+            )
+            .contacts(NodeSet::first(1))
         }),
         Check::violates(SWEPT_STAYS, 10, || {
             let make = with(Mutant::FenceIgnored);
-            deleting("fence-ignored", COLLECTED_ALONE, &["A-"], &make)
-                .describe("a replica stores writes that are older than its fence")
-                .contacts(NodeSet::first(1))
+            deleting(
+                "fence-ignored",
+                COLLECTED_ALONE,
+                &[&[Write("A"), Delete]],
+                &make,
+            )
+            .describe("a replica stores writes that are older than its fence")
+            .contacts(NodeSet::first(1))
         }),
         Check::violates(CONCURRENT_STAY, 0, || {
             concurrent("last-writer-wins", Conflicts::LastWriterWins)
                 .describe("the last writer wins, and the other concurrent write is lost")
         }),
         Check::violates(CONVERGE, 3, || {
-            repairing("no-hints-no-repair", LEVEL_ONE, &["A"], &Variant::correct)
-                .describe("there are neither hints nor repair")
-                .fires_only_in_recovery(|_| true)
+            repairing(
+                "no-hints-no-repair",
+                LEVEL_ONE,
+                &[&[Write("A")]],
+                &Variant::correct,
+            )
+            .describe("there are neither hints nor repair")
+            .fires_only_in_recovery(|_| true)
         }),
         Check::violates(CONVERGE, 3, || {
             let reads = Cluster {
                 read_repair: ReadRepair::Blocking,
                 ..LEVEL_ONE
             };
-            repairing("read-repair-alone", reads, &["A"], &Variant::correct)
-                .describe("reads alone repair, and nobody reads")
-                .fires_only_in_recovery(|_| true)
+            repairing(
+                "read-repair-alone",
+                reads,
+                &[&[Write("A")]],
+                &Variant::correct,
+            )
+            .describe("reads alone repair, and nobody reads")
+            .fires_only_in_recovery(|_| true)
         }),
         Check::violates(CONVERGE, 4, || {
-            repairing("hints-alone", HINTS, &["A"], &Variant::correct)
+            repairing("hints-alone", HINTS, &[&[Write("A")]], &Variant::correct)
                 .describe("hints alone repair, and they expire")
                 .fires_only_in_recovery(|timer| *timer != Timer::Expire)
         }),
@@ -344,14 +405,14 @@ pub(super) fn mutants() -> Vec<Check> {
 pub(super) fn obligations() -> Vec<Obligation> {
     vec![
         Obligation::obsolete("obsolete with collected tombstones", || {
-            collecting("", COLLECTED_ALONE, &["A-"])
+            collecting("", COLLECTED_ALONE, &[&[Write("A"), Delete]])
         }),
         Obligation::obsolete("obsolete with collection and anti-entropy", || {
             let compared = Cluster {
                 anti_entropy: true,
                 ..COLLECTED_ALONE
             };
-            collecting("", compared, &["-"])
+            collecting("", compared, &[&[Delete]])
         }),
     ]
 }

@@ -22,6 +22,11 @@ use crate::prelude::*;
 
 mod mutants;
 
+use super::script::CommandOp::{
+    DeleteAsOtherClient, DeleteWithSameId, FreshIncrement, Get, Increment, Retry, SetClockBack,
+    Write, WriteAtFullCounter,
+};
+use super::script::CommandScript;
 use mutants::Mutant;
 
 const GONE: &str = "a tombstone is collected with its request ids";
@@ -119,19 +124,12 @@ impl Ghost<Variant<Database>> for History {
 
 /// Translates a script into the calls of one client. The client's clock shows 10 at its first call,
 /// 20 at its second, and so on.
-///
-/// - `+` increments under a new request id, and `*` retries that increment.
-/// - `!` increments under a request id that is declared fresh.
-/// - `=` deletes under the previous request id, and `-` under the request id of another client.
-/// - A digit is a plain write of that digit. `9` is the write after [`ALMOST_FULL`].
-/// - `?` reads.
-/// - `<` sets the clock back to 1.
-fn script(client: u64, letters: &str, call_ids: &mut CallId) -> Vec<Call> {
+fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
     let (mut serial, mut now) = (0, 0_i64);
     let mut incremented = 0;
-    for letter in letters.chars() {
-        if letter == '<' {
+    for &op in ops {
+        if op == SetClockBack {
             now = -9;
             continue;
         }
@@ -139,44 +137,47 @@ fn script(client: u64, letters: &str, call_ids: &mut CallId) -> Vec<Call> {
         let now = u64::try_from(now).unwrap_or(0);
         let (call_id, key) = (*call_ids, KEY.to_owned());
         *call_ids += 1;
-        if let '+' | '!' = letter {
-            (serial, incremented) = (serial + 1, call_id);
+        if let Increment | FreshIncrement = op {
+            serial += 1;
+            incremented = call_id;
         }
         let command = |call_id, client, operation| Call::Command {
             call_id,
             now,
             request_id: RequestId::new(client, serial),
-            attempt: match letter {
-                '!' => Attempt::First,
-                _ => Attempt::Retry,
+            attempt: if op == FreshIncrement {
+                Attempt::First
+            } else {
+                Attempt::Retry
             },
             operation,
         };
-        let (by, value) = (1, Some(letter.to_string()));
-        calls.push(match letter {
-            '+' | '!' => command(call_id, client, kv::Operation::Increment { key, by }),
-            '*' => command(
+        let write = |key, value: &str, time| Call::Write {
+            call_id,
+            now,
+            writes: vec![(key, Some(value.to_owned()))],
+            level: Level::Quorum,
+            token: Token {
+                time,
+                ..Token::default()
+            },
+        };
+        let by = 1;
+        calls.push(match op {
+            Increment | FreshIncrement => {
+                command(call_id, client, kv::Operation::Increment { key, by })
+            }
+            Retry => command(
                 incremented + RETRY,
                 client,
                 kv::Operation::Increment { key, by },
             ),
-            '=' => command(call_id, client, kv::Operation::Delete { key }),
-            '-' => command(call_id, client + 100, kv::Operation::Delete { key }),
-            '?' => command(call_id, client, kv::Operation::Get { key }),
-            _ => Call::Write {
-                call_id,
-                now,
-                writes: vec![(key, value)],
-                level: Level::Quorum,
-                token: Token {
-                    time: if letter == '9' {
-                        ALMOST_FULL
-                    } else {
-                        HybridTime::default()
-                    },
-                    ..Token::default()
-                },
-            },
+            DeleteWithSameId => command(call_id, client, kv::Operation::Delete { key }),
+            DeleteAsOtherClient => command(call_id, client + 100, kv::Operation::Delete { key }),
+            Get => command(call_id, client, kv::Operation::Get { key }),
+            Write(value) => write(key, value, HybridTime::default()),
+            WriteAtFullCounter(value) => write(key, value, ALMOST_FULL),
+            SetClockBack => unreachable!("setting the clock makes no call"),
         });
     }
     calls
@@ -185,10 +186,15 @@ fn script(client: u64, letters: &str, call_ids: &mut CallId) -> Vec<Call> {
 type Model = World<Variant<Database>, History>;
 
 /// A world of clients that call two of the replicas, or the coordinators.
-fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Database>) -> Model {
+fn world(
+    name: &str,
+    cluster: Cluster,
+    clients: &[CommandScript],
+    make: Make<'_, Database>,
+) -> Model {
     let mut call_ids = 0;
     let scripts = (0..).zip(clients);
-    let scripts = scripts.map(|(client, letters)| script(client, letters, &mut call_ids));
+    let scripts = scripts.map(|(client, ops)| script(client, ops, &mut call_ids));
     let contacts = match cluster.coordinators {
         0 => NodeSet::first(2),
         _ => cluster.contacts(),
@@ -213,11 +219,11 @@ fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Database
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
+fn correct(name: &str, cluster: Cluster, clients: &[CommandScript]) -> Model {
     world(name, cluster, clients, &Variant::correct)
 }
 
-fn mutant(cluster: Cluster, clients: &[&str], bug: Mutant) -> Model {
+fn mutant(cluster: Cluster, clients: &[CommandScript], bug: Mutant) -> Model {
     world(&name_of(bug), cluster, clients, &with(bug))
 }
 
@@ -296,7 +302,7 @@ const RETRYING_AND_FORGETTING: Cluster = Cluster {
 
 /// Two replicas that remember one client. Clients call the first replica, and commands are retried
 /// without limit.
-fn queued(name: &str, clients: &[&str], make: Make<'_, Database>) -> Model {
+fn queued(name: &str, clients: &[CommandScript], make: Make<'_, Database>) -> Model {
     let cluster = Cluster {
         retries_max: None,
         ..FORGETTING
@@ -309,7 +315,12 @@ fn queued(name: &str, clients: &[&str], make: Make<'_, Database>) -> Model {
 
 /// A client makes a plain write with a fast clock, and then increments twice with a slow clock.
 fn fast_clock(name: &str, make: Make<'_, Database>) -> Model {
-    world(name, THREE, &["5<!!"], make)
+    world(
+        name,
+        THREE,
+        &[&[Write("5"), SetClockBack, FreshIncrement, FreshIncrement]],
+        make,
+    )
 }
 
 /// A client makes a write that fills the counter of the hybrid clock, and then increments.
@@ -318,7 +329,13 @@ fn full_counter(name: &str, make: Make<'_, Database>) -> Model {
         retries_max: None,
         ..THREE
     };
-    world(name, patient, &["9!"], make).contacts(NodeSet::first(1))
+    world(
+        name,
+        patient,
+        &[&[WriteAtFullCounter("9"), FreshIncrement]],
+        make,
+    )
+    .contacts(NodeSet::first(1))
 }
 
 fn sees_retry(world: Model) -> Model {
@@ -333,14 +350,18 @@ fn sees_forgotten(world: Model) -> Model {
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(496, 616, || {
-            queued("queued", &["!", "!", "!"], &Variant::correct)
-                // A retry only repeats messages that are already in the network.
-                .never("fire Retry")
-                .sometimes("a client waits for another", |snapshot| {
-                    let mut running = snapshot.running();
-                    running.any(|(_, state)| state.volatile.pending.values().any(is_queued))
-                })
-                .describe("one client is remembered; three increment at one replica, by fresh ids")
+            queued(
+                "queued",
+                &[&[FreshIncrement], &[FreshIncrement], &[FreshIncrement]],
+                &Variant::correct,
+            )
+            // A retry only repeats messages that are already in the network.
+            .never("fire Retry")
+            .sometimes("a client waits for another", |snapshot| {
+                let mut running = snapshot.running();
+                running.any(|(_, state)| state.volatile.pending.values().any(is_queued))
+            })
+            .describe("one client is remembered; three increment at one replica, by fresh ids")
         }),
         Check::holds(1_166, 3_886, || {
             full_counter("counter-full", &Variant::correct)
@@ -353,7 +374,12 @@ pub(super) fn worlds() -> Vec<Check> {
                 )
         }),
         Check::holds(28_089, 94_996, || {
-            correct("fresh-ids-preempted", RETRYING_AND_FORGETTING, &["!", "!"]).describe(
+            correct(
+                "fresh-ids-preempted",
+                RETRYING_AND_FORGETTING,
+                &[&[FreshIncrement], &[FreshIncrement]],
+            )
+            .describe(
                 "one client is remembered; two increment by fresh request ids, in two ballots each",
             )
         }),
@@ -363,27 +389,35 @@ pub(super) fn worlds() -> Vec<Check> {
             )
         }),
         Check::holds(4_463, 17_787, || {
-            sees_retry(correct("retry", THREE, &["+*"]))
+            sees_retry(correct("retry", THREE, &[&[Increment, Retry]]))
                 .describe("a client increments and retries that, at two of three replicas")
         }),
         Check::holds(35_291, 148_025, || {
-            sees_retry(correct("retry-crash", THREE, &["+*"]))
+            sees_retry(correct("retry-crash", THREE, &[&[Increment, Retry]]))
                 .crashes(THREE.nodes(), 1)
                 .describe("a client increments and retries that; any one node crashes")
         }),
         Check::holds(103_365, 572_809, || {
-            sees_retry(correct("retry-two-clients", THREE, &["+*", "+"]))
-                .contacts(NodeSet::first(1))
-                .symmetric(THREE.nodes().difference(NodeSet::first(1)))
-                .describe("two clients increment at one replica, and one retries")
+            sees_retry(correct(
+                "retry-two-clients",
+                THREE,
+                &[&[Increment, Retry], &[Increment]],
+            ))
+            .contacts(NodeSet::first(1))
+            .symmetric(THREE.nodes().difference(NodeSet::first(1)))
+            .describe("two clients increment at one replica, and one retries")
         }),
         Check::holds_by_subsumption(1_041_764, 1_112_348, || {
-            correct("retry-two-coordinators", THREE, &["+*", "+"])
-                .describe("two clients increment at any of two replicas, and one retries")
+            correct(
+                "retry-two-coordinators",
+                THREE,
+                &[&[Increment, Retry], &[Increment]],
+            )
+            .describe("two clients increment at any of two replicas, and one retries")
         })
         .deep(),
         Check::holds(28_318, 95_252, || {
-            correct("retry-preempted", RETRYING, &["+", "+"]).describe(
+            correct("retry-preempted", RETRYING, &[&[Increment], &[Increment]]).describe(
                 "two clients increment; a preempted command learns whether it took effect",
             )
         }),
@@ -391,26 +425,34 @@ pub(super) fn worlds() -> Vec<Check> {
             sees_retry(sees_forgotten(correct(
                 "retry-between-writes",
                 TWO,
-                &["+*", "5"],
+                &[&[Increment, Retry], &[Write("5")]],
             )))
             .except(LINEARIZABLE)
             .describe("a client increments and retries that, while another writes plainly")
         }),
         Check::holds(4_659, 18_403, || {
-            correct("id-conflict", THREE, &["+="])
+            correct("id-conflict", THREE, &[&[Increment, DeleteWithSameId]])
                 .sometimes_observed(CONFLICT, |seen| seen.ghost.calls.has_conflict())
                 .describe("a client increments, and deletes by the same request id")
         }),
         Check::holds(36_232, 97_736, || {
-            sees_forgotten(correct("session-expiry", FORGETTING, &["+*", "+"]))
-                .describe("one client is remembered; two increment, and one retries")
+            sees_forgotten(correct(
+                "session-expiry",
+                FORGETTING,
+                &[&[Increment, Retry], &[Increment]],
+            ))
+            .describe("one client is remembered; two increment, and one retries")
         }),
         Check::holds_by_subsumption(123_667, 129_224, || {
-            correct("session-expiry-tombstone", SWEEPING, &["+-*?"])
-                .sometimes(GONE, |snapshot| {
-                    snapshot.ghost.calls.forgotten && has_collected(snapshot)
-                })
-                .describe("a client retries an increment when a later tombstone is gone")
+            correct(
+                "session-expiry-tombstone",
+                SWEEPING,
+                &[&[Increment, DeleteAsOtherClient, Retry, Get]],
+            )
+            .sometimes(GONE, |snapshot| {
+                snapshot.ghost.calls.forgotten && has_collected(snapshot)
+            })
+            .describe("a client retries an increment when a later tombstone is gone")
         }),
     ]
 }
@@ -420,7 +462,7 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(CALLS_RETURN, 1, || {
             queued(
                 "queue-never-drains",
-                &["!", "!"],
+                &[&[FreshIncrement], &[FreshIncrement]],
                 &with(Mutant::QueueNeverDrains),
             )
             .describe("queued transactions never begin")
@@ -433,7 +475,7 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(NEW, 21, || {
             queued(
                 "fresh-id-taken-for-retry",
-                &["!", "!", "!"],
+                &[&[FreshIncrement], &[FreshIncrement], &[FreshIncrement]],
                 &with(Mutant::FreshIdTakenForRetry),
             )
             .describe("a fresh request id is taken for a possible retry")
@@ -443,58 +485,97 @@ pub(super) fn mutants() -> Vec<Check> {
                 .describe("a coordinator keeps a ballot that is older than the version it finds")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(TWO, &["+", "?"], Mutant::UnknownReportedAsFailed).describe(
+            mutant(
+                TWO,
+                &[&[Increment], &[Get]],
+                Mutant::UnknownReportedAsFailed,
+            )
+            .describe(
                 "a command that proposed a change and timed out is reported as without effect",
             )
         }),
         Check::violates(ONE_MOMENT, 22, || {
             let cluster = RETRYING_AND_FORGETTING;
-            mutant(cluster, &["!", "!"], Mutant::FreshAfterProposal)
-                .describe("a preempted command with a fresh request id is taken for not proposed")
+            mutant(
+                cluster,
+                &[&[FreshIncrement], &[FreshIncrement]],
+                Mutant::FreshAfterProposal,
+            )
+            .describe("a preempted command with a fresh request id is taken for not proposed")
         }),
         Check::violates(LINEARIZABLE, 13, || {
-            mutant(TWO, &["+*"], Mutant::NoRequestIds).describe("a retry has another request id")
+            mutant(TWO, &[&[Increment, Retry]], Mutant::NoRequestIds)
+                .describe("a retry has another request id")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(TWO, &["+="], Mutant::IdConflictIgnored)
-                .describe("another command with the same request id gets the reply of the first")
+            mutant(
+                TWO,
+                &[&[Increment, DeleteWithSameId]],
+                Mutant::IdConflictIgnored,
+            )
+            .describe("another command with the same request id gets the reply of the first")
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(RETRYING, &["+", "?"], Mutant::NewIdAfterPreemption)
-                .describe("a preempted command bids again by a new request id")
+            mutant(
+                RETRYING,
+                &[&[Increment], &[Get]],
+                Mutant::NewIdAfterPreemption,
+            )
+            .describe("a preempted command bids again by a new request id")
         }),
         Check::violates(LINEARIZABLE, 10, || {
-            mutant(THREE, &["+*", "?"], Mutant::RetryAnsweredLocally).describe(
-                "a coordinator answers from a proposal that it has accepted, chosen or not",
+            mutant(
+                THREE,
+                &[&[Increment, Retry], &[Get]],
+                Mutant::RetryAnsweredLocally,
             )
+            .describe("a coordinator answers from a proposal that it has accepted, chosen or not")
         }),
         Check::violates(GONE_STAYS, 24, || {
-            mutant(SWEEPING, &["+-*?"], Mutant::ResumesCollectedProposal)
-                .describe("a proposal that a collected tombstone superseded counts as unfinished")
+            mutant(
+                SWEEPING,
+                &[&[Increment, DeleteAsOtherClient, Retry, Get]],
+                Mutant::ResumesCollectedProposal,
+            )
+            .describe("a proposal that a collected tombstone superseded counts as unfinished")
         }),
         Check::violates(ONCE, 16, || {
-            mutant(TWO, &["+5*"], Mutant::PlainWriteHidesExpiry)
-                .describe("a plain write does not note that it loses the records")
+            mutant(
+                TWO,
+                &[&[Increment, Write("5"), Retry]],
+                Mutant::PlainWriteHidesExpiry,
+            )
+            .describe("a plain write does not note that it loses the records")
         }),
         Check::violates(LINEARIZABLE, 17, || {
-            mutant(FORGETTING, &["+*", "+"], Mutant::ExpiredSessionAccepted)
-                .describe("an expired record counts as none")
+            mutant(
+                FORGETTING,
+                &[&[Increment, Retry], &[Increment]],
+                Mutant::ExpiredSessionAccepted,
+            )
+            .describe("an expired record counts as none")
         }),
         Check::violates(LINEARIZABLE, 51, || {
-            mutant(SWEEPING, &["+-*?"], Mutant::CollectedSessionAccepted)
-                .describe("records that went with a tombstone count as none")
+            mutant(
+                SWEEPING,
+                &[&[Increment, DeleteAsOtherClient, Retry, Get]],
+                Mutant::CollectedSessionAccepted,
+            )
+            .describe("records that went with a tombstone count as none")
         }),
     ]
 }
 
 pub(super) fn obligations() -> Vec<Obligation> {
     vec![
-        Obligation::obsolete("obsolete with request ids", || correct("", TWO, &["+*"])),
+        Obligation::obsolete("obsolete with request ids", || {
+            correct("", TWO, &[&[Increment, Retry]])
+        }),
         Obligation::obsolete("obsolete with a tombstone and request ids", || {
-            correct("", SWEEPING, &["-"])
+            correct("", SWEEPING, &[&[DeleteAsOtherClient]])
         }),
         Obligation::symmetric("symmetric replicas with request ids", || {
-            correct("", THREE, &["+*"])
+            correct("", THREE, &[&[Increment, Retry]])
                 .contacts(NodeSet::first(1))
                 .symmetric(THREE.nodes().difference(NodeSet::first(1)))
         }),

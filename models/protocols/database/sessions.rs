@@ -8,6 +8,8 @@ use super::obsolete::Replica;
 use super::properties::{
     CALLS_RETURN, MONOTONIC_READS, MONOTONIC_WRITES, READ_YOUR_WRITES, WRITES_FOLLOW_READS,
 };
+use super::script::Op::{Read, SetClockBack, Write};
+use super::script::Script;
 use super::{
     Cluster, KEY, LEVEL_ONE, ROUNDS, answered_call, call_id, clients, new_write, scripts,
     serving_in,
@@ -271,8 +273,8 @@ fn as_database<'a>(
 }
 
 /// A world of sessions with tokens.
-fn with_tokens(name: &str, cluster: Cluster, letters: &[&str]) -> World<WithTokens, History> {
-    let scripts = scripts(letters, cluster);
+fn with_tokens(name: &str, cluster: Cluster, ops: &[Script]) -> World<WithTokens, History> {
+    let scripts = scripts(ops, cluster);
     let sessions: Vec<Vec<CallId>> = (scripts.iter())
         .map(|calls| calls.iter().filter_map(call_id).collect())
         .collect();
@@ -302,11 +304,11 @@ fn with_tokens(name: &str, cluster: Cluster, letters: &[&str]) -> World<WithToke
 }
 
 /// A world of sessions without tokens: they violate all four guarantees.
-fn without_tokens(name: &str, letters: &[&str]) -> World<Variant<Database>, History> {
+fn without_tokens(name: &str, ops: &[Script]) -> World<Variant<Database>, History> {
     guaranteed(clients(
         name,
         LEVEL_ONE,
-        letters,
+        ops,
         History::default(),
         &Variant::correct,
     ))
@@ -335,23 +337,32 @@ fn guaranteed<M: Machine<Call = Call, Event = Event>>(
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(4_844, 6_971, || {
-            with_tokens("sessions-read", LEVEL_ONE, &["Ar", "rr"])
-                .describe(
-                    "two clients carry tokens, at level ONE: one writes and reads, one reads twice",
-                )
-                .symmetric(LEVEL_ONE.replicas())
+            with_tokens(
+                "sessions-read",
+                LEVEL_ONE,
+                &[&[Write("A"), Read], &[Read, Read]],
+            )
+            .describe(
+                "two clients carry tokens, at level ONE: one writes and reads, one reads twice",
+            )
+            .symmetric(LEVEL_ONE.replicas())
         }),
         Check::holds(31_219, 203_164, || {
-            with_tokens("sessions-write", LEVEL_ONE, &["A<B", "r<C"])
-                .describe(
-                    "two clients carry tokens, and their clocks are set back before they write",
-                )
-                .symmetric(LEVEL_ONE.replicas())
-                // This covers only the calls whose token has arrived.
-                .recovers(CALLS_RETURN, ROUNDS, |snapshot| {
-                    let mut running = snapshot.running();
-                    running.all(|(_, state)| state.volatile.database.pending.is_empty())
-                })
+            with_tokens(
+                "sessions-write",
+                LEVEL_ONE,
+                &[
+                    &[Write("A"), SetClockBack, Write("B")],
+                    &[Read, SetClockBack, Write("C")],
+                ],
+            )
+            .describe("two clients carry tokens, and their clocks are set back before they write")
+            .symmetric(LEVEL_ONE.replicas())
+            // This covers only the calls whose token has arrived.
+            .recovers(CALLS_RETURN, ROUNDS, |snapshot| {
+                let mut running = snapshot.running();
+                running.all(|(_, state)| state.volatile.database.pending.is_empty())
+            })
         }),
     ]
 }
@@ -359,20 +370,26 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn mutants() -> Vec<Check> {
     vec![
         Check::violates(READ_YOUR_WRITES, 6, || {
-            without_tokens("no-token-for-writes", &["Ar"])
+            without_tokens("no-token-for-writes", &[&[Write("A"), Read]])
                 .describe("a client without a token writes and reads at level ONE")
         }),
         Check::violates(MONOTONIC_READS, 8, || {
-            without_tokens("no-token-for-reads", &["A", "rr"])
+            without_tokens("no-token-for-reads", &[&[Write("A")], &[Read, Read]])
                 .describe("a client without a token reads twice at level ONE")
         }),
         Check::violates(MONOTONIC_WRITES, 6, || {
-            without_tokens("no-token-between-writes", &["A<B"])
-                .describe("a client without a token writes twice, the second time by a slow clock")
+            without_tokens(
+                "no-token-between-writes",
+                &[&[Write("A"), SetClockBack, Write("B")]],
+            )
+            .describe("a client without a token writes twice, the second time by a slow clock")
         }),
         Check::violates(WRITES_FOLLOW_READS, 8, || {
-            without_tokens("no-token-after-reads", &["A", "r<B"])
-                .describe("a client without a token reads, and then writes by a slow clock")
+            without_tokens(
+                "no-token-after-reads",
+                &[&[Write("A")], &[Read, SetClockBack, Write("B")]],
+            )
+            .describe("a client without a token reads, and then writes by a slow clock")
         }),
     ]
 }

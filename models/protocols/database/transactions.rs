@@ -8,6 +8,8 @@ use quorate_protocols::storage::database::{
 use super::mutants::Mutant;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{LINEARIZABLE, RETURN_ONCE, SETTLED};
+use super::script::TransactionOp::{PlainRead, PlainWrite, SerialRead, SetIfAbsent};
+use super::script::{TransactionOp, TransactionScript};
 use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, serving};
 use crate::prelude::*;
 
@@ -283,20 +285,13 @@ impl History {
 }
 
 /// Translates a script into the calls of one client.
-///
-/// - `P` is a plain write, and `r` a plain read.
-/// - `s` reads in a transaction.
-/// - Any other capital letter is a transaction that sets this letter if the key has no value.
-/// - Any other lowercase letter is a transaction that sets its capital if the value is A.
-pub(crate) fn script(letters: &str, call_ids: &mut CallId) -> Vec<Call> {
-    let call = |letter: char| {
+pub(crate) fn script(ops: TransactionScript, call_ids: &mut CallId) -> Vec<Call> {
+    let call = |op: TransactionOp| {
         let (call_id, key, now, level) = (*call_ids, KEY.to_owned(), 10, Level::Quorum);
         *call_ids += 1;
         let token = Token::default();
-        let new = Some(letter.to_ascii_uppercase().to_string());
-        let expected = letter.is_ascii_lowercase().then(|| "A".to_owned());
-        let change = match letter {
-            'r' => {
+        let change = match op {
+            PlainRead => {
                 return Call::Read {
                     call_id,
                     key,
@@ -304,17 +299,20 @@ pub(crate) fn script(letters: &str, call_ids: &mut CallId) -> Vec<Call> {
                     token,
                 };
             }
-            'P' => {
+            PlainWrite(value) => {
                 return Call::Write {
                     call_id,
                     now,
-                    writes: vec![(key, new)],
+                    writes: vec![(key, Some(value.to_owned()))],
                     level,
                     token,
                 };
             }
-            's' => None,
-            _ => Some(CompareAndSet { expected, new }),
+            SerialRead => None,
+            SetIfAbsent(value) => Some(CompareAndSet {
+                expected: None,
+                new: Some(value.to_owned()),
+            }),
         };
         Call::Transact {
             call_id,
@@ -323,7 +321,7 @@ pub(crate) fn script(letters: &str, call_ids: &mut CallId) -> Vec<Call> {
             change,
         }
     };
-    letters.chars().map(call).collect()
+    ops.iter().copied().map(call).collect()
 }
 
 /// A transaction after a recovery.
@@ -341,9 +339,14 @@ pub(crate) fn new_transaction() -> Call {
 
 type Model = World<Variant<Database>, History>;
 
-fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Database>) -> Model {
+fn world(
+    name: &str,
+    cluster: Cluster,
+    clients: &[TransactionScript],
+    make: Make<'_, Database>,
+) -> Model {
     let mut call_ids = 0;
-    let scripts = clients.iter().map(|letters| script(letters, &mut call_ids));
+    let scripts = clients.iter().map(|ops| script(ops, &mut call_ids));
     let world = World::new(name, cluster.machines(make), History::default());
     serving(
         scripts.fold(world, World::client),
@@ -358,7 +361,7 @@ fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Database
 }
 
 /// A world of the correct machine. Clients call two of the replicas.
-fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
+fn correct(name: &str, cluster: Cluster, clients: &[TransactionScript]) -> Model {
     world(name, cluster, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .contacts(NodeSet::first(2))
@@ -368,7 +371,7 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
 }
 
 /// A world with a seeded bug and one ballot for each transaction. Clients call two of the replicas.
-fn mutant(clients: &[&str], mutant: Mutant) -> Model {
+fn mutant(clients: &[TransactionScript], mutant: Mutant) -> Model {
     world(&name_of(mutant), ONE_BALLOT, clients, &with(mutant))
         .contacts(NodeSet::first(2))
         .drop_obsolete(obsolete_at_sender, move |sent, to| {
@@ -384,23 +387,38 @@ fn mutant(clients: &[&str], mutant: Mutant) -> Model {
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(34_615, 171_998, || {
-            correct("transactions", ONE_BALLOT, &["A", "B"])
-                .describe("two clients set a key if it has no value; each tries one ballot")
+            correct(
+                "transactions",
+                ONE_BALLOT,
+                &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
+            )
+            .describe("two clients set a key if it has no value; each tries one ballot")
         }),
         Check::holds_by_subsumption(209_529, 211_992, || {
-            correct("serial-reads", ONE_BALLOT, &["A", "ss"]).describe(
+            correct(
+                "serial-reads",
+                ONE_BALLOT,
+                &[&[SetIfAbsent("A")], &[SerialRead, SerialRead]],
+            )
+            .describe(
                 "one client sets a key, another reads it twice by transactions; one ballot each",
             )
         }),
         Check::holds_by_subsumption(79_698, 82_095, || {
-            correct("plain-reads", ONE_BALLOT, &["A", "sr"]).describe(
-                "one client sets a key, another reads it by a transaction and then plainly",
+            correct(
+                "plain-reads",
+                ONE_BALLOT,
+                &[&[SetIfAbsent("A")], &[SerialRead, PlainRead]],
             )
+            .describe("one client sets a key, another reads it by a transaction and then plainly")
         }),
         Check::holds_by_subsumption(114_942, 124_016, || {
-            correct("serial-read-again", TWO_BALLOTS, &["A", "s"]).describe(
-                "one client sets a key, another reads it by a transaction; two ballots each",
+            correct(
+                "serial-read-again",
+                TWO_BALLOTS,
+                &[&[SetIfAbsent("A")], &[SerialRead]],
             )
+            .describe("one client sets a key, another reads it by a transaction; two ballots each")
         }),
     ]
 }
@@ -408,36 +426,61 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn mutants() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 18, || {
-            mutant(&["A", "sB"], Mutant::SerialReadDoesNotFinish).describe(
-                "a read by a transaction does not finish an accepted proposal that it finds",
+            mutant(
+                &[&[SetIfAbsent("A")], &[SerialRead, SetIfAbsent("B")]],
+                Mutant::SerialReadDoesNotFinish,
             )
+            .describe("a read by a transaction does not finish an accepted proposal that it finds")
         }),
         Check::violates(SETTLED, 14, || {
-            mutant(&["A", "ss"], Mutant::NoOpSkipsPropose)
-                .describe("a transaction that changes nothing returns without a propose phase")
+            mutant(
+                &[&[SetIfAbsent("A")], &[SerialRead, SerialRead]],
+                Mutant::NoOpSkipsPropose,
+            )
+            .describe("a transaction that changes nothing returns without a propose phase")
         }),
         Check::violates(SETTLED, 16, || {
-            mutant(&["A", "ss"], Mutant::CommitForgetsBallot).describe(
+            mutant(
+                &[&[SetIfAbsent("A")], &[SerialRead, SerialRead]],
+                Mutant::CommitForgetsBallot,
+            )
+            .describe(
                 "a replica that stores a chosen version forgets the ballot in which it accepted it",
             )
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(&["A", "B"], Mutant::IgnoresAcceptedValue)
-                .describe("a coordinator proposes its own change, whatever was accepted before")
+            mutant(
+                &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
+                Mutant::IgnoresAcceptedValue,
+            )
+            .describe("a coordinator proposes its own change, whatever was accepted before")
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(&["A", "B"], Mutant::AcceptsLowerBallot)
-                .describe("a replica accepts a ballot that is older than the one it has promised")
+            mutant(
+                &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
+                Mutant::AcceptsLowerBallot,
+            )
+            .describe("a replica accepts a ballot that is older than the one it has promised")
         }),
         Check::violates(LINEARIZABLE, 8, || {
             let make = with(Mutant::AnsweredWhenProposed);
-            world("answered-when-proposed", TWO_BALLOTS, &["As"], &make)
-                .describe("a change returns when the first replica has accepted it")
+            world(
+                "answered-when-proposed",
+                TWO_BALLOTS,
+                &[&[SetIfAbsent("A"), SerialRead]],
+                &make,
+            )
+            .describe("a change returns when the first replica has accepted it")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            world("mixed", TWO_BALLOTS, &["A", "Pr"], &Variant::correct)
-                .describe("one client sets the key by a transaction, another writes it plainly")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            world(
+                "mixed",
+                TWO_BALLOTS,
+                &[&[SetIfAbsent("A")], &[PlainWrite("P"), PlainRead]],
+                &Variant::correct,
+            )
+            .describe("one client sets the key by a transaction, another writes it plainly")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
     ]
 }
@@ -448,7 +491,12 @@ pub(super) fn obligations() -> Vec<Obligation> {
             replicas: 2,
             ..ONE_BALLOT
         };
-        world("", two, &["A", "s"], &Variant::correct)
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        world(
+            "",
+            two,
+            &[&[SetIfAbsent("A")], &[SerialRead]],
+            &Variant::correct,
+        )
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
     })]
 }

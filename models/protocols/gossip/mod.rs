@@ -17,6 +17,7 @@ mod mutants;
 mod obsolete;
 mod properties;
 mod rules;
+mod script;
 mod served;
 
 use history::History;
@@ -26,6 +27,8 @@ use properties::{
     AT_ONCE, BOUNDED_VIEWS, CLIENT_NOT_BACK, EFFECTS_WIN, NO_RESURRECTION, NOT_BACK, NOTHING_LOST,
     RECOVERY, REPAIRS, SAME_STATE, repairs,
 };
+use script::Op::{BlindPut, Delete, Get, Put, PutOwnKey};
+use script::{Op, Script};
 
 /// The key that the history observes.
 const KEY: &str = "x";
@@ -157,55 +160,45 @@ const THREE_IN_BATCHES: Setting = Setting {
     ..TWO
 };
 
-/// Translates one character of a script into a call.
-///
-/// - A capital letter puts that letter, overwriting the node's current values.
-/// - A lowercase letter puts that letter, overwriting nothing.
-/// - A digit puts that digit under a key of its own.
-/// - `-` deletes the node's current values, and `?` gets.
-fn call(letter: char, call_id: CallId) -> Call {
-    let key = if letter.is_ascii_digit() {
-        letter.into()
-    } else {
-        KEY.to_owned()
+/// Translates one operation of a script into a call.
+fn call(op: Op, call_id: CallId) -> Call {
+    let put = |key: &str, value: &str, overwrites| Call::Put {
+        call_id,
+        key: key.to_owned(),
+        value: value.to_owned(),
+        overwrites,
     };
-    let overwrites = match letter {
-        'a'..='z' => Overwrites::Read(Vector::new()),
-        _ => Overwrites::Local,
-    };
-    match letter {
-        '?' => Call::Get { call_id, key },
-        '-' => Call::Delete {
+    let key = KEY.to_owned();
+    match op {
+        Get => Call::Get { call_id, key },
+        Delete => Call::Delete {
             call_id,
             key,
-            overwrites,
+            overwrites: Overwrites::Local,
         },
-        value => Call::Put {
-            call_id,
-            key,
-            value: value.to_string(),
-            overwrites,
-        },
+        Put(value) => put(KEY, value, Overwrites::Local),
+        BlindPut(value) => put(KEY, value, Overwrites::Read(Vector::new())),
+        PutOwnKey(value) => put(value, value, Overwrites::Local),
     }
 }
 
 /// A world with all properties.
-fn world(setting: Setting, scripts: &[&str], make: Make<'_, Gossip>) -> Model {
+fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model {
     let conflicts = setting.conflicts;
     let machine = |me| make(setting.machine(me)).within(Receiver(setting, me));
     let machines = NodeSet::first(setting.nodes).iter().map(machine).collect();
     let mut world = World::new("", machines, History::new(conflicts));
     let mut call_ids = 0..;
     for script in scripts {
-        let calls = script.chars().zip(call_ids.by_ref());
-        let calls: Vec<Call> = calls.map(|(letter, id)| call(letter, id)).collect();
+        let calls = script.iter().copied().zip(call_ids.by_ref());
+        let calls: Vec<Call> = calls.map(|(op, id)| call(op, id)).collect();
         world = world.client(calls);
     }
     properties::all(world, conflicts, scripts)
 }
 
 /// A world of the correct machine, in which obsolete messages are dropped.
-fn correct(setting: Setting, scripts: &[&str], crashes: u32) -> Model {
+fn correct(setting: Setting, scripts: &[Script], crashes: u32) -> Model {
     let (nodes, gossip) = (setting.nodes, setting.machine(NodeId(0)));
     world(setting, scripts, &Variant::correct)
         .crashes(NodeSet::first(nodes), crashes)
@@ -218,7 +211,7 @@ fn correct(setting: Setting, scripts: &[&str], crashes: u32) -> Model {
 
 /// A world with a seeded bug. No message is dropped, because a message that is obsolete for the
 /// correct machine may still affect the buggy one.
-fn mutant(mutant: Mutant, setting: Setting, scripts: &[&str]) -> Model {
+fn mutant(mutant: Mutant, setting: Setting, scripts: &[Script]) -> Model {
     world(setting, scripts, &|correct| {
         Variant::mutant(correct, mutant)
     })
@@ -262,76 +255,76 @@ pub fn protocol() -> Protocol {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(344, 1_569, || {
-            one_contact(correct(THREE, &["A"], 0))
+            one_contact(correct(THREE, &[&[Put("A")]], 0))
                 .named("three")
                 .describe("three nodes that push; a client puts at the first")
         }),
         Check::holds(12_200, 76_017, || {
-            one_contact(correct(THREE, &["-"], 0))
+            one_contact(correct(THREE, &[&[Delete]], 0))
                 .named("three-delete")
                 .describe("three nodes that push; a client deletes at the first")
         }),
         Check::holds(1_260, 6_465, || {
-            one_contact(correct(THREE, &["A"], 1))
+            one_contact(correct(THREE, &[&[Put("A")]], 1))
                 .named("three-crash")
                 .describe("three nodes that push, one crash; a client puts at the first")
         }),
         Check::holds(1_032, 5_033, || {
-            one_contact(correct(THREE, &["A"], 0))
+            one_contact(correct(THREE, &[&[Put("A")]], 0))
                 .cuts(vec![Cut::Isolate(NodeId(0))], 1)
                 .named("three-cut")
                 .describe("three nodes that push, the first isolated once; a client puts there")
         }),
         Check::holds_by_subsumption(1_224, 1_336, || {
-            correct(THREE, &["A", "B"], 0)
+            correct(THREE, &[&[Put("A")], &[Put("B")]], 0)
                 .contacts(TWO_NODES)
                 .named("three-writers")
                 .describe("three nodes that push; two clients put at the first two")
         }),
         Check::holds(68_996, 315_809, || {
-            correct(STAR, &["A", "B"], 0)
+            correct(STAR, &[&[Put("A")], &[Put("B")]], 0)
                 .named("star")
                 .describe("three nodes in a star of push and pull; two puts")
         }),
         Check::holds_by_subsumption(19_752, 26_416, || {
-            correct(STAR, &["A", "-"], 0)
+            correct(STAR, &[&[Put("A")], &[Delete]], 0)
                 .named("star-delete")
                 .describe("three nodes in a star of push and pull; one put, one delete")
         }),
         Check::holds_by_subsumption(3_472, 4_144, || {
-            correct(STAR, &["A", "B"], 1)
+            correct(STAR, &[&[Put("A")], &[Put("B")]], 1)
                 .named("star-crash")
                 .describe("three nodes in a star of push and pull, one crash; two puts")
         }),
         Check::holds_by_subsumption(2_865, 3_092, || {
-            correct(TWO, &["A-", "B"], 0)
+            correct(TWO, &[&[Put("A"), Delete], &[Put("B")]], 0)
                 .named("two")
                 .describe("two nodes that push, last writer wins; two clients put, one deletes")
         }),
         Check::holds(123, 245, || {
-            correct(TWO, &["A?", "?"], 0)
+            correct(TWO, &[&[Put("A"), Get], &[Get]], 0)
                 .named("reads")
                 .describe("two nodes that push; one client puts and gets, another gets")
         })
         .cross_checked(),
         Check::holds_by_subsumption(3_024, 3_073, || {
-            correct(TWO, &["A-?"], 1)
+            correct(TWO, &[&[Put("A"), Delete, Get]], 1)
                 .named("crash")
                 .describe("two nodes that push, one crash; a client puts, deletes and gets")
         }),
         Check::holds(23_766, 80_109, || {
-            correct(TWO, &["A-"], 0)
+            correct(TWO, &[&[Put("A"), Delete]], 0)
                 .cuts(Cut::all(2), 1)
                 .named("cut")
                 .describe("two nodes that push, one cut; a client puts and deletes")
         }),
         Check::holds_by_subsumption(2_865, 3_329, || {
-            correct(PULL, &["A-", "B"], 0)
+            correct(PULL, &[&[Put("A"), Delete], &[Put("B")]], 0)
                 .named("pull")
                 .describe("two nodes that pull; two clients put, one deletes")
         }),
         Check::holds_by_subsumption(197, 197, || {
-            correct(PUSH_PULL, &["A-"], 0)
+            correct(PUSH_PULL, &[&[Put("A"), Delete]], 0)
                 .named("push-pull")
                 .describe("two nodes that push and pull; a client puts and deletes")
         }),
@@ -341,60 +334,72 @@ fn worlds() -> Vec<Check> {
                     is_eager: true,
                     ..PUSH_PULL
                 },
-                &["A-"],
+                &[&[Put("A"), Delete]],
                 0,
             )
             .named("eager")
             .describe("two nodes with eager push and anti-entropy; a client puts and deletes")
         }),
         Check::holds_by_subsumption(2_887, 3_089, || {
-            correct(SIBLINGS, &["a-", "b"], 0)
+            correct(SIBLINGS, &[&[BlindPut("a"), Delete], &[BlindPut("b")]], 0)
                 .named("siblings")
                 .describe("two nodes that keep siblings; two clients put blindly, one deletes")
         }),
         Check::holds(4_619, 14_695, || {
-            correct(SMALL_BATCHES, &["a1b"], 0)
-                .named("small-batches")
-                .describe("two nodes with siblings, one key a batch; three puts of two keys")
+            correct(
+                SMALL_BATCHES,
+                &[&[BlindPut("a"), PutOwnKey("1"), BlindPut("b")]],
+                0,
+            )
+            .named("small-batches")
+            .describe("two nodes with siblings, one key a batch; three puts of two keys")
         })
         .cross_checked(),
         Check::holds(17_988, 52_617, || {
-            correct(BLOCKS, &["A", "B"], 0)
+            correct(BLOCKS, &[&[Put("A")], &[Put("B")]], 0)
                 .named("blocks")
                 .describe("two nodes that compare hashes of two blocks first; two puts")
         }),
         Check::holds(52_396, 323_475, || {
-            one_contact(correct(THREE_IN_BATCHES, &["1A"], 0))
+            one_contact(correct(THREE_IN_BATCHES, &[&[PutOwnKey("1"), Put("A")]], 0))
                 .named("three-batches")
                 .describe("three nodes that push to higher ones, a key a batch; two puts")
         }),
         Check::holds(42_922, 345_147, || {
-            repairs(one_contact(correct(TREE, &["A1"], 1)))
-                .named("tree")
-                .describe("four nodes in a tree without anti-entropy, one crash; two puts")
+            repairs(one_contact(correct(
+                TREE,
+                &[&[Put("A"), PutOwnKey("1")]],
+                1,
+            )))
+            .named("tree")
+            .describe("four nodes in a tree without anti-entropy, one crash; two puts")
         }),
         Check::holds(68_181, 647_306, || {
             let setting = Setting {
                 batch_max: 1,
                 ..TREE_AND_EXCHANGE
             };
-            late_exchanges(one_contact(correct(setting, &["A1"], 0)))
-                .named("tree-batches")
-                .describe("four nodes in a tree that repair one key at a time; two puts")
+            late_exchanges(one_contact(correct(
+                setting,
+                &[&[Put("A"), PutOwnKey("1")]],
+                0,
+            )))
+            .named("tree-batches")
+            .describe("four nodes in a tree that repair one key at a time; two puts")
         }),
         Check::holds(2_835, 9_823, || {
-            late_exchanges(correct(TREE_AND_EXCHANGE, &["A"], 0))
+            late_exchanges(correct(TREE_AND_EXCHANGE, &[&[Put("A")]], 0))
                 .cuts(Cut::all(4), 1)
                 .named("tree-cut")
                 .describe("four nodes in a tree, any one cut; a put at any node")
         }),
         Check::holds(79_201, 576_217, || {
-            late_exchanges(correct(TREE_AND_EXCHANGE, &["A", "B"], 0))
+            late_exchanges(correct(TREE_AND_EXCHANGE, &[&[Put("A")], &[Put("B")]], 0))
                 .named("tree-writers")
                 .describe("four nodes in a tree; two puts at any nodes")
         }),
         Check::holds(8_070, 35_739, || {
-            late_exchanges(one_contact(correct(TREE_AND_EXCHANGE, &["-"], 0)))
+            late_exchanges(one_contact(correct(TREE_AND_EXCHANGE, &[&[Delete]], 0)))
                 .named("tree-delete")
                 .describe("four nodes that sweep a tombstone over three hops")
         }),
@@ -404,17 +409,21 @@ fn worlds() -> Vec<Check> {
                 retries_max: 1,
                 ..TREE
             };
-            repairs(one_contact(correct(setting, &["ab"], 0)))
-                .named("tree-siblings")
-                .describe("four nodes in a tree that keep siblings and retry; two blind puts")
+            repairs(one_contact(correct(
+                setting,
+                &[&[BlindPut("a"), BlindPut("b")]],
+                0,
+            )))
+            .named("tree-siblings")
+            .describe("four nodes in a tree that keep siblings and retry; two blind puts")
         }),
         Check::holds(193, 726, || {
-            partial(correct(PARTIAL, &["A"], 0))
+            partial(correct(PARTIAL, &[&[Put("A")]], 0))
                 .named("partial")
                 .describe("six nodes with views of three, of which any four may die; one put")
         }),
         Check::holds(35_705, 166_108, || {
-            partial(correct(PARTIAL, &["A"], 0))
+            partial(correct(PARTIAL, &[&[Put("A")]], 0))
                 .cuts(Cut::all(6), 1)
                 .named("partial-cut")
                 .describe("six nodes with views of three, any one cut; one put")
@@ -426,77 +435,97 @@ fn worlds() -> Vec<Check> {
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(SAME_STATE, 6, || {
-            mutant(Mutant::NoTieBreak, TWO, &["A", "B"])
+            mutant(Mutant::NoTieBreak, TWO, &[&[Put("A")], &[Put("B")]])
                 .named("no-tie-break")
                 .describe("of two writes of one time each node keeps the one that it has")
         }),
         Check::violates(SAME_STATE, 10, || {
-            mutant(Mutant::RemoteWinsTies, TWO, &["A", "B"])
+            mutant(Mutant::RemoteWinsTies, TWO, &[&[Put("A")], &[Put("B")]])
                 .named("remote-wins-ties")
                 .describe("of two writes of one time the received one wins, so nodes swap them")
         }),
         Check::violates(NOTHING_LOST, 6, || {
-            mutant(Mutant::LastArrivalWins, TWO, &["A", "B"])
+            mutant(Mutant::LastArrivalWins, TWO, &[&[Put("A")], &[Put("B")]])
                 .named("arrival-wins")
                 .describe("the last version to arrive wins, whatever its time")
         }),
         Check::violates(NOTHING_LOST, 6, || {
-            mutant(Mutant::LastArrivalWins, SIBLINGS, &["a", "b"])
-                .named("arrival-wins-siblings")
-                .describe("the last version to arrive replaces its siblings")
+            mutant(
+                Mutant::LastArrivalWins,
+                SIBLINGS,
+                &[&[BlindPut("a")], &[BlindPut("b")]],
+            )
+            .named("arrival-wins-siblings")
+            .describe("the last version to arrive replaces its siblings")
         }),
         Check::violates(EFFECTS_WIN, 7, || {
-            mutant(Mutant::CountsOwnWrites, TWO, &["AB", "?C"])
-                .named("counts-own-writes")
-                .describe("the time of a write is the number of its node's own writes")
+            mutant(
+                Mutant::CountsOwnWrites,
+                TWO,
+                &[&[Put("A"), Put("B")], &[Get, Put("C")]],
+            )
+            .named("counts-own-writes")
+            .describe("the time of a write is the number of its node's own writes")
         }),
         Check::violates(NO_RESURRECTION, 6, || {
-            mutant(Mutant::NoTombstones, TWO, &["A-"])
+            mutant(Mutant::NoTombstones, TWO, &[&[Put("A"), Delete]])
                 .named("no-tombstones")
                 .describe("a delete removes the key and leaves no tombstone")
         }),
         Check::violates(NO_RESURRECTION, 13, || {
-            mutant(Mutant::CollectsAlone, TWO, &["A-"])
+            mutant(Mutant::CollectsAlone, TWO, &[&[Put("A"), Delete]])
                 .named("collects-alone")
                 .describe("a node removes a tombstone once it has seen all earlier writes itself")
         }),
         Check::violates(NO_RESURRECTION, 16, || {
-            one_contact(mutant(Mutant::CollectsWithOne, THREE, &["A-"]))
-                .fires_only_in_recovery(|timer| *timer == Timer::Sweep)
-                .named("collects-with-one")
-                .describe("a node removes a tombstone once one other node has it, not all")
+            one_contact(mutant(
+                Mutant::CollectsWithOne,
+                THREE,
+                &[&[Put("A"), Delete]],
+            ))
+            .fires_only_in_recovery(|timer| *timer == Timer::Sweep)
+            .named("collects-with-one")
+            .describe("a node removes a tombstone once one other node has it, not all")
         }),
         Check::violates(NO_RESURRECTION, 14, || {
-            mutant(Mutant::TakesLateCopies, TWO, &["A-"])
+            mutant(Mutant::TakesLateCopies, TWO, &[&[Put("A"), Delete]])
                 .named("takes-late-copies")
                 .describe("once a tombstone is removed, a late copy of what it deleted is new")
         }),
         Check::violates(NO_RESURRECTION, 8, || {
-            mutant(Mutant::ForgetsTombstones, TWO, &["A-"])
+            mutant(Mutant::ForgetsTombstones, TWO, &[&[Put("A"), Delete]])
                 .crashes(TWO_NODES, 1)
                 .named("tombstones-not-persisted")
                 .describe("values are persisted, and tombstones are not")
         }),
         Check::violates(NOT_BACK, 4, || {
-            mutant(Mutant::ForgetsEverything, TWO, &["A?"])
+            mutant(Mutant::ForgetsEverything, TWO, &[&[Put("A"), Get]])
                 .crashes(TWO_NODES, 1)
                 .named("nothing-persisted")
                 .describe("nothing is persisted")
         }),
         Check::violates(NOTHING_LOST, 7, || {
-            mutant(Mutant::TakesBatchForAll, SMALL_BATCHES, &["a1b"])
-                .named("takes-batch-for-all")
-                .describe("the first batch of an answer is taken for all of it")
+            mutant(
+                Mutant::TakesBatchForAll,
+                SMALL_BATCHES,
+                &[&[BlindPut("a"), PutOwnKey("1"), BlindPut("b")]],
+            )
+            .named("takes-batch-for-all")
+            .describe("the first batch of an answer is taken for all of it")
         }),
         Check::violates(AT_ONCE, 1, || {
-            mutant(Mutant::AnswersWithMajority, THREE, &["A"])
+            mutant(Mutant::AnswersWithMajority, THREE, &[&[Put("A")]])
                 .named("answers-with-a-majority")
                 .describe("a node answers once it has reports from a majority")
         }),
         Check::violates(NOTHING_LOST, 3, || {
-            one_contact(mutant(Mutant::SkipsGaps, TREE, &["A1"]))
-                .named("skips-gaps")
-                .describe("a push counts for all earlier writes of its origin")
+            one_contact(mutant(
+                Mutant::SkipsGaps,
+                TREE,
+                &[&[Put("A"), PutOwnKey("1")]],
+            ))
+            .named("skips-gaps")
+            .describe("a push counts for all earlier writes of its origin")
         }),
         Check::violates(NOTHING_LOST, 9, || {
             one_contact(mutant(
@@ -505,65 +534,73 @@ fn mutants() -> Vec<Check> {
                     batch_max: 1,
                     ..TREE
                 },
-                &["A1"],
+                &[&[Put("A"), PutOwnKey("1")]],
             ))
             .named("forwards-last-batch")
             .describe("the last batch of a repair is pushed on as if it were all of it")
         }),
         Check::violates(REPAIRS, 0, || {
-            repairs(one_contact(mutant(Mutant::NoLazyRepair, TREE, &["A"])))
-                .named("no-lazy-repair")
-                .describe("writes that a push has skipped are not fetched")
+            repairs(one_contact(mutant(
+                Mutant::NoLazyRepair,
+                TREE,
+                &[&[Put("A")]],
+            )))
+            .named("no-lazy-repair")
+            .describe("writes that a push has skipped are not fetched")
         }),
         Check::violates(REPAIRS, 0, || {
-            repairs(one_contact(mutant(Mutant::NoBypass, TREE, &["A"])))
+            repairs(one_contact(mutant(Mutant::NoBypass, TREE, &[&[Put("A")]])))
                 .named("no-bypass")
                 .describe("a dead node keeps its place in the tree")
         }),
         Check::violates(NOTHING_LOST, 10, || {
-            mutant(Mutant::ForgetsLosers, THREE, &["A", "B"])
+            mutant(Mutant::ForgetsLosers, THREE, &[&[Put("A")], &[Put("B")]])
                 .named("forgets-losers")
                 .describe("a superseded write is passed on as seen, without its successor")
         }),
         Check::violates(RECOVERY, 0, || {
-            mutant(Mutant::OnePeer, THREE, &["A"])
+            mutant(Mutant::OnePeer, THREE, &[&[Put("A")]])
                 .named("one-peer")
                 .describe("anti-entropy keeps to a fixed partial view, whose members may all die")
         }),
         Check::violates(RECOVERY, 1, || {
-            mutant(Mutant::FirstBlockOnly, BLOCKS, &["A"])
+            mutant(Mutant::FirstBlockOnly, BLOCKS, &[&[Put("A")]])
                 .named("first-block-only")
                 .describe("only the first block of a digest is compared")
         }),
         Check::violates(RECOVERY, 12, || {
-            one_contact(mutant(Mutant::NeverGivesUp, THREE_IN_BATCHES, &["1a"]))
-                .named("never-gives-up")
-                .describe("a node waits for the next batch of a dead peer, and asks no other")
+            one_contact(mutant(
+                Mutant::NeverGivesUp,
+                THREE_IN_BATCHES,
+                &[&[PutOwnKey("1"), BlindPut("a")]],
+            ))
+            .named("never-gives-up")
+            .describe("a node waits for the next batch of a dead peer, and asks no other")
         }),
         Check::violates(RECOVERY, 6, || {
-            mutant(Mutant::TrustsReports, TWO, &["A", "-"])
+            mutant(Mutant::TrustsReports, TWO, &[&[Put("A")], &[Delete]])
                 .named("trusts-reports")
                 .describe("a report counts before the writes that it names have arrived")
         }),
         Check::violates(RECOVERY, 12, || {
-            mutant(Mutant::SweepsOwnOnly, TWO, &["-"])
+            mutant(Mutant::SweepsOwnOnly, TWO, &[&[Delete]])
                 .crashes(TWO_NODES, 1)
                 .named("sweeps-own-only")
                 .describe("a node that restarts without tombstones takes no part in a sweep")
         }),
         Check::violates(RECOVERY, 10, || {
-            mutant(Mutant::HidesStrays, THREE, &["A", "B"])
+            mutant(Mutant::HidesStrays, THREE, &[&[Put("A")], &[Put("B")]])
                 .contacts(TWO_NODES)
                 .named("strays-hidden")
                 .describe("a write that came early is in no digest, and its origin dies")
         }),
         Check::violates(RECOVERY, 2, || {
-            partial(mutant(Mutant::NoVisits, PARTIAL, &["A"]))
+            partial(mutant(Mutant::NoVisits, PARTIAL, &[&[Put("A")]]))
                 .named("no-visits")
                 .describe("a node meets only its partial view, whose members may all die")
         }),
         Check::violates(BOUNDED_VIEWS, 3, || {
-            partial(mutant(Mutant::BypassesAll, PARTIAL, &["A"]))
+            partial(mutant(Mutant::BypassesAll, PARTIAL, &[&[Put("A")]]))
                 .named("bypasses-all")
                 .describe("a node adopts the children of every child that does not answer")
         }),
@@ -577,19 +614,19 @@ const TWO_NODES: NodeSet = NodeSet::first(2);
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(RECOVERY, 1, || {
-            world(TREE, &["A"], &Variant::correct)
+            world(TREE, &[&[Put("A")]], &Variant::correct)
                 .named("tree-alone")
                 .describe(
                     "eager push without anti-entropy: nothing reveals the loss of a last write",
                 )
         }),
         Check::violates(CLIENT_NOT_BACK, 2, || {
-            world(TWO, &["A?"], &Variant::correct)
+            world(TWO, &[&[Put("A"), Get]], &Variant::correct)
                 .named("moving-client")
                 .describe("a client writes at one node and reads at another")
         }),
         Check::violates(NOT_BACK, 4, || {
-            world(TWO, &["A?"], &Variant::correct)
+            world(TWO, &[&[Put("A"), Get]], &Variant::correct)
                 .crashes(TWO_NODES, 1)
                 .disk(Disk::Lying)
                 .named("lying-disk")
@@ -601,18 +638,29 @@ fn weakened() -> Vec<Check> {
 fn obligations() -> Vec<Obligation> {
     vec![
         Obligation::obsolete("obsolete put and delete", || {
-            correct(TWO, &["A-"], 0).fires_only_in_recovery(|timer| *timer == Timer::Sweep)
+            correct(TWO, &[&[Put("A"), Delete]], 0)
+                .fires_only_in_recovery(|timer| *timer == Timer::Sweep)
         }),
-        Obligation::obsolete("obsolete sweeps", || one_contact(correct(TWO, &["-"], 0))),
-        Obligation::obsolete("obsolete with a crash", || correct(TWO, &["A"], 1)),
-        Obligation::obsolete("obsolete push and pull", || correct(PUSH_PULL, &["A"], 0)),
-        Obligation::obsolete("obsolete pushes", || one_contact(correct(TREE, &["A"], 0))),
+        Obligation::obsolete("obsolete sweeps", || {
+            one_contact(correct(TWO, &[&[Delete]], 0))
+        }),
+        Obligation::obsolete("obsolete with a crash", || correct(TWO, &[&[Put("A")]], 1)),
+        Obligation::obsolete("obsolete push and pull", || {
+            correct(PUSH_PULL, &[&[Put("A")]], 0)
+        }),
+        Obligation::obsolete("obsolete pushes", || {
+            one_contact(correct(TREE, &[&[Put("A")]], 0))
+        }),
         Obligation::obsolete("obsolete batches and strays", || {
-            one_contact(correct(SMALL_BATCHES, &["1a"], 0))
+            one_contact(correct(
+                SMALL_BATCHES,
+                &[&[PutOwnKey("1"), BlindPut("a")]],
+                0,
+            ))
         }),
         // A node that accepts late copies learns from every answer.
         Obligation::obsolete("late copies are obsolete", || {
-            let world = one_contact(mutant(Mutant::TakesLateCopies, TWO, &["-"]));
+            let world = one_contact(mutant(Mutant::TakesLateCopies, TWO, &[&[Delete]]));
             world.drop_obsolete(obsolete_at_sender, |sent, to| {
                 obsolete_at_receiver(sent, to, &TWO.machine(sent.to), 0)
             })

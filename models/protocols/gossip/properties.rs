@@ -12,6 +12,8 @@ use quorate_protocols::values::clock::{Dot, Vector};
 use super::history::History;
 pub(super) use super::history::{CLIENT_NOT_BACK, EFFECTS_WIN, NOT_BACK};
 use super::mutants::edit;
+use super::script::Op::{Delete, Get, Put, PutOwnKey};
+use super::script::Script;
 use super::{KEY, Model, ROUNDS, call};
 
 /// The answers of a node are a function of the writes that it has received.
@@ -49,8 +51,8 @@ type State<'a> = Snapshot<'a, Variant<Gossip>, History>;
 
 /// Adds all properties. The properties of gets and deletes are added only if `scripts` has such
 /// calls.
-pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[&str]) -> Model {
-    let has = |letter| scripts.iter().any(|script| script.contains(letter));
+pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Model {
+    let has = |op| scripts.iter().any(|script| script.contains(&op));
     let all = NodeSet::first(world.len());
     let is_partial = world.machines().any(|it| it.machine().is_partial);
     // All nodes but two may fail, unless there are too many such sets to try.
@@ -94,14 +96,14 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[&str]) -> Model
                 others.any(|(_, disk)| disk.cell(KEY).versions().contains(write))
             })
         });
-    if has('?') {
+    if has(Get) {
         world = world
             .always_observed(NOT_BACK, |seen| !seen.ghost.violates(NOT_BACK))
             .always_observed(CLIENT_NOT_BACK, |seen| {
                 !seen.ghost.violates(CLIENT_NOT_BACK)
             });
     }
-    if has('-') {
+    if has(Delete) {
         world = world.sometimes_without_messages(COLLECTED, |state| {
             let deletes = state.ghost.writes.iter().filter(|it| it.value.is_none());
             let deletes: Vec<Dot> = deletes.map(|write| write.dot).collect();
@@ -151,7 +153,7 @@ pub(super) fn repairs(world: Model) -> Model {
         |recovery| {
             recovery
                 .despite(count - 2, NodeSet::first(count).difference(first))
-                .then_reaches(first, call('N', 99), agree)
+                .then_reaches(first, call(Put("N"), 99), agree)
         },
     )
 }
@@ -192,13 +194,15 @@ pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Du
         .tolerates_cuts(SERVES, serves_within, cuts, agree, |recovery, cut| {
             let joined = joined(cut, all);
             let writer = joined.iter().take(1).collect();
-            recovery
-                .without_history()
-                .then_reaches(writer, call('9', 99), move |nodes| {
+            recovery.without_history().then_reaches(
+                writer,
+                call(PutOwnKey("9"), 99),
+                move |nodes| {
                     let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
                     let mut disks = nodes.map(|(_, node)| node.durable());
                     disks.all(|disk| disk.is_some_and(|disk| disk.values("9") == ["9"]))
-                })
+                },
+            )
         })
         .tolerates_cuts(FREED, freed_within, with_paths, is_clean, |recovery, _| {
             recovery.without_history()

@@ -16,6 +16,8 @@ use super::properties::{
     self, BOUNDED_VIEWS, CLIENT_NOT_BACK, COEXIST, COLLECTED, FREED, RECOVERY, SERVES, SPREADS,
 };
 use super::rules::{self, FETCHES, IGNORED, PUSHES, RULES, SWEEPS, TIMERS, TRUTHFUL, latest};
+use super::script::Op::{BlindPut, Delete, Get, Put, PutOwnKey};
+use super::script::Script;
 use super::{Model, call, late_exchanges};
 use crate::prelude::*;
 use crate::trials::steps::{CutOff, Inputs, NodeState, Step, unbounded, with_rules};
@@ -37,7 +39,7 @@ const LARGE: usize = 65;
 struct Scenario {
     machine: fn(NodeId) -> Gossip,
     /// The [calls](call) of the client at n0, of the client at n1, and so on. May be empty.
-    scripts: &'static [&'static str],
+    scripts: &'static [Script],
     /// The number of times that each value repeats its letter.
     value_bytes: usize,
     /// True if the rules are also checked for the messages of the world.
@@ -50,7 +52,7 @@ const TWO: Scenario = Scenario {
         retries_max: 1,
         ..Gossip::new(me, Group::first(2))
     },
-    scripts: &["A", "B"],
+    scripts: &[&[Put("A")], &[Put("B")]],
     value_bytes: 1,
     has_message_rules: true,
 };
@@ -88,9 +90,36 @@ const DEEP_TREE: Scenario = Scenario {
         members: Group::first(8),
         ..(PARTIAL.machine)(me)
     },
-    scripts: &["AB"],
+    scripts: &[&[Put("A"), Put("B")]],
     ..TWO
 };
+
+/// Seventeen siblings and four other keys, then a put that replaces the siblings, and a delete.
+const MANY_WRITES: Script = &[
+    BlindPut("a"),
+    BlindPut("b"),
+    BlindPut("c"),
+    BlindPut("d"),
+    BlindPut("e"),
+    BlindPut("f"),
+    BlindPut("g"),
+    BlindPut("h"),
+    BlindPut("i"),
+    BlindPut("j"),
+    BlindPut("k"),
+    BlindPut("l"),
+    BlindPut("m"),
+    BlindPut("n"),
+    BlindPut("o"),
+    BlindPut("p"),
+    BlindPut("q"),
+    PutOwnKey("1"),
+    PutOwnKey("2"),
+    PutOwnKey("3"),
+    PutOwnKey("4"),
+    Put("A"),
+    Delete,
+];
 
 /// A world with all properties.
 fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
@@ -100,8 +129,8 @@ fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
     let mut world = World::new(name, machines, History::new(first.conflicts));
     let mut call_ids = 0..;
     for (contact, script) in (0..).map(NodeId).zip(scenario.scripts) {
-        let calls = script.chars().zip(call_ids.by_ref());
-        let mut calls: Vec<Call> = calls.map(|(letter, id)| call(letter, id)).collect();
+        let calls = script.iter().copied().zip(call_ids.by_ref());
+        let mut calls: Vec<Call> = calls.map(|(op, id)| call(op, id)).collect();
         for call in &mut calls {
             if let Call::Put { value, .. } = call {
                 *value = value.repeat(scenario.value_bytes);
@@ -257,7 +286,7 @@ fn with_broadcast(world: Model) -> Model {
     let origin = NodeId(machines.len() as u64 - 1);
     world.always_of_nodes(ONE_PUSH_EACH, move |nodes| {
         states_of(nodes).is_none_or(|mut states| {
-            let put = Input::Call(call('9', 0));
+            let put = Input::Call(call(PutOwnKey("9"), 0));
             let steps = settle(&machines, &mut states, (origin, put), |_| true);
             let is_push =
                 |step: &&Step<'_, Gossip>| matches!(step.message(), Some((_, Message::Push(_))));
@@ -344,18 +373,23 @@ pub(super) fn worlds() -> Vec<Check> {
                 vec![Variant::correct(gossip.clone())],
                 history,
             )
-            .client("A?-?".chars().zip(0..).map(|(letter, id)| call(letter, id)))
+            .client(
+                [Put("A"), Get, Delete, Get]
+                    .into_iter()
+                    .zip(0..)
+                    .map(|(op, id)| call(op, id)),
+            )
             .fires_only_in_recovery(|timer| *timer == Timer::Overdue)
             .crashes(NodeId(0), 1);
             // The rules of steps need a peer.
-            properties::all(world, gossip.conflicts, &["A?-?"])
+            properties::all(world, gossip.conflicts, &[&[Put("A"), Get, Delete, Get]])
                 .except(SPREADS)
                 .except(COEXIST)
                 .describe("a cluster of one member, one crash; a client puts, deletes and gets")
         }),
         Check::holds_by_subsumption(605, 892, || {
             let scenario = Scenario {
-                scripts: &["A-", "B"],
+                scripts: &[&[Put("A"), Delete], &[Put("B")]],
                 has_message_rules: false,
                 ..TWO
             };
@@ -364,7 +398,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(1_358, 1_819, || {
             let scenario = Scenario {
-                scripts: &["-?", "B"],
+                scripts: &[&[Delete, Get], &[Put("B")]],
                 has_message_rules: false,
                 ..TWO
             };
@@ -377,7 +411,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(637, 1_613, || {
             let scenario = Scenario {
-                scripts: &["-", "B"],
+                scripts: &[&[Delete], &[Put("B")]],
                 ..TWO
             };
             late_exchanges(correct("served-reports", scenario, 0))
@@ -389,7 +423,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(472, 1_112, || {
             let scenario = Scenario {
-                scripts: &["A", "B"],
+                scripts: &[&[Put("A")], &[Put("B")]],
                 has_message_rules: false,
                 ..THREE
             };
@@ -398,7 +432,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(521, 1_430, || {
             let scenario = Scenario {
-                scripts: &["-"],
+                scripts: &[&[Delete]],
                 ..THREE
             };
             under_cuts(late_exchanges(correct("served-sweep", scenario, 0)))
@@ -409,7 +443,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(160, 447, || {
             let scenario = Scenario {
-                scripts: &["A-"],
+                scripts: &[&[Put("A"), Delete]],
                 has_message_rules: false,
                 ..THREE
             };
@@ -423,7 +457,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(3, 3, || {
             let scenario = Scenario {
-                scripts: &["A-"],
+                scripts: &[&[Put("A"), Delete]],
                 has_message_rules: false,
                 ..PARTIAL
             };
@@ -435,7 +469,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(500, 1_003, || {
             let scenario = Scenario {
-                scripts: &["-"],
+                scripts: &[&[Delete]],
                 ..TWO
             };
             correct_polling("served-polls", scenario)
@@ -444,7 +478,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(1_084, 1_708, || {
             let scenario = Scenario {
-                scripts: &["-", "B"],
+                scripts: &[&[Delete], &[Put("B")]],
                 has_message_rules: false,
                 ..TWO
             };
@@ -455,7 +489,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(878, 1_486, || {
             let scenario = Scenario {
-                scripts: &["-", "", "B"],
+                scripts: &[&[Delete], &[], &[Put("B")]],
                 has_message_rules: false,
                 ..THREE
             };
@@ -485,7 +519,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(199, 605, || {
             let scenario = Scenario {
-                scripts: &["", "", "1A2"],
+                scripts: &[&[], &[], &[PutOwnKey("1"), Put("A"), PutOwnKey("2")]],
                 ..THREE
             };
             let world = correct("served-strays", scenario, 0).except(COEXIST);
@@ -500,7 +534,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     batch_max: 1,
                     ..(TWO.machine)(me)
                 },
-                scripts: &["1A2"],
+                scripts: &[&[PutOwnKey("1"), Put("A"), PutOwnKey("2")]],
                 ..TWO
             };
             late_exchanges(correct("served-batches", scenario, 0))
@@ -512,7 +546,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(24, 24, || {
             let scenario = Scenario {
-                scripts: &["abcdefghijklmnopq1234A-"],
+                scripts: &[MANY_WRITES],
                 value_bytes: VALUE_BYTES_MAX,
                 ..TWO
             };
@@ -524,7 +558,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(2, 2, || {
             let scenario = Scenario {
                 machine: |me| Gossip::new(me, Group::first(43)),
-                scripts: &["-"],
+                scripts: &[&[Delete]],
                 ..TWO
             };
             let world = only_writes(cut_off("served-forty-three", scenario)).except(COEXIST);
@@ -543,7 +577,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(1_995, 9_290, || {
             let scenario = Scenario {
-                scripts: &["A", "", "", "B-"],
+                scripts: &[&[Put("A")], &[], &[], &[Put("B"), Delete]],
                 ..PARTIAL
             };
             without_sweeps(correct("served-partial", scenario, 1))
@@ -564,7 +598,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(19_542, 20_808, || {
             let scenario = Scenario {
-                scripts: &["A", "", "", "-"],
+                scripts: &[&[Put("A")], &[], &[], &[Delete]],
                 has_message_rules: false,
                 ..PARTIAL
             };
@@ -578,7 +612,7 @@ pub(super) fn worlds() -> Vec<Check> {
         .deep(),
         Check::holds(8_070, 35_739, || {
             let scenario = Scenario {
-                scripts: &["-"],
+                scripts: &[&[Delete]],
                 has_message_rules: false,
                 ..PARTIAL
             };
@@ -592,7 +626,7 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(name: &str, mutant: Mutant, scenario: Scenario, scripts: &'static [&str]) -> Model {
+fn mutant(name: &str, mutant: Mutant, scenario: Scenario, scripts: &'static [Script]) -> Model {
     let scenario = Scenario {
         scripts,
         ..scenario
@@ -604,31 +638,56 @@ fn mutant(name: &str, mutant: Mutant, scenario: Scenario, scripts: &'static [&st
 pub(super) fn mutants() -> Vec<Check> {
     vec![
         Check::violates(TRUTHFUL, 0, || {
-            mutant("cuts-long-values", Mutant::CutsLongValues, TWO, &["A"])
-                .describe("a value that is too long is cut short and acknowledged")
+            mutant(
+                "cuts-long-values",
+                Mutant::CutsLongValues,
+                TWO,
+                &[&[Put("A")]],
+            )
+            .describe("a value that is too long is cut short and acknowledged")
         }),
         Check::violates(IGNORED, 0, || {
-            mutant("trusts-outsiders", Mutant::TrustsOutsiders, TWO, &["A"])
-                .describe("a push of a node that is no member is stored")
+            mutant(
+                "trusts-outsiders",
+                Mutant::TrustsOutsiders,
+                TWO,
+                &[&[Put("A")]],
+            )
+            .describe("a push of a node that is no member is stored")
         }),
         Check::violates(TIMERS, 3, || {
-            mutant("repair-stalls", Mutant::NoLazyRepair, TWO, &["A1"])
-                .describe("a repair stays in progress after its timer has done nothing")
+            mutant(
+                "repair-stalls",
+                Mutant::NoLazyRepair,
+                TWO,
+                &[&[Put("A"), PutOwnKey("1")]],
+            )
+            .describe("a repair stays in progress after its timer has done nothing")
         }),
         Check::violates(PUSHES, 0, || {
-            mutant("gap-not-noticed", Mutant::SkipsGaps, TWO, &["A1"])
-                .describe("a push that skips a write starts no repair")
+            mutant(
+                "gap-not-noticed",
+                Mutant::SkipsGaps,
+                TWO,
+                &[&[Put("A"), PutOwnKey("1")]],
+            )
+            .describe("a push that skips a write starts no repair")
         }),
         Check::violates(FETCHES, 3, || {
-            mutant("retries-not-counted", Mutant::NeverGivesUp, TWO, &["A1"])
-                .describe("the retries of a repair are not counted")
+            mutant(
+                "retries-not-counted",
+                Mutant::NeverGivesUp,
+                TWO,
+                &[&[Put("A"), PutOwnKey("1")]],
+            )
+            .describe("the retries of a repair are not counted")
         }),
         Check::violates(SWEEPS, 0, || {
-            mutant("sweep-not-joined", Mutant::SweepsOwnOnly, TWO, &["-"])
+            mutant("sweep-not-joined", Mutant::SweepsOwnOnly, TWO, &[&[Delete]])
                 .describe("a node ignores the tombstone that its neighbour waits for")
         }),
         Check::violates(STABLE, 5, || {
-            let scripts = &["-", "B"];
+            let scripts: &[Script] = &[&[Delete], &[Put("B")]];
             late_exchanges(mutant(
                 "stable-too-early",
                 Mutant::TrustsReports,
@@ -642,7 +701,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 "sweeps-by-tree-alone",
                 Mutant::SweepsByTreeAlone,
                 THREE,
-                &["-"],
+                &[&[Delete]],
             );
             // The rules would notice that the timer has no effect.
             under_cuts(only_writes(world)).except(TIMERS).describe(
@@ -654,7 +713,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 "serves-own-writes-only",
                 Mutant::ServesOwnWritesOnly,
                 THREE,
-                &["A"],
+                &[&[Put("A")]],
             );
             under_cuts(only_writes(world))
                 .except(FETCHES)
@@ -663,14 +722,14 @@ pub(super) fn mutants() -> Vec<Check> {
         }),
         Check::violates(STABLE, 10, || {
             let scenario = Scenario {
-                scripts: &["-", "B"],
+                scripts: &[&[Delete], &[Put("B")]],
                 ..TWO
             };
             polling("trusts-tallies", scenario, &with(Mutant::TrustsTallies))
                 .describe("a member counts as closed before its writes have arrived")
         }),
         Check::violates(ONE_EXCHANGE, 1, || {
-            let scripts = &["", "", "A"];
+            let scripts: &[Script] = &[&[], &[], &[Put("A")]];
             let world = mutant(
                 "second-block-skipped",
                 Mutant::FirstBlockOnly,
@@ -684,7 +743,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 "no-forwarding",
                 Mutant::NoForwarding,
                 PARTIAL,
-                &["A"],
+                &[&[Put("A")]],
             ))
             .describe("a node stores a push, and does not pass it on to its children")
         }),

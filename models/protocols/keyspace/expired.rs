@@ -7,7 +7,8 @@ use quorate_protocols::values::transaction::Action;
 
 use super::commands::{logged, on};
 use super::history::{History, TIME_TO_LIVE};
-use super::{Model, raft};
+use super::script::Op::SetWithDeadline;
+use super::{Client, Model, raft};
 use crate::prelude::*;
 
 /// A command on another key after the deadline removes the expired key, with all of its rows, at
@@ -48,7 +49,7 @@ fn are_idle(world: &Snapshot<'_, Member, History>, members: NodeSet) -> bool {
 const WITHIN: Duration = Duration::from_secs(5);
 
 fn writing() -> Model<Server> {
-    raft(3, &[(0, 0, "S")], false)
+    raft(3, &[Client::at(NodeId(0), &[SetWithDeadline])], false)
         .crashes(0..1, 1)
         .sometimes_without_messages("a member has the key with its deadline", |it| {
             let mut keyspaces = it.running().map(|(_, it)| &it.volatile.raft.store.values);

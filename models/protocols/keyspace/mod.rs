@@ -14,6 +14,7 @@ mod history;
 mod memory;
 mod mutants;
 mod replica;
+mod script;
 mod scripts;
 mod specification;
 
@@ -38,6 +39,10 @@ use history::{
     DRIFT, History, LINEARIZABLE, NOT_EARLY, NOT_LATE, STAYS_EXPIRED, TICK, TIME_TO_LIVE,
 };
 use mutants::Bug;
+use script::Op::{
+    GetAt, GetBoth, LoggedGetAt, SetWithDeadline, Transfer, TransferIfUnchanged, Watch,
+};
+use script::Script;
 
 /// The entry at a member's commit index is on the disks of a majority, although leaders send entries before they
 /// write them.
@@ -45,34 +50,73 @@ const DURABLE: &str = "committed entries are durable";
 
 type Model<M> = World<Variant<M>, History>;
 
-/// The node of a client, the error of that node's clock, and the calls. `T` transfers 1 from x to y, `W` watches x,
-/// `E` transfers if x is unchanged, `S` sets x with a deadline; `r` reads both keys, `g` reads x, and `G` does so
-/// through the log. A number after the letter is the real time.
-type Client = (u64, i64, &'static str);
+/// A client that makes all its calls at one node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Client {
+    node: NodeId,
+    /// The amount by which the node's clock is ahead of the real time.
+    clock_error: i64,
+    script: Script,
+}
 
-const WATCHING: &[Client] = &[(1, 0, "W E"), (0, 0, "T r")];
+impl Client {
+    /// A client at a node whose clock shows the real time.
+    const fn at(node: NodeId, script: Script) -> Self {
+        Self {
+            node,
+            clock_error: 0,
+            script,
+        }
+    }
 
-fn calls(client: u64, (_, error, script): Client) -> impl Iterator<Item = pbft::Call> {
-    (1..).zip(script.split(' ')).map(move |(serial, word)| {
-        let (letter, time) = (&word[..1], word[1..].parse().unwrap_or(0));
+    fn with_clock_error(self, clock_error: i64) -> Self {
+        Self {
+            clock_error,
+            ..self
+        }
+    }
+}
+
+const WATCHING: &[Client] = &[
+    Client::at(NodeId(1), &[Watch, TransferIfUnchanged]),
+    Client::at(NodeId(0), &[Transfer, GetBoth]),
+];
+
+fn calls(
+    client: u64,
+    Client {
+        clock_error,
+        script,
+        ..
+    }: Client,
+) -> impl Iterator<Item = pbft::Call> {
+    (1..).zip(script).map(move |(serial, &op)| {
+        let time = if let GetAt(time) | LoggedGetAt(time) = op {
+            time
+        } else {
+            0
+        };
         let (from, to) = (("x", Action::Increment(-1)), ("y", Action::Increment(1)));
-        let steps = match letter {
-            "T" => vec![from, to],
-            "W" => vec![("x", Action::Watch)],
-            "E" => vec![("x", Action::Unchanged(1)), from, to],
-            "S" => vec![(
+        let steps = match op {
+            Transfer => vec![from, to],
+            Watch => vec![("x", Action::Watch)],
+            TransferIfUnchanged => vec![("x", Action::Unchanged(1)), from, to],
+            SetWithDeadline => vec![(
                 "x",
                 Action::Set("1".into(), Condition::Always, Expiry::In(TIME_TO_LIVE)),
             )],
-            "r" => vec![("x", Action::Get), ("y", Action::Get)],
-            _ => vec![("x", Action::Get)],
+            GetBoth => vec![("x", Action::Get), ("y", Action::Get)],
+            GetAt(_) | LoggedGetAt(_) => vec![("x", Action::Get)],
         };
         let steps = steps
             .into_iter()
             .map(|(key, action)| (key.into(), action))
             .collect();
-        let mut batch = Batch::new(u64::saturating_add_signed(time, error), [steps].into());
-        batch.is_logged |= letter == "G";
+        let mut batch = Batch::new(
+            u64::saturating_add_signed(time, clock_error),
+            [steps].into(),
+        );
+        batch.is_logged |= matches!(op, LoggedGetAt(_));
         pbft::Call {
             call_id: time * TICK + client * 10 + serial,
             request_id: RequestId::new(client, serial),
@@ -91,14 +135,17 @@ where
     History: Ghost<Variant<M>>,
 {
     let all = NodeSet::first(machines.len());
-    let (history, properties) = if clients.first().is_some_and(|it| it.2.starts_with('S')) {
+    let (history, properties) = if clients
+        .first()
+        .is_some_and(|it| it.script.starts_with(&[SetWithDeadline]))
+    {
         (History::timed(), &[NOT_EARLY, NOT_LATE, STAYS_EXPIRED][..])
     } else {
         (History::default(), &[LINEARIZABLE][..])
     };
     let mut world = World::new("", machines, history);
     for (id, client) in (0..).zip(clients) {
-        world = world.client_at(NodeId(client.0), calls(id, *client).map(call));
+        world = world.client_at(client.node, calls(id, *client).map(call));
     }
     for &property in properties {
         world = world.always_observed(property, move |it| !it.ghost.violations.of(property));
@@ -211,7 +258,8 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
     let all = NodeSet::first(members);
     let reads = clients
         .iter()
-        .flat_map(|it| it.2.matches(char::is_lowercase))
+        .flat_map(|it| it.script)
+        .filter(|op| matches!(op, GetBoth | GetAt(_)))
         .count() as u64;
     let server = |me| Variant::correct(raft_member(me, all));
     let bounded = all.iter().map(|node| {
@@ -253,7 +301,7 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
 
 /// The leader may crash between sending an entry and writing it.
 fn leader_crash() -> Model<Server> {
-    let world = raft(3, &[(1, 0, "T r")], false).crashes(0..1, 1);
+    let world = raft(3, &[Client::at(NodeId(1), &[Transfer, GetBoth])], false).crashes(0..1, 1);
     world.sometimes("a follower has an entry that its leader lost", |it| {
         let last: Vec<_> = it.disks().map(|(_, disk)| disk.log.last()).collect();
         let is_follower =
@@ -274,9 +322,16 @@ fn in_recoveries(world: Model<Server>, bug: Bug) -> Model<Server> {
 /// The key is written at n0. The clock of n1 is ahead of that of n0 by `error`.
 fn expiry(error: i64) -> Model<Server> {
     let clients = if 0 < error {
-        [(0, 0, "S g10"), (1, error, "G8 g9 G9")]
+        [
+            Client::at(NodeId(0), &[SetWithDeadline, GetAt(10)]),
+            Client::at(NodeId(1), &[LoggedGetAt(8), GetAt(9), LoggedGetAt(9)])
+                .with_clock_error(error),
+        ]
     } else {
-        [(0, 0, "S G11"), (1, error, "g12 g13 G13")]
+        [
+            Client::at(NodeId(0), &[SetWithDeadline, LoggedGetAt(11)]),
+            Client::at(NodeId(1), &[GetAt(12), GetAt(13), LoggedGetAt(13)]).with_clock_error(error),
+        ]
     };
     raft(2, &clients, false)
         .begins_after(&PREFIX)
@@ -314,8 +369,8 @@ fn pbft() -> Model<Pbft<Symbolic>> {
 pub fn protocol() -> Protocol {
     const AHEAD: i64 = DRIFT.cast_signed();
     let watching = || raft(2, WATCHING, false);
-    let failover = || raft(3, &[(2, 0, "T")], false);
-    let impatient = || raft(2, &[(1, 0, "T r")], true);
+    let failover = || raft(3, &[Client::at(NodeId(2), &[Transfer])], false);
+    let impatient = || raft(2, &[Client::at(NodeId(1), &[Transfer, GetBoth])], true);
     let mut protocol = Protocol {
         name: "keyspace",
         summary: "the store behind Redis's commands: transactions, watches and expiry, at any member",
@@ -326,7 +381,7 @@ pub fn protocol() -> Protocol {
                 .describe("the same clients at two replicas of PBFT")),
             Check::holds(2_098, 9_876, move || failover().named("forwarding").never("deliver Conflict")
                 .describe("three members, of which the third only listens; it forwards a transfer while the leader changes")),
-            Check::holds(68_708, 452_101, || raft(3, &[(1, 0, "T r")], false).named("forwarder-elected")
+            Check::holds(68_708, 452_101, || raft(3, &[Client::at(NodeId(1), &[Transfer, GetBoth])], false).named("forwarder-elected")
                 .describe("the same members; the second forwards a transfer and a read, and becomes the leader under way")),
             Check::holds_by_subsumption(1_546, 1_642, || leader_crash().named("leader-crash")
                 .describe("the same, and the first leader may crash, also between sending an entry and writing it")),

@@ -12,12 +12,15 @@ use quorate_protocols::membership::lease::{Call, Event, Lease, Timer};
 mod history;
 mod mutants;
 mod rules;
+mod script;
 
 use history::History;
 use mutants::Mutant;
 pub(crate) use rules::timers_of;
 
 use crate::prelude::*;
+use script::Op::{Acquire, Renew, Write};
+use script::{Op, Script};
 
 /// No two nodes hold the lease at once, as long as clocks drift within the bound.
 const ONE_HOLDER: &str = "one holder at a time";
@@ -55,8 +58,8 @@ const ROUNDS: u32 = 80;
 /// The bounds of a world.
 #[derive(Clone, Copy)]
 struct Bounds {
-    /// The calls of each client: *A*cquire, *R*enew, *W*rite.
-    clients: &'static [&'static str],
+    /// The calls of each client.
+    clients: &'static [Script],
     /// The maximum number of requests that one call to acquire may send.
     attempts: u32,
     /// The maximum number of crashes, across all nodes.
@@ -65,7 +68,7 @@ struct Bounds {
     drift: u64,
 }
 
-const fn bounds(clients: &'static [&'static str], attempts: u32, crashes: u32) -> Bounds {
+const fn bounds(clients: &'static [Script], attempts: u32, crashes: u32) -> Bounds {
     Bounds {
         clients,
         attempts,
@@ -75,25 +78,25 @@ const fn bounds(clients: &'static [&'static str], attempts: u32, crashes: u32) -
 }
 
 impl Bounds {
-    fn has(self, letter: char) -> bool {
-        self.clients.iter().any(|script| script.contains(letter))
+    fn has(self, op: Op) -> bool {
+        self.clients.iter().any(|script| script.contains(&op))
     }
 }
 
 /// The calls of one client. Each value is written once.
-fn script(client: usize, letters: &str) -> Vec<Call> {
-    let call = |(place, letter): (usize, char)| {
+fn script(client: usize, ops: Script) -> Vec<Call> {
+    let call = |(place, op): (usize, Op)| {
         let call_id = u64::try_from(10 * client + place).expect("a few");
-        match letter {
-            'A' => Call::Acquire { call_id },
-            'R' => Call::Renew { call_id },
-            _ => Call::Write {
+        match op {
+            Acquire => Call::Acquire { call_id },
+            Renew => Call::Renew { call_id },
+            Write => Call::Write {
                 call_id,
                 value: call_id.to_string(),
             },
         }
     };
-    letters.chars().enumerate().map(call).collect()
+    ops.iter().copied().enumerate().map(call).collect()
 }
 
 /// The timers that are tied to clocks: the end of a term at the holder and at the authority. Each
@@ -155,13 +158,13 @@ fn with_successor(
         }),
         timing: Terms,
     };
-    let nodes = NodeSet::first(HOLDERS + 1 + usize::from(bounds.has('W')));
+    let nodes = NodeSet::first(HOLDERS + 1 + usize::from(bounds.has(Write)));
     let machines = nodes.iter().map(node).collect();
     let mut world = World::new(name, machines, History::new(bounds.drift, successor))
         .contacts(holders)
         .crashes(nodes, bounds.crashes);
-    for (client, letters) in bounds.clients.iter().enumerate() {
-        world = world.client(script(client, letters));
+    for (client, ops) in bounds.clients.iter().enumerate() {
+        world = world.client(script(client, ops));
     }
     if let Some(call_id) = successor {
         world = world.client([Call::Acquire { call_id }]);
@@ -180,12 +183,12 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
         .sometimes_observed("two hold at once, for a clock was too slow", |seen| {
             seen.ghost.overlapped_by_drift
         });
-    if bounds.has('R') {
+    if bounds.has(Renew) {
         world = world.sometimes_observed("a lease is extended, and passes on", |seen| {
             seen.ghost.extended && seen.ghost.has_second_lease()
         });
     }
-    if !bounds.has('W') {
+    if !bounds.has(Write) {
         return world;
     }
     world
@@ -248,7 +251,7 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
 /// A world of one client, in which any cut may begin and last.
 fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
-    world(name, bounds(&["ARW"], 1, 0), make)
+    world(name, bounds(&[&[Acquire, Renew, Write]], 1, 0), make)
         .only(&[ONE_HOLDER, LARGER, PASSES_ON, CALLS_RETURN])
         .tolerates_cuts(
             SERVES,
@@ -309,25 +312,31 @@ fn worlds() -> Vec<Check> {
                 .describe("two clients acquire and write; one crash of any node")
         }),
         Check::holds(9_673, 33_857, || {
-            correct("renewal", bounds(&["AR", "A"], 1, 0))
+            correct("renewal", bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0))
                 .describe("one client acquires and renews, another acquires")
         })
         .cross_checked(),
         Check::holds_by_subsumption(365_078, 389_284, || {
-            correct("renewal-crash", bounds(&["ARW", "AW"], 1, 1)).describe(
+            correct("renewal-crash", bounds(&[&[Acquire, Renew, Write], &[Acquire, Write]], 1, 1)).describe(
                 "one client acquires, renews and writes, another acquires and writes; one crash of any node",
             )
         }),
         Check::holds_by_subsumption(135_403, 177_495, || {
-            correct("attempts", bounds(&["AW", "AW"], 2, 0))
-                .describe("two clients acquire and write; a denied node asks once more")
+            correct(
+                "attempts",
+                bounds(&[&[Acquire, Write], &[Acquire, Write]], 2, 0),
+            )
+            .describe("two clients acquire and write; a denied node asks once more")
         }),
         Check::holds_by_subsumption(378_608, 407_810, || {
-            correct("two-crashes", bounds(&["AW", "AW"], 1, 2))
-                .describe("two clients acquire and write; two crashes of any nodes")
+            correct(
+                "two-crashes",
+                bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 2),
+            )
+            .describe("two clients acquire and write; two crashes of any nodes")
         }),
         Check::holds_by_subsumption(98_448, 129_022, || {
-            succession("succession", bounds(&["A"], 2, 1), &Variant::correct)
+            succession("succession", bounds(&[&[Acquire]], 2, 1), &Variant::correct)
                 .never("fire Retry")
                 .describe(
                     "one client acquires, and one crash of any node; then a successor acquires, at its \
@@ -343,13 +352,13 @@ fn mutant(mutant: Mutant, bounds: Bounds) -> Model {
 
 /// A world with a successor and a seeded bug.
 fn mutant_succession(mutant: Mutant) -> Model {
-    succession(&name_of(mutant), bounds(&["A"], 2, 1), &with(mutant))
+    succession(&name_of(mutant), bounds(&[&[Acquire]], 2, 1), &with(mutant))
 }
 
-const ACQUIRE: Bounds = bounds(&["A", "A"], 1, 0);
-const ACQUIRE_CRASH: Bounds = bounds(&["A", "A"], 1, 1);
-const WRITE: Bounds = bounds(&["AW", "AW"], 1, 0);
-const WRITE_CRASH: Bounds = bounds(&["AW", "AW"], 1, 1);
+const ACQUIRE: Bounds = bounds(&[&[Acquire], &[Acquire]], 1, 0);
+const ACQUIRE_CRASH: Bounds = bounds(&[&[Acquire], &[Acquire]], 1, 1);
+const WRITE: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 0);
+const WRITE_CRASH: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 1);
 
 fn mutants() -> Vec<Check> {
     vec![
@@ -365,12 +374,12 @@ fn mutants() -> Vec<Check> {
                 .describe("the holder counts its term from the answer, not from the request")
         }),
         Check::violates(ONE_HOLDER, 13, || {
-            let two_attempts = bounds(&["A", "A"], 2, 0);
+            let two_attempts = bounds(&[&[Acquire], &[Acquire]], 2, 0);
             mutant(Mutant::AcceptsStaleReply, two_attempts)
                 .describe("an answer to the first attempt counts for the second")
         }),
         Check::violates(ONE_HOLDER, 12, || {
-            let renew = bounds(&["AR", "A"], 1, 0);
+            let renew = bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0);
             mutant(Mutant::RenewalNotExtended, renew)
                 .describe("the authority grants a renewal without a new term")
         }),
@@ -379,11 +388,14 @@ fn mutants() -> Vec<Check> {
                 .describe("a restarted authority has lost its grant, and grants again at once")
         }),
         Check::violates(ONE_HOLDER, 13, || {
-            mutant(Mutant::IncarnationForgotten, bounds(&["AA", "A"], 1, 1))
-                .describe("a restarted node reuses its request ids")
+            mutant(
+                Mutant::IncarnationForgotten,
+                bounds(&[&[Acquire, Acquire], &[Acquire]], 1, 1),
+            )
+            .describe("a restarted node reuses its request ids")
         }),
         Check::violates(LARGER, 10, || {
-            let twice = bounds(&["AA"], 1, 0);
+            let twice = bounds(&[&[Acquire, Acquire]], 1, 0);
             mutant(Mutant::TokenReused, twice)
                 .describe("the last holder gets the token of its last lease again")
         }),
@@ -399,7 +411,7 @@ fn mutants() -> Vec<Check> {
                 .describe("a restarted resource has lost the largest accepted token")
         }),
         Check::violates(ONLY_DEPOSED, 6, || {
-            let two_writes = bounds(&["AWW"], 1, 0);
+            let two_writes = bounds(&[&[Acquire, Write, Write]], 1, 0);
             mutant(Mutant::FenceTooStrict, two_writes)
                 .describe("the resource accepts each token once")
         }),
@@ -416,7 +428,7 @@ fn mutants() -> Vec<Check> {
                 .describe("a holder does not stop while its write is unanswered")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            let one_acquires = bounds(&["A"], 1, 0);
+            let one_acquires = bounds(&[&[Acquire]], 1, 0);
             mutant(Mutant::NoRetries, one_acquires)
                 .describe("a request is sent once, and awaited for ever")
         }),

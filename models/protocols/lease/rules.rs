@@ -13,6 +13,7 @@ use quorate_protocols::values::group::Group;
 
 use super::history::History;
 use super::mutants::Mutant;
+use super::script::Op::{Acquire, Renew, Write};
 use super::{
     AUTHORITY, CALLS_RETURN, DRIFT, HOLDERS, LARGER, PASSES_ON, RESOURCE, ROUNDS, SUCCESSOR, script,
 };
@@ -475,7 +476,8 @@ fn world(name: &str, make: Make<'_, Lease>) -> Model {
 
 /// One holder renews while it writes.
 fn renewing(name: &str, make: Make<'_, Lease>) -> Model {
-    (world(name, make).client_at(NodeId(0), script(0, "AR"))).client_at(NodeId(0), script(1, "W"))
+    (world(name, make).client_at(NodeId(0), script(0, &[Acquire, Renew])))
+        .client_at(NodeId(0), script(1, &[Write]))
 }
 
 pub(super) fn worlds() -> Vec<Check> {
@@ -493,8 +495,8 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(2_158, 5_866, || {
             world("steps-of-two", &Variant::correct)
-                .client_at(NodeId(0), script(0, "A"))
-                .client_at(NodeId(1), script(1, "AW"))
+                .client_at(NodeId(0), script(0, &[Acquire]))
+                .client_at(NodeId(1), script(1, &[Acquire, Write]))
                 .never("fire Retry")
                 .describe("each step is judged: two nodes acquire; one may ask twice, and writes")
         }),

@@ -27,6 +27,7 @@ use std::thread;
 use quorate_protocols::storage::cap::{Cap, Level, Setting, Timer};
 
 use crate::cap::during_faults::all_answer;
+use crate::cap::script::Op::{Get, Put};
 use crate::cap::{History, Scripts, all_are_equal, of_sessions};
 use crate::prelude::*;
 use quorate_checker::engine::{Options, ignore_progress, search};
@@ -159,10 +160,10 @@ type Model = World<Variant<Cap>, History>;
 
 /// The worlds of a cell, and the properties checked in each.
 const SCRIPTS: [(Scripts, &[Property]); 4] = [
-    (&["A", "??"], OF_SESSIONS),
-    (&["AB?"], OF_SESSIONS),
-    (&["A?"], &[Property::Available]),
-    (&["A", "B"], &[Property::Convergent]),
+    (&[&[Put("A")], &[Get, Get]], OF_SESSIONS),
+    (&[&[Put("A"), Put("B"), Get]], OF_SESSIONS),
+    (&[&[Put("A"), Get]], &[Property::Available]),
+    (&[&[Put("A")], &[Put("B")]], &[Property::Convergent]),
 ];
 
 const OF_SESSIONS: &[Property] = &[

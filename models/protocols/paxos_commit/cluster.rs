@@ -6,6 +6,7 @@ use quorate_protocols::commit::paxos_commit::{PaxosCommit, Phase, Timeouts, Time
 
 use super::Model;
 use crate::prelude::*;
+use crate::two_phase_commit::script::Script;
 use crate::two_phase_commit::{History, with_clients};
 
 /// The roles of the nodes, and the bounds. Participants are the first nodes, then come a
@@ -181,7 +182,12 @@ impl Cluster {
     }
 
     /// The nodes and clients, without properties.
-    pub(super) fn world(self, name: &str, clients: &[&str], make: Make<'_, PaxosCommit>) -> Model {
+    pub(super) fn world(
+        self,
+        name: &str,
+        clients: &[Script],
+        make: Make<'_, PaxosCommit>,
+    ) -> Model {
         let machines = self.all().iter();
         let machines = machines.map(|me| make(self.machine(me)).within(LastRound(self.rounds)));
         let world = World::new(name, machines.collect(), History::default())

@@ -17,6 +17,8 @@ mod mutants;
 mod obsolete;
 mod properties;
 
+use crate::two_phase_commit::script::Op::Transact;
+use crate::two_phase_commit::script::Script;
 use cluster::{
     ALL, Acceptors, Cluster, DUO, FIVE, FLEXIBLE, LONE, PAIR, QUARTET, THREE, TRIO, TWO_ACCEPTORS,
 };
@@ -42,7 +44,7 @@ fn reduced(world: Model, cluster: Cluster) -> Model {
     }
 }
 
-fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
+fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     let world = restarting(name, cluster, clients, &Variant::correct);
     let world = reduced(world, cluster);
     if clients.concat().len() < 2 {
@@ -62,7 +64,7 @@ fn stopped(name: &str, cluster: Cluster, tolerated: usize) -> Model {
     })
 }
 
-fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
+fn mutant(mutant: Mutant, cluster: Cluster, clients: &[Script]) -> Model {
     restarting(&name_of(mutant), cluster, clients, &with(mutant))
 }
 
@@ -70,7 +72,7 @@ fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
 /// The network could have lost any dropped message, so each trace is a real run of the buggy
 /// machine.
 fn reduced_mutant(bug: Mutant, cluster: Cluster) -> Model {
-    let world = reduced(mutant(bug, cluster, &["A"]), cluster);
+    let world = reduced(mutant(bug, cluster, &[&[Transact("A")]]), cluster);
     world.drop_obsolete(obsolete_at_sender, |sent, to| {
         // A leader may count late answers.
         !matches!(sent.message, Message::Phase2b { .. }) && obsolete_at_receiver(sent, to)
@@ -101,43 +103,51 @@ pub fn protocol() -> Protocol {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(7_533, 37_884, || {
-            correct("no-crash", PAIR, &["A"])
+            correct("no-crash", PAIR, &[&[Transact("A")]])
                 .describe("two participants and a third node, all acceptors; one transaction")
         })
         .cross_checked(),
         Check::holds_by_subsumption(27_398, 31_690, || {
-            correct("crash", PAIR.with_crashes(1), &["A"])
+            correct("crash", PAIR.with_crashes(1), &[&[Transact("A")]])
                 .describe("the same, and one crash of any node")
         }),
         Check::holds_by_subsumption(32_340, 36_498, || {
-            correct("cut", PAIR, &["A"])
+            correct("cut", PAIR, &[&[Transact("A")]])
                 .describe("the same without the crash, and one partition of any shape")
                 .cuts(Cut::all(3), 1)
         }),
         Check::holds_by_subsumption(383_572, 443_660, || {
-            correct("crash-and-cut", PAIR.with_crashes(1), &["A"])
+            correct("crash-and-cut", PAIR.with_crashes(1), &[&[Transact("A")]])
                 .describe("the same, with one crash and one partition")
                 .cuts(Cut::all(3), 1)
         }),
         Check::holds(28_442, 152_205, || {
-            correct("two-rounds", PAIR.with_rounds(2), &["A"])
+            correct("two-rounds", PAIR.with_rounds(2), &[&[Transact("A")]])
                 .describe("the same without faults, and ballots of two rounds")
         }),
         Check::holds_by_subsumption(76_039, 93_735, || {
             correct(
                 "two-rounds-crash",
                 PAIR.with_rounds(2).with_crashes(1),
-                &["A"],
+                &[&[Transact("A")]],
             )
             .describe("the same, and one crash of any node")
         }),
         Check::holds_by_subsumption(179_105, 182_757, || {
-            correct("two-transactions", DUO.open(), &["A", "B"])
-                .describe("two participants and one acceptor; two conflicting transactions")
+            correct(
+                "two-transactions",
+                DUO.open(),
+                &[&[Transact("A")], &[Transact("B")]],
+            )
+            .describe("two participants and one acceptor; two conflicting transactions")
         }),
         Check::holds_by_subsumption(93_275, 96_369, || {
-            correct("two-in-a-row", DUO.with_crashes(1), &["AB"])
-                .describe("two participants and one acceptor; two transactions in a row; one crash")
+            correct(
+                "two-in-a-row",
+                DUO.with_crashes(1),
+                &[&[Transact("A"), Transact("B")]],
+            )
+            .describe("two participants and one acceptor; two transactions in a row; one crash")
         }),
     ]
 }
@@ -153,7 +163,7 @@ const VOTED: [&str; 4] = [
 fn lasting_cuts() -> Vec<Check> {
     vec![
         Check::holds(3_366, 16_818, || {
-            with_lasting_cuts(correct("lasting-cuts", PAIR, &["A"]))
+            with_lasting_cuts(correct("lasting-cuts", PAIR, &[&[Transact("A")]]))
                 .begins_after(&VOTED[..3])
                 .never("call Begin")
                 .never("deliver Prepare")
@@ -167,13 +177,17 @@ fn lasting_cuts() -> Vec<Check> {
                 acceptors: Acceptors::First(5),
                 ..PAIR.with_rounds(0)
             };
-            with_lasting_cuts(correct("lasting-cuts-of-five", cluster, &["A"]))
-                .begins_after(&VOTED)
-                .never("call Begin")
-                .never("deliver Prepare")
-                .only(&[AC1, AC2, RECOVERY, UNDER_CUTS])
-                .never("fire Lead")
-                .describe("the same with five acceptors, and no ballot before the cut")
+            with_lasting_cuts(correct(
+                "lasting-cuts-of-five",
+                cluster,
+                &[&[Transact("A")]],
+            ))
+            .begins_after(&VOTED)
+            .never("call Begin")
+            .never("deliver Prepare")
+            .only(&[AC1, AC2, RECOVERY, UNDER_CUTS])
+            .never("fire Lead")
+            .describe("the same with five acceptors, and no ballot before the cut")
         }),
     ]
 }
@@ -181,19 +195,19 @@ fn lasting_cuts() -> Vec<Check> {
 fn large_worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(15_363, 17_676, || {
-            correct("acceptors-apart", FIVE, &["A"])
+            correct("acceptors-apart", FIVE, &[&[Transact("A")]])
                 .describe("two participants and three acceptors; one transaction")
         }),
         Check::holds_by_subsumption(36_003, 39_624, || {
-            correct("all-apart", LONE.with_crashes(1), &["A"])
+            correct("all-apart", LONE.with_crashes(1), &[&[Transact("A")]])
                 .describe("a participant, a coordinator and three acceptors; one crash of any node")
         }),
         Check::holds_by_subsumption(22_947, 30_477, || {
-            correct("coordinator-apart", THREE, &["A"])
+            correct("coordinator-apart", THREE, &[&[Transact("A")]])
                 .describe("two participants and a coordinator, all acceptors; one transaction")
         }),
         Check::holds_by_subsumption(77_593, 126_020, || {
-            correct("three-participants", ALL, &["A"])
+            correct("three-participants", ALL, &[&[Transact("A")]])
                 .describe("three participants, all acceptors; one transaction")
         }),
         Check::holds(40_580, 197_309, || {
@@ -211,19 +225,19 @@ fn acceptor_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC1, 12, || {
             let cluster = PAIR.with_crashes(1);
-            mutant(Mutant::AcceptorForgets, cluster, &["A"])
+            mutant(Mutant::AcceptorForgets, cluster, &[&[Transact("A")]])
                 .describe("an acceptor forgets its promises and values in a crash")
         }),
         Check::violates(AC1, 11, || {
-            mutant(Mutant::AcceptsLowerBallot, PAIR, &["A"])
+            mutant(Mutant::AcceptsLowerBallot, PAIR, &[&[Transact("A")]])
                 .describe("an acceptor accepts values in lower ballots than it has promised")
         }),
         Check::violates(AC1, 12, || {
-            mutant(Mutant::BallotsShared, PAIR, &["A"])
+            mutant(Mutant::BallotsShared, PAIR, &[&[Transact("A")]])
                 .describe("two leaders of one round have the same ballot")
         }),
         Check::violates(RECOVERY, 4, || {
-            mutant(Mutant::RefusesSilently, PAIR, &["A"])
+            mutant(Mutant::RefusesSilently, PAIR, &[&[Transact("A")]])
                 .describe("an acceptor does not answer a preempted leader, which waits for ever")
         }),
     ]
@@ -232,23 +246,23 @@ fn acceptor_mutants() -> Vec<Check> {
 fn leader_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC1, 7, || {
-            mutant(Mutant::NoPhaseOne, TRIO, &["A"])
+            mutant(Mutant::NoPhaseOne, TRIO, &[&[Transact("A")]])
                 .describe("a leader proposes without asking for accepted values")
         }),
         Check::violates(AC1, 9, || {
-            mutant(Mutant::AbortsWhatWasChosen, TRIO, &["A"])
+            mutant(Mutant::AbortsWhatWasChosen, TRIO, &[&[Transact("A")]])
                 .describe("a leader proposes to abort whatever values were accepted before")
         }),
         Check::violates(AC2, 6, || {
-            mutant(Mutant::PreparedWithoutVote, TRIO, &["A"])
+            mutant(Mutant::PreparedWithoutVote, TRIO, &[&[Transact("A")]])
                 .describe("a leader proposes \"prepared\" for participants that have not voted")
         }),
         Check::violates(AC1, 12, || {
-            mutant(Mutant::LowestBallot, PAIR, &["A"])
+            mutant(Mutant::LowestBallot, PAIR, &[&[Transact("A")]])
                 .describe("a leader proposes the value accepted in the lowest ballot")
         }),
         Check::violates(AC1, 11, || {
-            mutant(Mutant::CountedTwice, LONE, &["A"])
+            mutant(Mutant::CountedTwice, LONE, &[&[Transact("A")]])
                 .describe("a leader counts each acceptance for two acceptors")
         }),
         Check::violates(AC1, 27, || {
@@ -256,7 +270,7 @@ fn leader_mutants() -> Vec<Check> {
                 .describe("a leader counts acceptances of its earlier ballots")
         }),
         Check::violates(AC2, 7, || {
-            mutant(Mutant::OneInstance, DUO, &["A"])
+            mutant(Mutant::OneInstance, DUO, &[&[Transact("A")]])
                 .describe("a leader commits when one participant is prepared")
         }),
         Check::violates(AC1, 23, || {
@@ -264,23 +278,24 @@ fn leader_mutants() -> Vec<Check> {
                 .describe("a leader that restarts uses the ballots of its last incarnation again")
         }),
         Check::violates(RECOVERY, 4, || {
-            mutant(Mutant::NeverRaisesBallot, PAIR, &["A"])
+            mutant(Mutant::NeverRaisesBallot, PAIR, &[&[Transact("A")]])
                 .describe("a leader that was preempted tries the same ballot again")
         }),
         Check::violates(RECOVERY, 2, || {
             let cluster = THREE.with_crashes(1);
-            mutant(Mutant::OneLeader, cluster, &["A"])
+            mutant(Mutant::OneLeader, cluster, &[&[Transact("A")]])
                 .named("one-leader-restarts")
                 .describe("only the coordinator leads, and it forgets the transaction in a crash")
         }),
         Check::violates(UNDER_CUTS, 2, || {
-            with_lasting_cuts(mutant(Mutant::OneLeader, PAIR, &["A"]))
+            with_lasting_cuts(mutant(Mutant::OneLeader, PAIR, &[&[Transact("A")]]))
                 .only(&[UNDER_CUTS])
                 .named("one-leader-cut-off")
                 .describe("only the coordinator leads, and a participant cannot hear it")
         }),
         Check::violates(CALLS_RETURN, 2, || {
-            mutant(Mutant::NoRetries, PAIR, &["A"]).describe("no message is sent again")
+            mutant(Mutant::NoRetries, PAIR, &[&[Transact("A")]])
+                .describe("no message is sent again")
         }),
     ]
 }
@@ -288,41 +303,53 @@ fn leader_mutants() -> Vec<Check> {
 fn participant_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC1, 6, || {
-            mutant(Mutant::AbortInDoubt, PAIR, &["A"])
+            mutant(Mutant::AbortInDoubt, PAIR, &[&[Transact("A")]])
                 .describe("a participant aborts after a time-out although it voted yes")
         }),
         Check::violates(AC1, 16, || {
-            mutant(Mutant::ProposesTwice, LONE, &["A"]).describe(
+            mutant(Mutant::ProposesTwice, LONE, &[&[Transact("A")]]).describe(
                 "a participant proposes both values in ballot 0: to abort, after a time-out",
             )
         }),
         Check::violates(AC1, 10, || {
             let cluster = DUO.with_crashes(1);
-            mutant(Mutant::VoteForgotten, cluster, &["A", "B"])
-                .describe("a participant forgets its yes votes in a crash")
+            mutant(
+                Mutant::VoteForgotten,
+                cluster,
+                &[&[Transact("A")], &[Transact("B")]],
+            )
+            .describe("a participant forgets its yes votes in a crash")
         }),
         Check::violates(RECOVERY, 2, || {
             let cluster = PAIR.with_crashes(1);
-            mutant(Mutant::NoTimerAfterRestart, cluster, &["A"])
+            mutant(Mutant::NoTimerAfterRestart, cluster, &[&[Transact("A")]])
                 .describe("a participant that restarts in doubt sets no timer")
         }),
         Check::violates(VOTES_KEPT, 3, || {
-            mutant(Mutant::VoteForgotten, PAIR.with_crashes(1), &["A"])
-                .named("yes-vote-not-durable")
-                .describe("a participant does not write its yes vote to disk")
+            mutant(
+                Mutant::VoteForgotten,
+                PAIR.with_crashes(1),
+                &[&[Transact("A")]],
+            )
+            .named("yes-vote-not-durable")
+            .describe("a participant does not write its yes vote to disk")
         }),
         Check::violates(RECOVERY, 0, || {
-            mutant(Mutant::DuplicateResetsTimer, PAIR, &["A"]).describe(
+            mutant(Mutant::DuplicateResetsTimer, PAIR, &[&[Transact("A")]]).describe(
                 "each repeated request to prepare restarts the timer of a participant in doubt",
             )
         }),
         Check::violates(AC2, 8, || {
             let cluster = DUO.with_crashes(1);
-            mutant(Mutant::IncarnationForgotten, cluster, &["AB"])
-                .describe("a coordinator that restarts uses earlier transaction ids again")
+            mutant(
+                Mutant::IncarnationForgotten,
+                cluster,
+                &[&[Transact("A"), Transact("B")]],
+            )
+            .describe("a coordinator that restarts uses earlier transaction ids again")
         }),
         Check::violates(AC4, 8, || {
-            mutant(Mutant::PreparesAgain, DUO, &["A"])
+            mutant(Mutant::PreparesAgain, DUO, &[&[Transact("A")]])
                 .describe("a participant that has aborted votes again when it is asked again")
         }),
     ]
@@ -331,20 +358,30 @@ fn participant_mutants() -> Vec<Check> {
 fn lock_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC3, 6, || {
-            mutant(Mutant::AbortByKey, DUO.open(), &["A", "B"])
-                .describe("an abort names a key, and ends whichever transaction holds it")
+            mutant(
+                Mutant::AbortByKey,
+                DUO.open(),
+                &[&[Transact("A")], &[Transact("B")]],
+            )
+            .describe("an abort names a key, and ends whichever transaction holds it")
         }),
         Check::violates(ONE_LOCK, 3, || {
-            mutant(Mutant::LocksNothing, PAIR.open(), &["A", "B"])
-                .describe("a participant votes yes although another transaction holds the keys")
+            mutant(
+                Mutant::LocksNothing,
+                PAIR.open(),
+                &[&[Transact("A")], &[Transact("B")]],
+            )
+            .describe("a participant votes yes although another transaction holds the keys")
         }),
         Check::violates(ONE_ORDER, 12, || {
             let cluster = PAIR.open().with_rounds(0);
-            mutant(Mutant::LocksNothing, cluster, &["A", "B"])
-                .named("last-writer-wins")
-                .describe(
-                    "without locks, commits overwrite each other in the order of their arrival",
-                )
+            mutant(
+                Mutant::LocksNothing,
+                cluster,
+                &[&[Transact("A")], &[Transact("B")]],
+            )
+            .named("last-writer-wins")
+            .describe("without locks, commits overwrite each other in the order of their arrival")
         }),
     ]
 }
@@ -358,7 +395,7 @@ fn weakened() -> Vec<Check> {
             restarting(
                 "small-phase-one-quorum",
                 PAIR.with_quorums(1, 2),
-                &["A"],
+                &[&[Transact("A")]],
                 correct,
             )
             .describe("F promises are enough to propose, and F + 1 acceptances to choose")
@@ -367,15 +404,20 @@ fn weakened() -> Vec<Check> {
             restarting(
                 "small-phase-two-quorum",
                 PAIR.with_quorums(2, 1),
-                &["A"],
+                &[&[Transact("A")]],
                 correct,
             )
             .describe("F + 1 promises are enough to propose, and F acceptances to choose")
         }),
         Check::violates(AC1, 12, move || {
-            restarting("lying-disk", PAIR.with_crashes(1), &["A"], correct)
-                .describe("a disk loses an acknowledged write")
-                .disk(Disk::Lying)
+            restarting(
+                "lying-disk",
+                PAIR.with_crashes(1),
+                &[&[Transact("A")]],
+                correct,
+            )
+            .describe("a disk loses an acknowledged write")
+            .disk(Disk::Lying)
         }),
         Check::violates(AC5, 3, move || {
             stopping("majority-stays-down", PAIR.with_crashes(2), 2, correct)
@@ -402,30 +444,49 @@ fn one_leader(correct: PaxosCommit) -> Participant {
 }
 
 fn obligations() -> Vec<Obligation> {
-    let obsolete = |name, cluster, clients: &'static [&'static str]| {
+    let obsolete = |name, cluster, clients: &'static [Script]| {
         Obligation::obsolete(name, move || correct("", cluster, clients))
     };
     vec![
-        obsolete("obsolete with a crash", TRIO.with_crashes(1), &["A"]),
-        obsolete("obsolete with two rounds", TRIO.with_rounds(2), &["A"]),
-        obsolete("obsolete with two participants", DUO, &["A"]),
-        obsolete("obsolete with two acceptors", TWO_ACCEPTORS, &["A"]),
+        obsolete(
+            "obsolete with a crash",
+            TRIO.with_crashes(1),
+            &[&[Transact("A")]],
+        ),
+        obsolete(
+            "obsolete with two rounds",
+            TRIO.with_rounds(2),
+            &[&[Transact("A")]],
+        ),
+        obsolete("obsolete with two participants", DUO, &[&[Transact("A")]]),
+        obsolete(
+            "obsolete with two acceptors",
+            TWO_ACCEPTORS,
+            &[&[Transact("A")]],
+        ),
         obsolete(
             "obsolete with two transactions",
             PAIR.with_rounds(0),
-            &["AB"],
+            &[&[Transact("A"), Transact("B")]],
         ),
         Obligation::obsolete("obsolete with a crash for good", || {
             stopped("", TRIO.with_crashes(1), 1)
         }),
         Obligation::obsolete(
             "late acceptances are obsolete to a leader that counts them",
-            || reduced(mutant(Mutant::CountsEarlierBallots, TRIO, &["A"]), TRIO),
+            || {
+                reduced(
+                    mutant(Mutant::CountsEarlierBallots, TRIO, &[&[Transact("A")]]),
+                    TRIO,
+                )
+            },
         )
         .refuted(),
-        Obligation::symmetric("symmetric acceptors", || correct("", TWO_ACCEPTORS, &["A"])),
+        Obligation::symmetric("symmetric acceptors", || {
+            correct("", TWO_ACCEPTORS, &[&[Transact("A")]])
+        }),
         Obligation::new("refines the specification", || {
-            let world = QUARTET.world("", &["A"], &Variant::correct);
+            let world = QUARTET.world("", &[&[Transact("A")]], &Variant::correct);
             let world = reduced(world, QUARTET);
             refines(&world, |state| {
                 world.view(state, |snapshot| {

@@ -5,6 +5,8 @@ use quorate_protocols::commit::paxos_commit::{Ballot, PaxosCommit, Phase};
 use super::cluster::Cluster;
 use super::{Member, Model, Participant};
 use crate::prelude::*;
+use crate::two_phase_commit::script::Op::Transact;
+use crate::two_phase_commit::script::Script;
 use crate::two_phase_commit::{
     AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, History, RECOVERY, UNDER_CUTS, then_commits,
     with_properties,
@@ -19,7 +21,7 @@ pub(super) const VOTES_KEPT: &str = "yes votes are kept";
 pub(super) const ROUNDS: u32 = 80;
 
 /// The nodes and clients of a cluster, and the properties that do not depend on restarts.
-fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, PaxosCommit>) -> Model {
+fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosCommit>) -> Model {
     let world = cluster.world(name, clients, make);
     let world = with_properties(world, clients, |disk| &disk.branches)
         // A crash alone causes no abort, unlike in two-phase commit.
@@ -50,7 +52,7 @@ fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, PaxosCom
 pub(super) fn restarting(
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
     make: Make<'_, PaxosCommit>,
 ) -> Model {
     world(name, cluster, clients, make)
@@ -102,7 +104,7 @@ pub(super) fn stopping(
         let acceptors = cluster.acceptors().iter();
         acceptors.filter(|id| has_crashed(snapshot, *id)).count()
     };
-    world(name, cluster, &["A"], make)
+    world(name, cluster, &[&[Transact("A")]], make)
         .recovers_with(AC5, ROUNDS, survivors_are_settled, |recovery| {
             recovery
                 .without_history()

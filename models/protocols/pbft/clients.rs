@@ -13,6 +13,8 @@ use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use super::bounds::Scope;
 use super::byzantine::Forger;
 use super::history::Clients;
+use super::script::Op::{Get, Increment, Put};
+use super::script::{Op, Script};
 use super::{Config, EXECUTED, LINEARIZABLE, Replica, RequestIds};
 use crate::kv::RETRY;
 
@@ -44,19 +46,18 @@ impl Byzantine<Variant<Replica>> for Silent {
     }
 }
 
-/// A world with one client for each script: `+` increments x, `r` reads it, and any other letter is
-/// written to x.
+/// A world with one client for each script. All operations are on the key `x`.
 pub(super) fn clients(
     name: &str,
     config: &Config,
-    scripts: &[&str],
+    scripts: &[Script],
 ) -> World<Variant<Replica>, Clients> {
     let first = config.sizes.replicas.len() as u64;
     let nodes = || (first..).map(NodeId).zip(scripts);
-    let ordered = scripts.iter().flat_map(|script| script.chars());
+    let ordered = scripts.iter().flat_map(|script| script.iter().copied());
     // One sequence number for each request, even if the correct protocol needs fewer: seeded bugs
     // may use them.
-    let count = ordered.filter(|letter| config.orders(*letter)).count() as u64;
+    let count = ordered.filter(|op| config.orders(*op)).count() as u64;
     let mut config = Config {
         requests: Vec::new(),
         last_sequence: Sequence(count),
@@ -120,7 +121,7 @@ pub(super) fn clients(
 pub(super) fn optimistic_reader(
     name: &str,
     config: &Config,
-    script: &str,
+    script: Script,
 ) -> World<Variant<Replica>, Clients> {
     let config = Config {
         reads: Reads::Optimistic,
@@ -139,11 +140,11 @@ fn calls(
     config: &Config,
     node: NodeId,
     client: u64,
-    script: &str,
+    script: Script,
     forger: &mut Forger,
 ) -> Vec<Call> {
     let mut calls = Vec::new();
-    for (count, letter) in (1..).zip(script.chars()) {
+    for (count, op) in (1..).zip(script.iter().copied()) {
         let (serial, call_id) = match config.request_ids {
             RequestIds::Distinct => (count, client * 8 + count),
             RequestIds::Shared => (1, client * 8 + count),
@@ -151,17 +152,17 @@ fn calls(
         };
         let request = Request {
             request_id: RequestId::new(client, serial),
-            operation: operation(letter),
+            operation: operation(op),
         };
         calls.push(Call {
             call_id,
             request_id: request.request_id,
             operation: request.operation.clone(),
         });
-        if letter == 'r' {
+        if op == Get {
             forger.reads.push((node, request.clone()));
         }
-        if config.orders(letter) {
+        if config.orders(op) {
             forger.batches.push(Batch(vec![Signed {
                 by: node,
                 value: request.clone(),
@@ -173,14 +174,14 @@ fn calls(
     calls
 }
 
-fn operation(letter: char) -> Operation {
+fn operation(op: Op) -> Operation {
     let key = "x".to_owned();
-    match letter {
-        '+' => Operation::Increment { key, by: 1 },
-        'r' => Operation::Get { key },
-        letter => Operation::Put {
+    match op {
+        Increment => Operation::Increment { key, by: 1 },
+        Get => Operation::Get { key },
+        Put(value) => Operation::Put {
             key,
-            value: letter.to_string(),
+            value: value.to_owned(),
         },
     }
 }

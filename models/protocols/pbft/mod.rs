@@ -35,6 +35,7 @@ mod mutants;
 mod obsolete;
 mod properties;
 mod rules;
+mod script;
 mod served;
 mod symbolic;
 mod validity;
@@ -46,6 +47,8 @@ use clients::{Behaviour, clients, optimistic_reader};
 use mutants::Mutant;
 use obsolete::Obsolete;
 use properties::{check, reduced, safety};
+use script::Op;
+use script::Op::{Get, Increment, Put};
 pub use symbolic::Symbolic;
 
 /// No two correct replicas execute different batches at one sequence number.
@@ -351,9 +354,9 @@ impl Config {
         self.watermarks.interval <= self.last_sequence.0
     }
 
-    /// True if the request that this script letter stands for gets a sequence number.
-    fn orders(&self, letter: char) -> bool {
-        self.orders_reads || letter != 'r'
+    /// True if the request for this operation gets a sequence number.
+    fn orders(&self, op: Op) -> bool {
+        self.orders_reads || op != Get
     }
 
     /// The correct replicas that are never primary.
@@ -461,11 +464,11 @@ fn crash() -> Config {
 fn client_worlds() -> Vec<Check> {
     vec![
         Check::holds(55_822, 328_613, || {
-            clients("one-client", &replying(sum(5)), &["+r"])
+            clients("one-client", &replying(sum(5)), &[&[Increment, Get]])
                 .describe("1 view, a write and a read; a backup sends false replies")
         }),
         Check::holds(24_733, 162_056, || {
-            optimistic_reader("reads", &replying(sum(1)), "+r")
+            optimistic_reader("reads", &replying(sum(1)), &[Increment, Get])
                 .describe("1 view, a write and an optimistic read; a backup sends false replies")
         }),
         Check::holds_by_subsumption(44_925, 44_925, || {
@@ -474,7 +477,7 @@ fn client_worlds() -> Vec<Check> {
                 readings: vec![sum(1)],
                 ..replying(sum(1))
             };
-            clients("reads-alone", &config, &["r"])
+            clients("reads-alone", &config, &[&[Get]])
                 .describe("1 view, an optimistic or ordered read; a backup sends false replies")
         }),
         Check::holds(2_467, 10_054, || {
@@ -482,35 +485,51 @@ fn client_worlds() -> Vec<Check> {
                 request_ids: RequestIds::Shared,
                 ..replying(Reply::Done)
             };
-            clients("id-conflict", &config, &["+A"])
+            clients("id-conflict", &config, &[&[Increment, Put("A")]])
                 .sometimes_observed("a conflicting request id is refused", |seen| {
                     seen.ghost.0.has_conflict()
                 })
                 .describe("1 view, 2 requests with one id; a backup confirms both")
         }),
         Check::holds(13_293, 55_735, || {
-            clients("session-expiry", &Config::one_session(), &["++", "+"])
-                .sometimes_observed("a client retries in an expired session", |seen| {
-                    seen.ghost.0.forgotten
-                })
-                .describe("2 correct replicas that keep one session; 2 clients, one retries")
+            clients(
+                "session-expiry",
+                &Config::one_session(),
+                &[&[Increment, Increment], &[Increment]],
+            )
+            .sometimes_observed("a client retries in an expired session", |seen| {
+                seen.ghost.0.forgotten
+            })
+            .describe("2 correct replicas that keep one session; 2 clients, one retries")
         }),
         Check::holds(1_331, 5_711, || {
-            clients("silent-primary", &first_primary(Behaviour::Silent), &["+"])
-                .eventually_for_clients(FAIR_RUNS, nobody_waits)
-                .describe("2 views, 1 request; the first primary is silent")
+            clients(
+                "silent-primary",
+                &first_primary(Behaviour::Silent),
+                &[&[Increment]],
+            )
+            .eventually_for_clients(FAIR_RUNS, nobody_waits)
+            .describe("2 views, 1 request; the first primary is silent")
         }),
         Check::holds_by_subsumption(164_161, 164_161, || {
-            clients("isolated-replica", &isolated(), &["+"])
+            clients("isolated-replica", &isolated(), &[&[Increment]])
  .describe("4 correct replicas, 1 request; one alone suspects the primary, as often as it will")
         }),
         Check::holds_by_subsumption(315_537, 315_537, || {
-            clients("voting-primary", &first_primary(Behaviour::Votes), &["+"])
-                .describe("2 views, 1 request; the first primary sends any orders and votes")
+            clients(
+                "voting-primary",
+                &first_primary(Behaviour::Votes),
+                &[&[Increment]],
+            )
+            .describe("2 views, 1 request; the first primary sends any orders and votes")
         }),
         Check::holds_by_subsumption(4_998_237, 5_075_969, || {
-            clients("arbitrary-primary", &first_primary(Behaviour::All), &["+"])
-                .describe("2 views, 1 request; the first primary sends all that it can sign")
+            clients(
+                "arbitrary-primary",
+                &first_primary(Behaviour::All),
+                &[&[Increment]],
+            )
+            .describe("2 views, 1 request; the first primary sends all that it can sign")
         })
         .deep(),
     ]
@@ -649,7 +668,7 @@ fn obligations() -> Vec<Obligation> {
                 .fuse_invisible_steps()
         })
     };
-    let silent = || clients("silent", &first_primary(Behaviour::Silent), &["+"]);
+    let silent = || clients("silent", &first_primary(Behaviour::Silent), &[&[Increment]]);
     let checkpoint = Config::four(3, 1).checkpoints(1).one_request();
     let mut list = vec![
         one_view("obsolete with a Byzantine primary", Config::four(0, 1)),
@@ -664,7 +683,7 @@ fn obligations() -> Vec<Obligation> {
                 request_ids: RequestIds::Shared,
                 ..Config::one_session()
             };
-            clients("shared", &config, &["+A"])
+            clients("shared", &config, &[&[Increment, Put("A")]])
         }),
         Obligation::new("counted votes are obsolete despite a crash", || {
             let obsolete = Obsolete {

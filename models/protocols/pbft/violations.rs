@@ -9,6 +9,7 @@ use quorate_protocols::consensus::pbft::Sizes;
 use super::clients::{Behaviour, clients, optimistic_reader};
 use super::mutants::Mutant;
 use super::properties::{check, unreduced};
+use super::script::Op::{Get, Increment, Put};
 use super::symbolic::{Symbolic, forged};
 use super::{
     AGREEMENT, BOUNDED, Config, EXECUTED, FAIR_RUNS, IN_ORDER, LINEARIZABLE, ONE_STATE, RequestIds,
@@ -291,7 +292,7 @@ fn request_ids() -> Vec<Check> {
             clients(
                 "id-conflict-ignored",
                 &shared(Mutant::IdConflictIgnored),
-                &["+A"],
+                &[&[Increment, Put("A")]],
             )
             .describe("a second request with the same id gets the reply to the first")
         }),
@@ -299,7 +300,7 @@ fn request_ids() -> Vec<Check> {
             clients(
                 "answers-without-digest",
                 &shared(Mutant::AnswersWithoutDigest),
-                &["+A"],
+                &[&[Increment, Put("A")]],
             )
             .describe("a client accepts an answer to another request with the same id")
         }),
@@ -309,13 +310,21 @@ fn request_ids() -> Vec<Check> {
                 changes_contact: true,
                 ..last_backup(Behaviour::Silent)
             };
-            clients("retry-signed-by-another", &config, &["++", ""])
-                .describe("a client retries at another node, which signs the request as its own")
+            clients(
+                "retry-signed-by-another",
+                &config,
+                &[&[Increment, Increment], &[]],
+            )
+            .describe("a client retries at another node, which signs the request as its own")
         }),
         Check::violates(LINEARIZABLE, 15, || {
             let config = Config::one_session().with(Mutant::ExpiredSessionAccepted);
-            clients("expired-session-accepted", &config, &["++", "+"])
-                .describe("a request of a forgotten session is executed again")
+            clients(
+                "expired-session-accepted",
+                &config,
+                &[&[Increment, Increment], &[Increment]],
+            )
+            .describe("a request of a forgotten session is executed again")
         }),
     ]
 }
@@ -327,16 +336,17 @@ fn reads() -> Vec<Check> {
                 replies: vec![sum(5)],
                 ..four(|sizes| sizes.honest = 1, 3, 1)
             };
-            clients("one-answer", &config, &["+"]).describe("a client accepts the first answer")
+            clients("one-answer", &config, &[&[Increment]])
+                .describe("a client accepts the first answer")
         }),
         Check::violates(LINEARIZABLE, 16, || {
             let config = four(|sizes| sizes.readings = 2, 3, 1);
-            optimistic_reader("small-read-quorum", &config, "+r")
+            optimistic_reader("small-read-quorum", &config, &[Increment, Get])
                 .describe("a client accepts f + 1 equal answers to an optimistic read")
         }),
         Check::violates(LINEARIZABLE, 18, || {
             let config = replying(sum(1)).with(Mutant::ReadsAtOnce);
-            optimistic_reader("reads-at-once", &config, "+r")
+            optimistic_reader("reads-at-once", &config, &[Increment, Get])
                 .describe("an optimistic read does not wait for prepared batches")
         }),
     ]
@@ -347,38 +357,38 @@ fn progress() -> Vec<Check> {
     vec![
         Check::violates(EXECUTED, 0, move || {
             let config = correct().with(Mutant::ReceiverIsPrimary);
-            clients("receiver-is-primary", &config, &["+"])
+            clients("receiver-is-primary", &config, &[&[Increment]])
                 .describe("a replica accepts pre-prepares only if it is the primary itself")
         }),
         Check::violates(EXECUTED, 0, || {
             let config = first_primary(Behaviour::Silent).with(Mutant::NoViewChange);
-            clients("no-view-change", &config, &["+"]).describe("nobody suspects the primary")
+            clients("no-view-change", &config, &[&[Increment]]).describe("nobody suspects the primary")
         }),
         Check::violates(SERVES, 7, || {
-            clients("times-out-alone", &isolated().with(Mutant::TimesOutAlone), &["+"])
+            clients("times-out-alone", &isolated().with(Mutant::TimesOutAlone), &[&[Increment]])
  .describe("a replica that is cut off runs on through the views alone, and is missing when another fails")
         }),
         Check::violates(FAIR_RUNS, 5, || {
             let config = first_primary(Behaviour::Silent).with(Mutant::NoViewChange);
-            clients("silent-primary-stays", &config, &["+"])
+            clients("silent-primary-stays", &config, &[&[Increment]])
                 .eventually_for_clients(FAIR_RUNS, nobody_waits)
                 .describe("a silent primary is never replaced, though every message arrives")
         }),
         Check::violates(EXECUTED, 9, || {
             let config = first_primary(Behaviour::Votes).with(Mutant::LateBatchUnnoticed);
-            let world = clients("late-batch-unnoticed", &config, &["+"]).describe("a new primary that lacks a carried batch orders it again, and leaves the first order open");
+            let world = clients("late-batch-unnoticed", &config, &[&[Increment]]).describe("a new primary that lacks a carried batch orders it again, and leaves the first order open");
             AnyWorld::from(world).without_symmetry()
         }),
         unreduced("checkpoint-vote-forgotten", Config::four(3, 1).checkpoints(1).one_request().with(Mutant::CheckpointVoteForgotten))
             .describe("replicas that restart do not count their own checkpoints, and stop at the high watermark").violates(SERVES, 13),
         Check::violates(EXECUTED, 5, move || {
             let config = correct().with(Mutant::NoRetransmission);
-            clients("no-retransmission", &config, &["+"])
+            clients("no-retransmission", &config, &[&[Increment]])
                 .describe("replicas do not request retransmission")
         }),
         Check::violates(EXECUTED, 9, || {
             let config = first_primary(Behaviour::All).with(Mutant::IgnoresLaterViews);
-            clients("ignores-later-views", &config, &["+"])
+            clients("ignores-later-views", &config, &[&[Increment]])
                 .describe("a replica that waits for nothing ignores replicas in later views")
         }),
         Check::violates(EXECUTED, 0, || {
@@ -386,7 +396,7 @@ fn progress() -> Vec<Check> {
                 behaviour: Behaviour::Silent,
                 ..three(0, 2)
             };
-            clients("three-need-three", &config, &["+"])
+            clients("three-need-three", &config, &[&[Increment]])
                 .describe("three replicas have quorums of three, and one is silent")
         }),
     ]

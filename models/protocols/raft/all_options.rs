@@ -6,6 +6,7 @@
 use quorate_checker::check::Check;
 use quorate_protocols::consensus::raft::{Elections, Flow, Leadership};
 
+use super::script::Op::Put;
 use super::{Cluster, INDIRECTLY, OVERWRITTEN, READS, TWO_LEADERS, correct};
 
 const ALL_OPTIONS: Cluster = Cluster {
@@ -22,7 +23,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 terms: 1,
                 ..ALL_OPTIONS
             };
-            correct("all-options-one-term", cluster, &["A"])
+            correct("all-options-one-term", cluster, &[&[Put("A")]])
                 .describe(
                     "three members with pre-vote, check-quorum, no-ops, ReadIndex and pipelining; \
                      one term, one command",

@@ -31,6 +31,7 @@ use super::{Cluster, Member, NO_OPS, Terms, calls, is_new_reply, recovering};
 mod history;
 mod mutants;
 
+use super::script::Op::{Get, Put};
 pub(super) use history::LeaseHistory;
 use mutants::Mutant;
 
@@ -271,8 +272,8 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     world = with_leases(world);
     if bounds.has_clients {
         world = world
-            .client_at(follower, calls(0, "A"))
-            .client_at(NodeSet::from_iter([LEADER]), calls(1, "r"))
+            .client_at(follower, calls(0, &[Put("A")]))
+            .client_at(NodeSet::from_iter([LEADER]), calls(1, &[Get]))
             .always_observed(LINEARIZABLE, |seen| seen.ghost.clients.calls.linearizable)
             .sometimes_observed(READ_BY_LEASE, |seen| seen.ghost.has_read);
     }

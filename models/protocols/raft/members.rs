@@ -11,6 +11,7 @@ use quorate_protocols::consensus::raft::{
 use super::history::History;
 use super::mutants::{change_progress, make};
 use super::properties::{self, A_LEADER_COMMITS, SECOND_MAJORITY, SURVIVES, is_leader};
+use super::script::Op::Get;
 use super::{
     Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Model, NO_OPS, OVERWRITTEN, ROUNDS, TWO_LEADERS,
     calls, drop_obsolete, world,
@@ -222,7 +223,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 reads: Reads::ReadIndex,
                 ..SPARE
             };
-            correct("reads-while-adding", cluster, &[&ADD]).client(calls(0, "rr")).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY)
+            correct("reads-while-adding", cluster, &[&ADD]).client(calls(0, &[Get, Get])).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY)
  .describe("two members, one term; a learner joins, which begins a round, while reads wait for theirs")
         }),
         Check::holds_by_subsumption(152_235, 214_661, || {

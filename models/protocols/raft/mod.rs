@@ -33,6 +33,7 @@ mod pipelining;
 mod properties;
 mod request_ids;
 mod rules;
+mod script;
 pub mod served;
 mod snapshots;
 mod transfer;
@@ -41,6 +42,8 @@ mod write_behind;
 use history::{ClientHistory, History, call_id};
 use mutants::Mutant;
 use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
+use script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
+use script::Script;
 
 const TWO_LEADERS: &str = "two leaders of different terms at once";
 const COMMITTED: &str = "an entry is committed";
@@ -190,45 +193,40 @@ impl Bound<Raft> for Terms {
     }
 }
 
-/// Translates a script into the calls of a client. Each character is one instruction:
-///
-/// - A capital letter puts that letter as the value.
-/// - `+` increments.
-/// - `r` reads without a log entry.
-/// - `*` retries the previous command.
-/// - `^` gives the next command the request id of the previous command.
-/// - A digit sets the [`RequestId::since`] of the commands that follow.
-fn calls(client: u64, script: &str) -> Vec<Call> {
+/// Translates a script into the calls of a client.
+fn calls(client: u64, script: Script) -> Vec<Call> {
     let (mut request_id, mut number, mut attempt) = (RequestId::new(client, 0), 0, 0);
     let mut calls: Vec<Call> = Vec::new();
-    for letter in script.chars() {
-        if let Some(digit) = letter.to_digit(10) {
-            request_id.since = digit.into();
-            continue;
-        }
-        match letter {
-            '^' => {
+    for &op in script {
+        match op {
+            Since(since) => {
+                request_id.since = since;
+                continue;
+            }
+            ReuseRequestId => {
                 request_id.serial -= 1;
                 continue;
             }
-            '*' => attempt += 1,
-            _ => {
+            Retry => attempt += 1,
+            Put(_) | Get | Increment => {
                 request_id.serial += 1;
                 (number, attempt) = (number + 1, 0);
             }
         }
         let (call_id, key) = (call_id(client, number, attempt), "x".to_owned());
-        let operation = match (letter, calls.last()) {
-            ('r', _) => {
+        let operation = match (op, calls.last()) {
+            (Get, _) => {
                 calls.push(Call::Read { call_id, key });
                 continue;
             }
-            ('*', Some(Call::Command { operation, .. })) => operation.clone(),
-            ('+', _) => Operation::Increment { key, by: 1 },
-            (value, _) => Operation::Put {
+            (Retry, Some(Call::Command { operation, .. })) => operation.clone(),
+            (Increment, _) => Operation::Increment { key, by: 1 },
+            (Put(value), _) => Operation::Put {
                 key,
                 value: value.into(),
             },
+            (Retry, _) => unreachable!("a retry follows a command"),
+            (Since(_) | ReuseRequestId, _) => unreachable!("{op:?} makes no call"),
         };
         calls.push(Call::Command {
             call_id,
@@ -244,7 +242,7 @@ fn calls(client: u64, script: &str) -> Vec<Call> {
 fn world<G: Ghost<Member> + AsRef<History> + Default>(
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
     make: Make<'_, Raft>,
 ) -> Model<G> {
     let first = NodeSet::first(cluster.members);
@@ -276,7 +274,7 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
 fn serving(
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
     make: Make<'_, Raft>,
 ) -> Model<ClientHistory> {
     world::<ClientHistory>(name, cluster, clients, make)
@@ -299,11 +297,11 @@ fn reduced<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G> {
     drop_obsolete(world, cluster).symmetric(NodeSet::first(cluster.members))
 }
 
-fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
+fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     reduced(world(name, cluster, clients, &Variant::correct), cluster)
 }
 
-fn correct_serving(name: &str, cluster: Cluster, clients: &[&str]) -> Model<ClientHistory> {
+fn correct_serving(name: &str, cluster: Cluster, clients: &[Script]) -> Model<ClientHistory> {
     reduced(serving(name, cluster, clients, &Variant::correct), cluster)
 }
 
@@ -329,7 +327,7 @@ fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
             .without_history()
             .without_calls()
             .despite(all.len() - all.majority(), all)
-            .then_serves(all, calls(NEW_CLIENT, "Z").remove(0), is_reply)
+            .then_serves(all, calls(NEW_CLIENT, &[Put("Z")]).remove(0), is_reply)
     })
 }
 
@@ -407,24 +405,32 @@ pub fn protocol() -> Protocol {
 fn core_worlds() -> Vec<Check> {
     vec![
         Check::holds(81_442, 375_624, || {
-            correct("one-by-one", Cluster { batch: 1, ..THREE }, &["ABC"])
-                .describe("three members, two terms; three commands, one entry per message")
+            correct(
+                "one-by-one",
+                Cluster { batch: 1, ..THREE },
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, two terms; three commands, one entry per message")
         }),
         Check::holds_by_subsumption(417_657, 637_102, || {
-            correct("three-terms", Cluster { terms: 3, ..THREE }, &["ABC"])
-                .describe("three members, three terms; three commands, one for each leader")
+            correct(
+                "three-terms",
+                Cluster { terms: 3, ..THREE },
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms; three commands, one for each leader")
         }),
         Check::holds_by_subsumption(106_316, 160_177, || {
             let cluster = Cluster {
                 crashes: 2,
                 ..THREE
             };
-            correct("two-crashes", cluster, &["AB"])
+            correct("two-crashes", cluster, &[&[Put("A"), Put("B")]])
                 .describe("three members, two terms, two crashes of any; two commands")
         }),
         Check::holds(6_152, 22_788, || {
             let isolations = NodeSet::first(3).iter().map(Cut::Isolate).collect();
-            correct("partition", THREE, &["A"])
+            correct("partition", THREE, &[&[Put("A")]])
                 .cuts(isolations, 1)
                 .describe("three members, two terms; any one is cut off for a while; one command")
                 .except(OVERWRITTEN)
@@ -435,13 +441,18 @@ fn core_worlds() -> Vec<Check> {
                 crashes: 1,
                 ..THREE
             };
-            correct("crash", cluster, &["A"])
+            correct("crash", cluster, &[&[Put("A")]])
                 .describe("three members, two terms, one crash of any; one command")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
         }),
         Check::holds_by_subsumption(58_557, 70_884, || {
-            let world: Model = world("figure-8", FOUR_TERMS, &["ABC"], &Variant::correct);
+            let world: Model = world(
+                "figure-8",
+                FOUR_TERMS,
+                &[&[Put("A"), Put("B"), Put("C")]],
+                &Variant::correct,
+            );
             drop_obsolete(world, FOUR_TERMS)
                 .begins_after(&FIGURE_8)
                 .describe(
@@ -453,7 +464,7 @@ fn core_worlds() -> Vec<Check> {
                 members: 4,
                 ..THREE
             };
-            correct("four-members", cluster, &["AB"])
+            correct("four-members", cluster, &[&[Put("A"), Put("B")]])
                 .describe("four members, two terms; two commands")
         }),
         Check::holds_by_subsumption(83_078, 104_004, || {
@@ -461,7 +472,7 @@ fn core_worlds() -> Vec<Check> {
                 members: 5,
                 ..THREE
             };
-            correct("five-members", cluster, &["A"])
+            correct("five-members", cluster, &[&[Put("A")]])
                 .describe("five members, two terms; one command")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
@@ -500,18 +511,23 @@ fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
         ..READS
     };
     serving(name, cluster, &[], make)
-        .client_at(NodeSet::first(1), calls(0, "rr"))
-        .client_at(NodeSet::from_iter([NodeId(1)]), calls(1, "A"))
+        .client_at(NodeSet::first(1), calls(0, &[Get, Get]))
+        .client_at(NodeSet::from_iter([NodeId(1)]), calls(1, &[Put("A")]))
         .begins_after(&FIRST_COMMIT)
 }
 
 /// A world with [`FAIR_RUNS`]. No protocol ends its elections on every fair run (Fischer, Lynch and
 /// Paterson, 1985), so the world begins with the leader of the last term, which does not crash.
 fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
-    world(name, Cluster { batch: 1, ..THREE }, &["ABC"], make)
-        .crashes(NodeSet::from_iter([0, 2].map(NodeId)), 1)
-        .begins_after(&FIGURE_8)
-        .eventually(FAIR_RUNS, properties::a_leader_committed)
+    world(
+        name,
+        Cluster { batch: 1, ..THREE },
+        &[&[Put("A"), Put("B"), Put("C")]],
+        make,
+    )
+    .crashes(NodeSet::from_iter([0, 2].map(NodeId)), 1)
+    .begins_after(&FIGURE_8)
+    .eventually(FAIR_RUNS, properties::a_leader_committed)
 }
 
 fn three_terms(crashes: u32) -> Cluster {
@@ -526,34 +542,50 @@ fn three_terms(crashes: u32) -> Cluster {
 fn deep_worlds() -> Vec<Check> {
     let worlds = vec![
         Check::holds_by_subsumption(196_996, 398_592, || {
-            correct("two-entries", THREE, &["ABCD"])
-                .describe("three members, two terms; four commands, two for each leader")
+            correct(
+                "two-entries",
+                THREE,
+                &[&[Put("A"), Put("B"), Put("C"), Put("D")]],
+            )
+            .describe("three members, two terms; four commands, two for each leader")
         }),
         Check::holds_by_subsumption(1_611_014, 3_625_708, || {
             let cluster = Cluster {
                 crashes: 4,
                 ..THREE
             };
-            correct("four-crashes", cluster, &["ABC"])
+            correct("four-crashes", cluster, &[&[Put("A"), Put("B"), Put("C")]])
                 .describe("three members, two terms, four crashes of any; three commands")
         }),
         Check::holds_by_subsumption(2_681_621, 4_847_652, || {
-            correct("three-terms-crash", three_terms(1), &["ABC"])
-                .describe("three members, three terms, one crash of any; three commands")
+            correct(
+                "three-terms-crash",
+                three_terms(1),
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms, one crash of any; three commands")
         }),
         Check::holds_by_subsumption(7_563_361, 13_909_718, || {
-            correct("three-terms-two-crashes", three_terms(2), &["ABC"])
-                .describe("three members, three terms, two crashes of any; three commands")
+            correct(
+                "three-terms-two-crashes",
+                three_terms(2),
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms, two crashes of any; three commands")
         }),
         Check::holds(1_357_642_592, 10_374_640_874, || {
-            correct("three-terms-five-crashes", three_terms(5), &["ABC"])
-                .describe("three members, three terms, five crashes of any; three commands")
+            correct(
+                "three-terms-five-crashes",
+                three_terms(5),
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms, five crashes of any; three commands")
         }),
         Check::holds_by_subsumption(2_379_410, 4_278_312, || {
             correct(
                 "three-terms-four-commands",
                 Cluster { terms: 3, ..THREE },
-                &["ABCD"],
+                &[&[Put("A"), Put("B"), Put("C"), Put("D")]],
             )
             .describe("three members, three terms; four commands")
         }),
@@ -611,7 +643,7 @@ fn option_worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(14_516, 63_126, || {
-            correct_serving("sessions", THREE, &["+*"])
+            correct_serving("sessions", THREE, &[&[Increment, Retry]])
                 .describe("three members, two terms; a client sends an increment twice")
         }),
         Check::holds(17_009, 79_496, || {
@@ -619,7 +651,7 @@ fn option_worlds() -> Vec<Check> {
                 first_entry: FirstEntry::Client,
                 ..READS
             };
-            correct_serving("reads", cluster, &["Ar"])
+            correct_serving("reads", cluster, &[&[Put("A"), Get]])
                 .describe("three members, two terms; a client puts, and reads by ReadIndex")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
@@ -647,12 +679,12 @@ fn option_worlds() -> Vec<Check> {
                 )
         }),
         Check::holds_by_subsumption(42_165, 94_635, || {
-            correct_serving("reads-after-no-ops", READS, &["Ar"]).describe(
+            correct_serving("reads-after-no-ops", READS, &[&[Put("A"), Get]]).describe(
                 "three members, two terms begun with no-ops; a client puts, and reads by ReadIndex",
             )
         }),
         Check::holds(1_367, 3_797, || {
-            correct_serving("two-members-read", TWO_READ, &["Ar"])
+            correct_serving("two-members-read", TWO_READ, &[&[Put("A"), Get]])
                 .describe(
                     "two members, two terms begun with no-ops; a client puts, and reads by \
                      ReadIndex",
@@ -664,11 +696,11 @@ fn option_worlds() -> Vec<Check> {
     ]
 }
 
-fn obsolete(name: &'static str, cluster: Cluster, clients: &'static [&'static str]) -> Obligation {
+fn obsolete(name: &'static str, cluster: Cluster, clients: &'static [Script]) -> Obligation {
     Obligation::obsolete(name, move || correct(name, cluster, clients))
 }
 
-fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [&'static str]) -> Obligation {
+fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [Script]) -> Obligation {
     Obligation::symmetric(name, move || correct(name, cluster, clients))
 }
 
@@ -693,14 +725,18 @@ fn obligations() -> Vec<Obligation> {
         ..cluster
     };
     vec![
-        obsolete("obsolete", TWO, &["A"]),
+        obsolete("obsolete", TWO, &[&[Put("A")]]),
         obsolete("obsolete with three members", ONE_TERM, &[]),
         obsolete("obsolete with a crash", crash, &[]),
-        obsolete("obsolete with pre-votes", one_term(pre_vote), &["A"]),
+        obsolete(
+            "obsolete with pre-votes",
+            one_term(pre_vote),
+            &[&[Put("A")]],
+        ),
         obsolete(
             "obsolete with quorum checks",
             one_term(check_quorum),
-            &["A"],
+            &[&[Put("A")]],
         ),
         // A follower that has moved to a later term answers even an entry that it already has.
         obsolete(
@@ -709,24 +745,28 @@ fn obligations() -> Vec<Obligation> {
             &[],
         ),
         Obligation::obsolete("obsolete with reads", move || {
-            correct_serving("", one_term(TWO_READ), &["r"])
+            correct_serving("", one_term(TWO_READ), &[&[Get]])
         }),
         Obligation::obsolete("obsolete with commits on conflict", || {
-            let world = mutants::mutant(Mutant::CommitsOnConflict, "", TWO, &["A"]);
+            let world = mutants::mutant(Mutant::CommitsOnConflict, "", TWO, &[&[Put("A")]]);
             drop_obsolete(world, TWO)
         }),
         // A crash loses the commit index, so messages that advance it are not obsolete.
         Obligation::obsolete("obsolete despite a crash", move || {
-            let world: Model = world("", one_term(crash), &["A"], &Variant::correct);
+            let world: Model = world("", one_term(crash), &[&[Put("A")]], &Variant::correct);
             drop_obsolete(world, PAIR)
         })
         .refuted(),
-        symmetric("symmetric", ONE_TERM, &["A"]),
+        symmetric("symmetric", ONE_TERM, &[&[Put("A")]]),
         symmetric("symmetric with two terms", THREE, &[]),
-        symmetric("symmetric with a crash", crash, &["A"]),
-        symmetric("symmetric with pre-votes and quorum checks", both, &["A"]),
+        symmetric("symmetric with a crash", crash, &[&[Put("A")]]),
+        symmetric(
+            "symmetric with pre-votes and quorum checks",
+            both,
+            &[&[Put("A")]],
+        ),
         Obligation::symmetric("symmetric with reads", || {
-            correct_serving("", TWO_READ, &["Ar"])
+            correct_serving("", TWO_READ, &[&[Put("A"), Get]])
         }),
     ]
 }

@@ -18,6 +18,8 @@ use super::properties::{
     A_LEADER_COMMITS, ELECTION_SAFETY, FAIR_RUNS, LEADER_APPEND_ONLY, LEADER_COMPLETENESS,
     LINEARIZABLE, LOG_MATCHING, MATCH_INDEX, OWN_TERM, STATE_MACHINE_SAFETY, SURVIVES, is_leader,
 };
+use super::script::Op::{Get, Increment, Put, Retry};
+use super::script::Script;
 use super::{
     Cluster, FIGURE_8, FOUR_TERMS, Model, NO_OPS, ONE_TERM, PAIR, READS, THREE, TWO_READ,
     drop_obsolete, fair_runs, reading_twice, serving, world,
@@ -67,7 +69,7 @@ pub(super) fn mutant(
     bug: impl Mutation<Raft> + Copy,
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
 ) -> Model {
     world(name, cluster, clients, &make(bug))
 }
@@ -77,7 +79,7 @@ pub(super) fn serving_mutant(
     bug: impl Mutation<Raft> + Copy,
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
 ) -> Model<ClientHistory> {
     serving(name, cluster, clients, &make(bug))
 }
@@ -154,13 +156,18 @@ fn of_elections() -> Vec<Check> {
                 Mutant::NoUpToDateCheck,
                 "no-up-to-date-check",
                 THREE,
-                &["A"],
+                &[&[Put("A")]],
             )
             .describe("a member votes for a candidate whose log lacks entries of its own")
         }),
         Check::violates(LEADER_COMPLETENESS, 11, || {
-            mutant(Mutant::LastTermAlone, "last-term-alone", THREE, &["AB"])
-                .describe("a voter compares logs by the term of their last entry alone")
+            mutant(
+                Mutant::LastTermAlone,
+                "last-term-alone",
+                THREE,
+                &[&[Put("A"), Put("B")]],
+            )
+            .describe("a voter compares logs by the term of their last entry alone")
         }),
         Check::violates(A_LEADER_COMMITS, 1, || {
             mutant(
@@ -181,20 +188,25 @@ fn of_leaders() -> Vec<Check> {
     };
     vec![
         Check::violates(SURVIVES, 4, || {
-            mutant(Mutant::HalfCommits, "half-commits", PAIR, &["A"])
+            mutant(Mutant::HalfCommits, "half-commits", PAIR, &[&[Put("A")]])
                 .describe("a leader commits what half of the members have")
         }),
         Check::violates(MATCH_INDEX, 8, || {
             let cluster = Cluster { crashes: 1, ..PAIR };
-            mutant(Mutant::LogForgotten, "log-forgotten", cluster, &["A"])
-                .describe("the log is not on disk")
+            mutant(
+                Mutant::LogForgotten,
+                "log-forgotten",
+                cluster,
+                &[&[Put("A")]],
+            )
+            .describe("the log is not on disk")
         }),
         Check::violates(OWN_TERM, 10, || {
             mutant(
                 Mutant::CountsOlderTerms,
                 "counts-older-terms",
                 THREE,
-                &["A"],
+                &[&[Put("A")]],
             )
             .describe("a leader commits whatever a majority has")
         }),
@@ -203,7 +215,7 @@ fn of_leaders() -> Vec<Check> {
                 Mutant::CountsOlderTerms,
                 "figure-8-counted",
                 FOUR_TERMS,
-                &["AB"],
+                &[&[Put("A"), Put("B")]],
             )
             .begins_after(&FIGURE_8)
             .describe("Figure 8 of the paper: an old entry counts as committed, and is overwritten")
@@ -213,18 +225,28 @@ fn of_leaders() -> Vec<Check> {
                 Mutant::LeaderOverwritesEntries,
                 "leader-overwrites-entries",
                 PAIR,
-                &["AB"],
+                &[&[Put("A"), Put("B")]],
             )
             .describe("a leader overwrites entries that no follower has acknowledged")
         }),
         Check::violates(LOG_MATCHING, 8, || {
-            mutant(Mutant::NeverStepsDown, "never-steps-down", THREE, &["AB"])
-                .describe("a leader that learns of a later term continues to lead in it")
+            mutant(
+                Mutant::NeverStepsDown,
+                "never-steps-down",
+                THREE,
+                &[&[Put("A"), Put("B")]],
+            )
+            .describe("a leader that learns of a later term continues to lead in it")
         }),
         Check::violates(MATCH_INDEX, 10, || {
             let bug = Mutant::ConflictAcknowledges;
-            mutant(bug, "conflict-acknowledges", THREE, &["AB"])
-                .describe("a leader takes a conflict for an acknowledgement")
+            mutant(
+                bug,
+                "conflict-acknowledges",
+                THREE,
+                &[&[Put("A"), Put("B")]],
+            )
+            .describe("a leader takes a conflict for an acknowledgement")
         }),
         Check::violates(A_LEADER_COMMITS, 4, move || {
             mutant(Mutant::NeverBacksOff, "never-backs-off", two, &[])
@@ -249,12 +271,18 @@ fn of_followers() -> Vec<Check> {
                 Mutant::NoConsistencyCheck,
                 "no-consistency-check",
                 PAIR,
-                &["AB"],
+                &[&[Put("A"), Put("B")]],
             )
             .describe("a follower appends entries wherever its log ends")
         }),
         Check::violates(SURVIVES, 7, || {
-            mutant(Mutant::TruncatesAlways, "truncates-always", PAIR, &["AB"]).describe(
+            mutant(
+                Mutant::TruncatesAlways,
+                "truncates-always",
+                PAIR,
+                &[&[Put("A"), Put("B")]],
+            )
+            .describe(
                 "a follower drops all entries after those of a message, although none conflicts",
             )
         }),
@@ -263,29 +291,39 @@ fn of_followers() -> Vec<Check> {
  .describe("a follower keeps the entry of a deposed leader for ever, though every message arrives")
         }),
         Check::violates(STATE_MACHINE_SAFETY, 12, || {
-            mutant(Mutant::TruncatesNever, "truncates-never", THREE, &["AB"])
-                .describe("a follower keeps entries that conflict")
+            mutant(
+                Mutant::TruncatesNever,
+                "truncates-never",
+                THREE,
+                &[&[Put("A"), Put("B")]],
+            )
+            .describe("a follower keeps entries that conflict")
         }),
         Check::violates(STATE_MACHINE_SAFETY, 12, || {
             mutant(
                 Mutant::CommitsItsOwnTail,
                 "commits-its-own-tail",
                 THREE,
-                &["ABC"],
+                &[&[Put("A"), Put("B"), Put("C")]],
             )
             .describe("a follower commits beyond the last new entry")
         }),
         Check::violates(MATCH_INDEX, 10, || {
             let bug = Mutant::AcknowledgesItsOwnTail;
-            mutant(bug, "acknowledges-its-own-tail", THREE, &["AB"])
-                .describe("a follower acknowledges its whole log")
+            mutant(
+                bug,
+                "acknowledges-its-own-tail",
+                THREE,
+                &[&[Put("A"), Put("B")]],
+            )
+            .describe("a follower acknowledges its whole log")
         }),
         Check::violates(MATCH_INDEX, 11, || {
             mutant(
                 Mutant::AcceptsStaleLeader,
                 "accepts-stale-leader",
                 THREE,
-                &["AB"],
+                &[&[Put("A"), Put("B")]],
             )
             .describe("a follower appends entries of the leader of an earlier term")
         }),
@@ -295,7 +333,7 @@ fn of_followers() -> Vec<Check> {
                 Mutant::CommitsOnConflict,
                 "commits-on-conflict",
                 cluster,
-                &["AB"],
+                &[&[Put("A"), Put("B")]],
             );
             drop_obsolete(world, cluster)
                 .describe("a follower that lacks the previous entry commits all the same")
@@ -306,23 +344,33 @@ fn of_followers() -> Vec<Check> {
 fn of_clients() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 9, || {
-            serving_mutant(Mutant::ForgetsSessions, "forgets-sessions", PAIR, &["+*"])
-                .describe("a command takes effect as often as it is sent")
+            serving_mutant(
+                Mutant::ForgetsSessions,
+                "forgets-sessions",
+                PAIR,
+                &[&[Increment, Retry]],
+            )
+            .describe("a command takes effect as often as it is sent")
         }),
         Check::violates(LINEARIZABLE, 7, || {
             let cluster = Cluster {
                 terms: 1,
                 ..TWO_READ
             };
-            serving_mutant(Mutant::ReadsAnywhere, "reads-anywhere", cluster, &["Ar"])
-                .describe("any member answers reads")
+            serving_mutant(
+                Mutant::ReadsAnywhere,
+                "reads-anywhere",
+                cluster,
+                &[&[Put("A"), Get]],
+            )
+            .describe("any member answers reads")
         }),
         Check::violates(LINEARIZABLE, 13, || {
             serving_mutant(
                 Mutant::ReadsUnconfirmed,
                 "reads-unconfirmed",
                 READS,
-                &["Ar"],
+                &[&[Put("A"), Get]],
             )
             .describe("a leader answers reads without a round that confirms its leadership")
         }),
@@ -331,8 +379,13 @@ fn of_clients() -> Vec<Check> {
  .describe("a ReadIndex round has the id of an earlier one, whose answers confirm it (etcd, issue 20418)")
         }),
         Check::violates(LINEARIZABLE, 12, || {
-            serving_mutant(Mutant::ReadsTooEarly, "reads-too-early", READS, &["Ar"])
-                .describe("a leader answers reads before it has committed an entry of its term")
+            serving_mutant(
+                Mutant::ReadsTooEarly,
+                "reads-too-early",
+                READS,
+                &[&[Put("A"), Get]],
+            )
+            .describe("a leader answers reads before it has committed an entry of its term")
         }),
     ]
 }

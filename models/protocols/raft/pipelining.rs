@@ -7,6 +7,7 @@ use quorate_protocols::consensus::raft::{FirstEntry, Flow, Message, Raft};
 
 use super::mutants::{change_progress, leader_mut, mutant};
 use super::properties::{A_LEADER_COMMITS, MATCH_INDEX};
+use super::script::Op::Put;
 use super::{Cluster, THREE, correct, obsolete, symmetric};
 
 /// A cluster that allows two messages in flight, with one entry each.
@@ -24,7 +25,7 @@ const TWO_PIPELINED: Cluster = Cluster {
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(68_842, 318_039, || {
-            correct("pipelined", PIPELINED, &["AB"]).describe(
+            correct("pipelined", PIPELINED, &[&[Put("A"), Put("B")]]).describe(
                 "three members, two terms; two commands, two messages ahead of one entry each",
             )
         }),
@@ -50,7 +51,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 Mutant::InFlightCountsAsAcked,
                 "in-flight-counts-as-acked",
                 cluster,
-                &["A"],
+                &[&[Put("A")]],
             )
             .describe("a leader takes entries that it sent ahead for acknowledged ones")
         }),
@@ -69,8 +70,16 @@ pub(super) fn mutants() -> Vec<Check> {
 
 pub(super) fn obligations() -> Vec<Obligation> {
     vec![
-        obsolete("obsolete with pipelining", TWO_PIPELINED, &["AB"]),
-        symmetric("symmetric with pipelining", TWO_PIPELINED, &["AB"]),
+        obsolete(
+            "obsolete with pipelining",
+            TWO_PIPELINED,
+            &[&[Put("A"), Put("B")]],
+        ),
+        symmetric(
+            "symmetric with pipelining",
+            TWO_PIPELINED,
+            &[&[Put("A"), Put("B")]],
+        ),
     ]
 }
 

@@ -8,6 +8,8 @@ use quorate_protocols::consensus::raft::{Call, Event, Message, Raft};
 use super::history::ClientHistory;
 use super::mutants::make;
 use super::properties::{LINEARIZABLE, STORES};
+use super::script::Op::{Increment, Put, Retry, ReuseRequestId, Since};
+use super::script::Script;
 use super::snapshots::{self, COMPACTED};
 use super::{
     Cluster, INDIRECTLY, Model, OVERWRITTEN, PAIR, THREE, TWO_LEADERS, correct_serving, reduced,
@@ -29,7 +31,7 @@ const EXPIRING_SNAPSHOTS: Cluster = Cluster {
     ..COMPACTED
 };
 
-fn expiring(name: &str, cluster: Cluster, clients: &[&str]) -> Model<ClientHistory> {
+fn expiring(name: &str, cluster: Cluster, clients: &[Script]) -> Model<ClientHistory> {
     correct_serving(name, cluster, clients)
         .sometimes_observed(FORGOTTEN, |seen| seen.ghost.calls.forgotten)
 }
@@ -37,9 +39,15 @@ fn expiring(name: &str, cluster: Cluster, clients: &[&str]) -> Model<ClientHisto
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(15_510, 66_387, || {
-            correct_serving("id-conflict", THREE, &["+^A"])
-                .sometimes_observed(CONFLICT, |seen| seen.ghost.calls.has_conflict())
-                .describe("three members, two terms; a client increments, and puts with the same request id")
+            correct_serving(
+                "id-conflict",
+                THREE,
+                &[&[Increment, ReuseRequestId, Put("A")]],
+            )
+            .sometimes_observed(CONFLICT, |seen| seen.ghost.calls.has_conflict())
+            .describe(
+                "three members, two terms; a client increments, and puts with the same request id",
+            )
         }),
         Check::holds(4_232, 12_026, || {
             let cluster = Cluster {
@@ -47,25 +55,40 @@ pub(super) fn worlds() -> Vec<Check> {
                 terms: 1,
                 ..EXPIRING
             };
-            expiring("session-expiry", cluster, &["+*", "+", "2+"])
-                .sometimes(NEW_CLIENT, |snapshot| {
-                    snapshot.running().any(|(_, state)| {
-                        let sessions = &state.volatile.store.sessions;
-                        2 <= sessions.forgotten() && sessions.get(&2).is_some()
-                    })
+            expiring(
+                "session-expiry",
+                cluster,
+                &[&[Increment, Retry], &[Increment], &[Since(2), Increment]],
+            )
+            .sometimes(NEW_CLIENT, |snapshot| {
+                snapshot.running().any(|(_, state)| {
+                    let sessions = &state.volatile.store.sessions;
+                    2 <= sessions.forgotten() && sessions.get(&2).is_some()
                 })
-                .describe("two members, one term; the store remembers one client of three, and one repeats")
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-                .except(INDIRECTLY)
+            })
+            .describe(
+                "two members, one term; the store remembers one client of three, and one repeats",
+            )
+            .except(TWO_LEADERS)
+            .except(OVERWRITTEN)
+            .except(INDIRECTLY)
         }),
         Check::holds_by_subsumption(99_420, 155_033, || {
-            expiring("session-expiry-two-leaders", EXPIRING, &["+*", "+"]).describe(
+            expiring(
+                "session-expiry-two-leaders",
+                EXPIRING,
+                &[&[Increment, Retry], &[Increment]],
+            )
+            .describe(
                 "three members, two terms; the store remembers one client of two, and one repeats",
             )
         }),
         Check::holds_by_subsumption(29_297, 30_722, || {
-            let world = expiring("snapshots-session-expiry", EXPIRING_SNAPSHOTS, &["+*", "+"]);
+            let world = expiring(
+                "snapshots-session-expiry",
+                EXPIRING_SNAPSHOTS,
+                &[&[Increment, Retry], &[Increment]],
+            );
             snapshots::with_stores(world, 1)
                 .describe("three members, one term; the same, with a snapshot after each entry")
                 .except(TWO_LEADERS)
@@ -85,7 +108,7 @@ pub(super) fn mutants() -> Vec<Check> {
             mutant(
                 "id-conflict-ignored",
                 PAIR,
-                &["+^A"],
+                &[&[Increment, ReuseRequestId, Put("A")]],
                 &make(Mutant::IdConflictIgnored),
             )
             .describe("a second command with the request id of another gets the reply to that")
@@ -94,7 +117,7 @@ pub(super) fn mutants() -> Vec<Check> {
             mutant(
                 "expired-session-accepted",
                 expiring,
-                &["+*", "+"],
+                &[&[Increment, Retry], &[Increment]],
                 &make(Mutant::ExpiredSessionAccepted),
             )
             .describe("a forgotten client is taken for a new one")
@@ -103,7 +126,7 @@ pub(super) fn mutants() -> Vec<Check> {
             mutant(
                 "retry-marked-fresh",
                 expiring,
-                &["+*", "+"],
+                &[&[Increment, Retry], &[Increment]],
                 &make(Mutant::RetryMarkedFresh),
             )
             .describe("a command that is sent again claims to have a request id of this moment")
@@ -111,7 +134,12 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(STORES, 11, || {
             let bug = Mutant::SnapshotOmitsExpiry;
             let name = "snapshot-omits-expiry";
-            let world = mutant(name, EXPIRING_SNAPSHOTS, &["+", "+"], &make(bug));
+            let world = mutant(
+                name,
+                EXPIRING_SNAPSHOTS,
+                &[&[Increment], &[Increment]],
+                &make(bug),
+            );
             snapshots::with_stores(world, 1).describe("a snapshot does not say what is forgotten")
         }),
     ]
@@ -121,7 +149,7 @@ pub(super) fn mutants() -> Vec<Check> {
 fn mutant(
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
     make: Make<'_, Raft>,
 ) -> Model<ClientHistory> {
     reduced(serving(name, cluster, clients, make), cluster)

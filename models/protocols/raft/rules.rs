@@ -17,6 +17,7 @@ use quorate_protocols::consensus::raft::{
 
 use super::NEW_CLIENT;
 use super::properties::HasRaft;
+use super::script::Op::{Get, Put};
 use crate::trials::steps::{Inputs, Rule, Step, with_rules};
 
 /// A leader keeps its pipelines full, sends nothing twice, and sends nothing in response to an
@@ -48,7 +49,7 @@ impl Ruled for Raft {
     }
 
     fn calls() -> Vec<Self::Call> {
-        super::calls(NEW_CLIENT, "Zr")
+        super::calls(NEW_CLIENT, &[Put("Z"), Get])
     }
 }
 

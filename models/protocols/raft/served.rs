@@ -36,6 +36,8 @@ use super::properties::{
     A_LEADER_COMMITS, HasHistory, HasRaft, LINEARIZABLE, SECOND_MAJORITY, STORES, lacks_quorum,
     no_second_majority, stores, with_safety,
 };
+use super::script::Op::Put;
+use super::script::Script;
 use super::snapshots::INSTALLED;
 use super::transfer::TRANSFERRED;
 use super::{COMMITTED, NEW_CLIENT};
@@ -289,7 +291,11 @@ impl Scenario {
                         .despite(1, all);
                     // With two voters, the further failure leaves no quorum to serve a call.
                     if 3 <= self.voters_min {
-                        recovery.then_serves(all, calls(NEW_CLIENT, "Z").remove(0), is_reply)
+                        recovery.then_serves(
+                            all,
+                            calls(NEW_CLIENT, &[Put("Z")]).remove(0),
+                            is_reply,
+                        )
                     } else {
                         recovery
                     }
@@ -336,7 +342,7 @@ fn is_new_reply(event: &Event) -> bool {
 }
 
 /// The calls of a client, written as for [`super::calls`].
-fn calls(client: u64, script: &str) -> Vec<Call> {
+fn calls(client: u64, script: Script) -> Vec<Call> {
     let on_keyspace = |call| match call {
         raft::Call::Command {
             call_id,

@@ -13,6 +13,7 @@ use quorate_protocols::values::kv::Records;
 use super::history::History;
 use super::mutants::{change_progress, mutant, serving_mutant};
 use super::properties::{self, LINEARIZABLE, STORES, SURVIVES};
+use super::script::Op::{Increment, Put, Retry};
 use super::{
     Cluster, FIGURE_8, INDIRECTLY, Member, Model, OVERWRITTEN, THREE, TWO_LEADERS, correct,
     correct_serving, drop_obsolete, obsolete, symmetric, world,
@@ -78,11 +79,16 @@ fn under_load(name: &str, kept_max: u32) -> Model {
         "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
         "n0 receives from n1: Appended { term: t1, matching: 2",
     ];
-    let world = world(name, cluster, &["A", "BC"], &Variant::correct)
-        .contacts(NodeSet::first(1))
-        .without_crashes()
-        .crashes(NodeSet::from_iter([NodeId(2)]), 1)
-        .begins_after(&[&FIGURE_8[..3], &commits].concat());
+    let world = world(
+        name,
+        cluster,
+        &[&[Put("A")], &[Put("B"), Put("C")]],
+        &Variant::correct,
+    )
+    .contacts(NodeSet::first(1))
+    .without_crashes()
+    .crashes(NodeSet::from_iter([NodeId(2)]), 1)
+    .begins_after(&[&FIGURE_8[..3], &commits].concat());
     with_stores(drop_obsolete(world, cluster), u32::MAX)
         .always(OUTLASTS, |snapshot| {
             snapshot.running().all(|(_, state)| {
@@ -112,16 +118,23 @@ fn under_load(name: &str, kept_max: u32) -> Model {
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(77_814, 377_174, || {
-            with_stores(correct("snapshots", COMPACTED, &["AB"]), u32::MAX).describe(
+            with_stores(
+                correct("snapshots", COMPACTED, &[&[Put("A"), Put("B")]]),
+                u32::MAX,
+            )
+            .describe(
                 "three members, two terms; two commands, a snapshot after each, sent in pieces",
             )
         }),
         Check::holds(1_526, 3_372, || {
-            with_stores(correct("snapshots-crash", TWO_AND_CRASH, &["AB"]), u32::MAX)
-                .describe("two members, two terms, one crash; two commands, a snapshot after each")
-                .except(INSTALLED)
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
+            with_stores(
+                correct("snapshots-crash", TWO_AND_CRASH, &[&[Put("A"), Put("B")]]),
+                u32::MAX,
+            )
+            .describe("two members, two terms, one crash; two commands, a snapshot after each")
+            .except(INSTALLED)
+            .except(TWO_LEADERS)
+            .except(OVERWRITTEN)
         }),
         Check::holds(49_878, 262_027, || {
             let cluster = Cluster {
@@ -133,11 +146,20 @@ pub(super) fn worlds() -> Vec<Check> {
                 },
                 ..ONE_TERM
             };
-            with_stores(correct("snapshots-kept", cluster, &["ABC"]), u32::MAX)
-                .describe("three members, one term; three commands, a snapshot after each, one entry kept")
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-                .except(INDIRECTLY)
+            with_stores(
+                correct(
+                    "snapshots-kept",
+                    cluster,
+                    &[&[Put("A"), Put("B"), Put("C")]],
+                ),
+                u32::MAX,
+            )
+            .describe(
+                "three members, one term; three commands, a snapshot after each, one entry kept",
+            )
+            .except(TWO_LEADERS)
+            .except(OVERWRITTEN)
+            .except(INDIRECTLY)
         }),
         Check::holds(36_427, 174_725, || {
             super::rules::with_duties(under_load("snapshot-under-load", 8)).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY).never("deliver Vote")
@@ -145,7 +167,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(27_014, 105_491, || {
             with_stores(
-                correct_serving("snapshots-sessions", COMPACTED, &["+*"]),
+                correct_serving("snapshots-sessions", COMPACTED, &[&[Increment, Retry]]),
                 u32::MAX,
             )
             .describe(
@@ -159,38 +181,68 @@ pub(super) fn mutants() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 14, || {
             let bug = Mutant::SnapshotForgetsSessions;
-            serving_mutant(bug, "snapshot-forgets-sessions", TWO_AND_CRASH, &["+*"])
-                .describe("a snapshot has the values and not the sessions")
+            serving_mutant(
+                bug,
+                "snapshot-forgets-sessions",
+                TWO_AND_CRASH,
+                &[&[Increment, Retry]],
+            )
+            .describe("a snapshot has the values and not the sessions")
         }),
         Check::violates(OUTLASTS, 4, || {
             under_load("compacts-during-transfer", 0)
  .describe("a leader compacts the entries after a snapshot that it is sending, so that another must follow")
         }),
         Check::violates(STORES, 13, || {
-            let world = mutant(Mutant::MixesSnapshots, "mixes-snapshots", ONE_TERM, &["AB"]);
+            let world = mutant(
+                Mutant::MixesSnapshots,
+                "mixes-snapshots",
+                ONE_TERM,
+                &[&[Put("A"), Put("B")]],
+            );
             with_stores(world, u32::MAX)
                 .describe("a chunk of one snapshot is added to those of another")
         }),
         Check::violates(SURVIVES, 16, || {
-            mutant(Mutant::InstallsOlder, "installs-older", ONE_TERM, &["AB"])
-                .describe("a follower installs a snapshot that is older than its commit index")
+            mutant(
+                Mutant::InstallsOlder,
+                "installs-older",
+                ONE_TERM,
+                &[&[Put("A"), Put("B")]],
+            )
+            .describe("a follower installs a snapshot that is older than its commit index")
         }),
         Check::violates(SURVIVES, 10, || {
-            let world = mutant(Mutant::KeepsTheLog, "keeps-the-log", COMPACTED, &["AB"]);
+            let world = mutant(
+                Mutant::KeepsTheLog,
+                "keeps-the-log",
+                COMPACTED,
+                &[&[Put("A"), Put("B")]],
+            );
             drop_obsolete(world, COMPACTED)
                 .describe("a follower that installs a snapshot keeps its log, whatever is in it")
         }),
         Check::violates(SURVIVES, 10, || {
             let bug = Mutant::CompactedIsAConflict;
-            mutant(bug, "compacted-is-a-conflict", ONE_TERM, &["AB"])
-                .describe("a follower that has compacted the previous entry deletes its log")
+            mutant(
+                bug,
+                "compacted-is-a-conflict",
+                ONE_TERM,
+                &[&[Put("A"), Put("B")]],
+            )
+            .describe("a follower that has compacted the previous entry deletes its log")
         }),
         Check::violates(STORES, 8, || {
             let cluster = Cluster {
                 terms: 1,
                 ..TWO_AND_CRASH
             };
-            let world = mutant(Mutant::RestartsEmpty, "restarts-empty", cluster, &["A"]);
+            let world = mutant(
+                Mutant::RestartsEmpty,
+                "restarts-empty",
+                cluster,
+                &[&[Put("A")]],
+            );
             with_stores(world, u32::MAX).describe("a node that restarts does not load its snapshot")
         }),
     ]
@@ -202,9 +254,9 @@ pub(super) fn obligations() -> Vec<Obligation> {
         ..TWO_AND_CRASH
     };
     vec![
-        obsolete("obsolete with snapshots", ONE_TERM, &["A"]),
-        obsolete("obsolete with snapshots and a crash", crash, &["A"]),
-        symmetric("symmetric with snapshots", ONE_TERM, &["A"]),
+        obsolete("obsolete with snapshots", ONE_TERM, &[&[Put("A")]]),
+        obsolete("obsolete with snapshots and a crash", crash, &[&[Put("A")]]),
+        symmetric("symmetric with snapshots", ONE_TERM, &[&[Put("A")]]),
     ]
 }
 

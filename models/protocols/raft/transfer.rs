@@ -8,13 +8,15 @@ use quorate_protocols::consensus::raft::{Call, Message, Raft, Timer};
 use super::history::History;
 use super::mutants::make;
 use super::properties::{self, ELECTION_SAFETY, TRANSFER_ENDS};
+use super::script::Op::Put;
+use super::script::Script;
 use super::{
     Cluster, INDIRECTLY, Model, ONE_TERM, OVERWRITTEN, ROUNDS, THREE, drop_obsolete, world,
 };
 
 pub(super) const TRANSFERRED: &str = "a leadership is handed over";
 
-fn transferring(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Raft>) -> Model {
+fn transferring(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Raft>) -> Model {
     let (call_id, to) = (100, NodeId(2));
     world::<History>(name, cluster, clients, make)
         .client([Call::Transfer { call_id, to }])
@@ -27,14 +29,14 @@ fn transferring(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, R
 }
 
 /// The nodes other than the transferee are symmetric.
-fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
+fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     let world = transferring(name, cluster, clients, &Variant::correct);
     drop_obsolete(world, cluster).symmetric(NodeSet::first(2))
 }
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![Check::holds(20_144, 91_555, || {
-        correct("transfer", THREE, &["A"])
+        correct("transfer", THREE, &[&[Put("A")]])
             .describe("three members, two terms and one more; a command, and a transfer of the leadership")
             .except(OVERWRITTEN)
             .except(INDIRECTLY)

@@ -28,6 +28,8 @@ use super::properties::{
     ELECTION_SAFETY, OWN_TERM, STATE_MACHINE_SAFETY, SURVIVES, has_converged, is_on_quorum,
     is_unviolated,
 };
+use super::script::Op::Put;
+use super::script::Script;
 use super::{
     COMMITTED, Candidates, Cluster, Member, NO_OPS, ONE_TERM, PAIR, calls, is_new_reply, recovering,
 };
@@ -215,7 +217,7 @@ fn world(
     early: Early,
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
 ) -> World<WriteBehind, History> {
     let first = NodeSet::first(cluster.members);
     let last = first.iter().last();
@@ -281,7 +283,7 @@ pub(super) fn mutants() -> Vec<Check> {
         }),
         Check::violates(SURVIVES, 6, || {
             let early = Early::Acknowledgements;
-            world(early, "ack-before-flush", PAIR, &["A"])
+            world(early, "ack-before-flush", PAIR, &[&[Put("A")]])
                 .describe("entries are acknowledged before the disk has them")
         }),
     ]

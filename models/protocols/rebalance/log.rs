@@ -6,6 +6,8 @@ use quorate_protocols::storage::rebalance::{
 };
 
 use super::mutants::Mutant;
+use super::script::Op::{Read, Write};
+use super::script::Script;
 use super::{
     Change, ENDS, FIRST_CHANGE, Model, OVER, ROUNDS, SERVED, Scenario, changing, is_quiet,
     scenario, worlds,
@@ -95,7 +97,7 @@ impl Mutation<Rebalance> for Dead {
     }
 }
 
-fn replicated(change: Change, clients: &'static [&'static str]) -> Scenario {
+fn replicated(change: Change, clients: &'static [Script]) -> Scenario {
     Scenario {
         log: Some(Log::Members),
         ..scenario(change, clients).at(CALLED.0)
@@ -114,7 +116,7 @@ fn world(
         let is_called = machine.database.me == CALLED;
         make(machine).within(Ballots(if is_called { ballots } else { 1 }))
     };
-    let world = if scenario.clients == [""] {
+    let world = if matches!(scenario.clients, [[]]) {
         changing(name, scenario, vec![Vec::new()], History::default(), &make)
     } else {
         worlds::world(name, scenario, &make).never("fire Database Deliver")
@@ -170,7 +172,7 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
     let scenario = Scenario {
         can_crash: NodeSet::first(1),
         crashes,
-        ..replicated(Change::JoinAndLeave, &[""])
+        ..replicated(Change::JoinAndLeave, &[&[]])
     };
     let answers = |history: &super::History<History>, is_chosen| {
         (history.answers.get(&(FIRST_CHANGE + 1))).is_some_and(|answer| answer.2 == is_chosen)
@@ -195,7 +197,12 @@ fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {
             make(machine)
         }
     };
-    let world = world(name, replicated(Change::JoinAndLeave, &["wr"]), 1, &make);
+    let world = world(
+        name,
+        replicated(Change::JoinAndLeave, &[&[Write, Read]]),
+        1,
+        &make,
+    );
     // These properties need node 3, or the abort that only an operator asks for.
     let world = [ENDS, OVER, SERVED, CAN_CHANGE]
         .into_iter()
@@ -208,7 +215,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds_by_subsumption(28_628, 35_580, || {
             world(
                 "replicated",
-                replicated(Change::Join, &["wr"]),
+                replicated(Change::Join, &[&[Write, Read]]),
                 1,
                 &Variant::correct,
             )
@@ -232,7 +239,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 )
         }),
         Check::holds_by_subsumption(11_296, 13_544, || {
-            let scenario = scenario(Change::JoinAndLeave, &["wr"]).at(CALLED.0);
+            let scenario = scenario(Change::JoinAndLeave, &[&[Write, Read]]).at(CALLED.0);
             let make = |machine| Variant::correct(machine).within(ReadyIsLost);
             scenario
                 .reduce(worlds::world("aborted", scenario, &make))
@@ -250,7 +257,7 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(CAN_CHANGE, 0, || {
             let single = Scenario {
                 log: Some(Log::Node(NodeId(0))),
-                ..replicated(Change::Join, &[""])
+                ..replicated(Change::Join, &[&[]])
             };
             world("single-log", single, 1, &Variant::correct)
                 .describe("the first member alone orders the steps")
@@ -278,7 +285,7 @@ pub(super) fn obligation() -> Obligation {
     Obligation::obsolete("obsolete in the replicated log", || {
         let two = Scenario {
             factor: 2,
-            ..replicated(Change::JoinAndLeave, &[""])
+            ..replicated(Change::JoinAndLeave, &[&[]])
         };
         world("", two, 1, &|machine| {
             Variant::correct(machine).within(ReadyIsLost)

@@ -28,6 +28,7 @@ mod history;
 mod log;
 mod mutants;
 mod obsolete;
+mod script;
 mod served;
 mod transactions;
 mod worlds;
@@ -35,6 +36,7 @@ mod worlds;
 use history::History;
 use mutants::Mutant;
 use obsolete::Droppable;
+use script::Script;
 
 /// Every node learns the steps in their order, even across crashes.
 const IN_ORDER: &str = "steps are learned in order";
@@ -78,7 +80,7 @@ struct Scenario {
     factor: u32,
     change: Change,
     /// The calls of each client. The first client proposes the first change before its own calls.
-    clients: &'static [&'static str],
+    clients: &'static [Script],
     retries_max: Option<u32>,
     level: Level,
     hints: bool,
@@ -93,7 +95,7 @@ struct Scenario {
     write_quorum: WriteQuorum,
 }
 
-const fn scenario(change: Change, clients: &'static [&'static str]) -> Scenario {
+const fn scenario(change: Change, clients: &'static [Script]) -> Scenario {
     Scenario {
         factor: 3,
         change,

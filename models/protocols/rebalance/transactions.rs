@@ -6,13 +6,15 @@ use quorate_protocols::storage::rebalance::{Log, Rebalance};
 use super::mutants::Mutant;
 use super::{Change, Model, Scenario, changing, scenario};
 use crate::database::properties::{LINEARIZABLE, SETTLED};
+use crate::database::script::TransactionOp::{SerialRead, SetIfAbsent};
+use crate::database::script::TransactionScript;
 use crate::database::transactions::{self, History};
 use crate::prelude::*;
 
 /// Transactions of two clients, each at one node, and the steps before the world begins.
 #[derive(Clone, Copy)]
 struct Contention {
-    clients: &'static [&'static str],
+    clients: &'static [TransactionScript],
     contacts: [u64; 2],
     prefix: &'static [&'static [&'static str]],
 }
@@ -69,7 +71,7 @@ const READY: &[&str] = &["n2 receives from n3: Ready"];
 /// A proposal that the old replicas chose, but no client saw, meets transactions of the new
 /// replicas.
 const CHOSEN_BEFORE: Contention = Contention {
-    clients: &["A", "Bs"],
+    clients: &[&[SetIfAbsent("A")], &[SetIfAbsent("B"), SerialRead]],
     contacts: [1, 3],
     prefix: &[
         PREPARED,
@@ -81,7 +83,10 @@ const CHOSEN_BEFORE: Contention = Contention {
 
 /// A superseded proposal must not be finished by replicas that know nothing of the later ballot.
 const OVERTAKEN: Contention = Contention {
-    clients: &["As", "Bs"],
+    clients: &[
+        &[SetIfAbsent("A"), SerialRead],
+        &[SetIfAbsent("B"), SerialRead],
+    ],
     contacts: [1, 2],
     prefix: &[SUPERSEDED, STREAMED, READY],
 };
@@ -89,14 +94,14 @@ const OVERTAKEN: Contention = Contention {
 /// A node that knows of no change continues its transaction, while the new replicas get another
 /// one.
 const GOES_ON: Contention = Contention {
-    clients: &["A", "B"],
+    clients: &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
     contacts: [1, 2],
     prefix: &[PREPARED, &["n2 receives from n1: Propose"], STREAMED],
 };
 
 /// A transaction runs when the joining node has its keys, but does not serve reads yet.
 const MEANWHILE: Contention = Contention {
-    clients: &["A", "s"],
+    clients: &[&[SetIfAbsent("A")], &[SerialRead]],
     contacts: [0, 2],
     prefix: &[PROPOSED, STREAMED, READY],
 };
@@ -107,12 +112,12 @@ impl Contention {
         Scenario {
             log: Some(Log::Node(NodeId(2))),
             first_contact: Some(NodeId(first)),
-            ..scenario(Change::Join, self.clients).at(second)
+            ..scenario(Change::Join, &[]).at(second)
         }
     }
 
     fn correct(self, name: &str) -> Model<History> {
-        correct(name, self.scenario())
+        correct(name, self.scenario(), self.clients)
             .begins_after(&self.prefix.concat())
             // The change is already proposed in the prefix.
             .never("call Change")
@@ -120,15 +125,20 @@ impl Contention {
 
     fn mutant(self, name: &str, bug: Mutant) -> Model<History> {
         let scenario = self.scenario();
-        let world = scenario.reduce_mutant(world(name, scenario, &with(bug)), bug);
+        let world = scenario.reduce_mutant(world(name, scenario, self.clients, &with(bug)), bug);
         world.begins_after(&self.prefix.concat())
     }
 }
 
-fn world(name: &str, scenario: Scenario, make: Make<'_, Rebalance>) -> Model<History> {
+fn world(
+    name: &str,
+    scenario: Scenario,
+    clients: &[TransactionScript],
+    make: Make<'_, Rebalance>,
+) -> Model<History> {
     let mut call_ids = 0;
-    let scripts = scenario.clients.iter();
-    let scripts = scripts.map(|letters| transactions::script(letters, &mut call_ids));
+    let scripts = clients.iter();
+    let scripts = scripts.map(|ops| transactions::script(ops, &mut call_ids));
     changing(name, scenario, scripts.collect(), History::default(), make)
         .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
         .always_observed(SETTLED, |seen| seen.ghost.calls.is_settled)
@@ -138,8 +148,8 @@ fn world(name: &str, scenario: Scenario, make: Make<'_, Rebalance>) -> Model<His
         )
 }
 
-fn correct(name: &str, scenario: Scenario) -> Model<History> {
-    let world = world(name, scenario, &Variant::correct);
+fn correct(name: &str, scenario: Scenario, clients: &[TransactionScript]) -> Model<History> {
+    let world = world(name, scenario, clients, &Variant::correct);
     // Cells that are handed over are in the network already.
     scenario.reduce(world).never("fire Database Deliver")
 }
@@ -198,8 +208,8 @@ pub(super) fn obligation() -> Obligation {
         let join = Scenario {
             factor: 2,
             log: Some(Log::Node(NodeId(0))),
-            ..scenario(Change::Join, &["A"])
+            ..scenario(Change::Join, &[])
         };
-        correct("", join.at(0))
+        correct("", join.at(0), &[&[SetIfAbsent("A")]])
     })
 }

@@ -4,6 +4,8 @@ use quorate_protocols::storage::database::{self, Level};
 use quorate_protocols::storage::rebalance::{Durable, Log, Rebalance, Timer, WriteQuorum};
 
 use super::mutants::{Ablation, Mutant, Rule};
+use super::script::Op::{Read, Write};
+use super::script::Script;
 use super::{
     CALLS_RETURN, Change, ENDS, IN_ORDER, Model, ROUNDS, Scenario, State, changing, scenario,
     stages,
@@ -12,12 +14,12 @@ use crate::database::properties::{CONVERGE, HINTED, MONOTONIC, REGULAR};
 use crate::database::{History, KEY};
 use crate::prelude::*;
 
-const NOTHING: &[&str] = &[""];
-const WRITE: &[&str] = &["w"];
-const WRITE_AND_READ: &[&str] = &["wr"];
-pub(super) const WRITE_AND_READ_TWICE: &[&str] = &["wrr"];
+const NOTHING: &[Script] = &[&[]];
+const WRITE: &[Script] = &[&[Write]];
+const WRITE_AND_READ: &[Script] = &[&[Write, Read]];
+pub(super) const WRITE_AND_READ_TWICE: &[Script] = &[&[Write, Read, Read]];
 
-const fn two_replicas(clients: &'static [&'static str]) -> Scenario {
+const fn two_replicas(clients: &'static [Script]) -> Scenario {
     Scenario {
         factor: 2,
         ..scenario(Change::Join, clients)
@@ -39,17 +41,17 @@ fn level_one(contact: u64) -> Scenario {
 
 /// The reads and writes of each client. Each write has a different value.
 fn scripts(scenario: Scenario) -> Vec<Vec<database::Call>> {
-    let call = |call_id: u64, letter| {
+    let call = |call_id: u64, op| {
         let (key, token, level) = (KEY.into(), database::Token::default(), scenario.level);
-        match letter {
-            'w' => database::Call::Write {
+        match op {
+            Write => database::Call::Write {
                 call_id,
                 now: 0,
                 writes: vec![(key, Some(call_id.to_string()))],
                 level,
                 token,
             },
-            _ => database::Call::Read {
+            Read => database::Call::Read {
                 call_id,
                 key,
                 level,
@@ -58,9 +60,9 @@ fn scripts(scenario: Scenario) -> Vec<Vec<database::Call>> {
         }
     };
     let scripts = (0..).step_by(10).zip(scenario.clients);
-    let scripts = scripts.map(|(first, letters)| {
-        let calls = (first..).zip(letters.chars());
-        calls.map(|(id, letter)| call(id, letter)).collect()
+    let scripts = scripts.map(|(first, ops)| {
+        let calls = (first..).zip(ops.iter().copied());
+        calls.map(|(id, op)| call(id, op)).collect()
     });
     scripts.collect()
 }
@@ -129,7 +131,7 @@ pub(super) fn mutant(name: &str, scenario: Scenario, bug: Mutant) -> Model<Histo
 }
 
 /// A join without one rule.
-fn without(rule: Rule, name: &str, clients: &'static [&'static str]) -> Model<History> {
+fn without(rule: Rule, name: &str, clients: &'static [Script]) -> Model<History> {
     let bug = Mutant::Without(Ablation::of(rule));
     mutant(name, scenario(Change::Join, clients), bug)
 }
@@ -344,6 +346,6 @@ fn cleanup() -> Vec<Check> {
 
 pub(super) fn obligation() -> Obligation {
     Obligation::obsolete("obsolete reads and writes", || {
-        correct("", two_replicas(&["wr"]))
+        correct("", two_replicas(&[&[Write, Read]]))
     })
 }

@@ -9,6 +9,7 @@ use quorate_protocols::storage::register::{
 mod history;
 mod mutants;
 mod obsolete;
+mod script;
 mod served;
 
 pub use history::History;
@@ -16,6 +17,8 @@ use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_receiver_except_stores, obsolete_at_sender};
 
 use crate::prelude::*;
+use script::Op::{Get, Put};
+use script::Script;
 
 /// Each put and get takes effect at one moment between call and return.
 pub const LINEARIZABLE: &str = "linearizable";
@@ -99,18 +102,19 @@ const REGULAR_READS: Cluster = Cluster {
     ..THREE
 };
 
-/// Adds a client for each script: `r` is a get, another letter a put of that letter.
-fn scripts(mut world: Model, scripts: &[&str]) -> Model {
+/// Adds a client for each script.
+fn scripts(mut world: Model, scripts: &[Script]) -> Model {
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script
-            .chars()
+            .iter()
+            .copied()
             .zip(call_ids.by_ref())
-            .map(|(letter, call_id)| {
+            .map(|(op, call_id)| {
                 let key = "x".to_owned();
-                match letter {
-                    'r' => Call::Get { call_id, key },
-                    value => Call::Put {
+                match op {
+                    Get => Call::Get { call_id, key },
+                    Put(value) => Call::Put {
                         call_id,
                         key,
                         value: value.to_string(),
@@ -123,7 +127,7 @@ fn scripts(mut world: Model, scripts: &[&str]) -> Model {
 }
 
 /// A world with all properties, and without faults except those of the network.
-fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, Register>) -> Model {
+fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Register>) -> Model {
     let world = World::new(name, cluster.machines(make), History::default());
     scripts(world.contacts(cluster.contacts()), clients)
         .always_observed(LINEARIZABLE, |seen| seen.ghost.linearizable)
@@ -175,7 +179,7 @@ fn tagged(version: &Version) -> (Tag, Option<String>) {
 }
 
 /// A world of the correct machine.
-fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
+fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     let world = world(name, cluster, clients, &Variant::correct);
     // The network keeps every message, so retries only matter in a recovery.
     let world = (world.drop_obsolete(obsolete_at_sender, obsolete_at_receiver)).never("fire Retry");
@@ -187,7 +191,7 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
 
 /// A world with a seeded bug. It keeps every message: the conditions for obsolete ones assume the
 /// correct machine.
-fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str]) -> Model {
+fn mutant(mutant: Mutant, cluster: Cluster, clients: &[Script]) -> Model {
     world(&name_of(mutant), cluster, clients, &with(mutant))
 }
 
@@ -213,32 +217,32 @@ pub fn protocol() -> Protocol {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(20_554, 73_429, || {
-            correct("two-gets", THREE, &["A", "rr"])
+            correct("two-gets", THREE, &[&[Put("A")], &[Get, Get]])
                 .describe("3 replicas; one client puts, another gets twice")
         })
         .cross_checked(),
         Check::holds_by_subsumption(51_733, 55_873, || {
-            correct("two-writers", THREE, &["A", "B", "r"])
+            correct("two-writers", THREE, &[&[Put("A")], &[Put("B")], &[Get]])
                 .describe("3 replicas; two clients put, a third gets")
         }),
         Check::holds(6_637, 12_273, || {
-            correct("two-replicas", TWO, &["Ar", "Br"])
+            correct("two-replicas", TWO, &[&[Put("A"), Get], &[Put("B"), Get]])
                 .describe("2 replicas, both needed; two clients put and get")
         })
         .cross_checked(),
         Check::holds_by_subsumption(33_076, 35_086, || {
-            correct("crash", THREE, &["A", "rr"])
+            correct("crash", THREE, &[&[Put("A")], &[Get, Get]])
                 .describe("3 replicas, 1 crash; one client puts, another gets twice")
                 .crashes(everyone(THREE), 1)
         }),
         Check::holds(57_079, 231_670, || {
-            correct("two-crashes", THREE, &["A", "r"])
+            correct("two-crashes", THREE, &[&[Put("A")], &[Get]])
                 .eventually_for_clients(FAIR_RUNS, nobody_waits)
                 .describe("3 replicas, 2 crashes; one client puts, another gets")
                 .crashes(everyone(THREE), 2)
         }),
         Check::holds(32_144, 127_459, || {
-            correct("cut", THREE, &["A", "r"])
+            correct("cut", THREE, &[&[Put("A")], &[Get]])
                 .eventually_for_clients(FAIR_RUNS, nobody_waits)
                 .describe("3 replicas, 1 partition; one client puts, another gets")
                 .cuts(Cut::all(3), 1)
@@ -251,13 +255,13 @@ fn worlds() -> Vec<Check> {
                     coordinators: 2,
                     ..THREE
                 },
-                &["A", "rr"],
+                &[&[Put("A")], &[Get, Get]],
             )
             .describe("3 replicas, 2 other coordinators; one client puts, another gets twice")
             .symmetric(everyone(THREE))
         }),
         Check::holds_by_subsumption(12_710, 13_374, || {
-            correct("five", FIVE, &["A", "rr"])
+            correct("five", FIVE, &[&[Put("A")], &[Get, Get]])
                 .describe("5 replicas, 2 other coordinators; one client puts, another gets twice")
                 .symmetric(everyone(FIVE))
         }),
@@ -269,7 +273,7 @@ fn worlds() -> Vec<Check> {
                     write: 3,
                     ..THREE
                 },
-                &["A", "rr"],
+                &[&[Put("A")], &[Get, Get]],
             )
             .describe("3 replicas, R = 1 and W = 3; one client puts, another gets twice")
         })
@@ -282,7 +286,7 @@ fn worlds() -> Vec<Check> {
                     write: 1,
                     ..THREE
                 },
-                &["A", "rr"],
+                &[&[Put("A")], &[Get, Get]],
             )
             .describe("3 replicas, R = 3 and W = 1; one client puts, another gets twice")
             // With W = 1 a put returns in the step in which it starts to store.
@@ -290,16 +294,20 @@ fn worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(17_227, 61_825, || {
-            correct("regular", REGULAR_READS, &["A", "rr"])
+            correct("regular", REGULAR_READS, &[&[Put("A")], &[Get, Get]])
                 .describe("3 replicas, gets without write-back, which are only regular")
         })
         .cross_checked(),
         Check::holds_by_subsumption(78_473, 95_593, || {
-            correct("two-writers-two-readers", THREE, &["Ar", "Br"])
-                .describe("3 replicas; two clients put and then get")
+            correct(
+                "two-writers-two-readers",
+                THREE,
+                &[&[Put("A"), Get], &[Put("B"), Get]],
+            )
+            .describe("3 replicas; two clients put and then get")
         }),
         Check::holds_by_subsumption(89_556, 100_866, || {
-            correct("two-writers-crash", THREE, &["A", "Br"])
+            correct("two-writers-crash", THREE, &[&[Put("A")], &[Put("B"), Get]])
                 .describe("3 replicas, 1 crash; two clients put, one of them gets")
                 .crashes(everyone(THREE), 1)
         }),
@@ -310,65 +318,93 @@ fn worlds() -> Vec<Check> {
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 9, || {
-            mutant(Mutant::RepairAfterTheAnswer, THREE, &["A", "rr"])
-                .describe("a get returns before it has written its value back")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(
+                Mutant::RepairAfterTheAnswer,
+                THREE,
+                &[&[Put("A")], &[Get, Get]],
+            )
+            .describe("a get returns before it has written its value back")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(Mutant::StoreUnconditionally, THREE, &["ABr"])
-                .named("unconditional-store")
-                .describe("a replica stores the version that arrives last, whatever its tag")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
+            mutant(
+                Mutant::StoreUnconditionally,
+                THREE,
+                &[&[Put("A"), Put("B"), Get]],
+            )
+            .named("unconditional-store")
+            .describe("a replica stores the version that arrives last, whatever its tag")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
         }),
         Check::violates(LINEARIZABLE, 9, || {
-            mutant(Mutant::NoQueryPhase, THREE, &["ABr"])
+            mutant(Mutant::NoQueryPhase, THREE, &[&[Put("A"), Put("B"), Get]])
                 .describe("a put chooses its tag without a query")
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 13, || {
-            mutant(Mutant::VersionNotIncremented, THREE, &["ABr"])
-                .describe("a put reuses the largest tag that it saw")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(
+                Mutant::VersionNotIncremented,
+                THREE,
+                &[&[Put("A"), Put("B"), Get]],
+            )
+            .describe("a put reuses the largest tag that it saw")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 16, || {
-            mutant(Mutant::NoTieBreak, TWO, &["Ar", "Br"])
-                .describe("tags with equal numbers are equal, whoever wrote them")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(
+                Mutant::NoTieBreak,
+                TWO,
+                &[&[Put("A"), Get], &[Put("B"), Get]],
+            )
+            .describe("tags with equal numbers are equal, whoever wrote them")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(ONE_VALUE, 6, || {
-            mutant(Mutant::CoordinatorSkipsStore, THREE, &["A", "B"])
-                .describe("a coordinator does not store the version that it writes")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(
+                Mutant::CoordinatorSkipsStore,
+                THREE,
+                &[&[Put("A")], &[Put("B")]],
+            )
+            .describe("a coordinator does not store the version that it writes")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(Mutant::LateReplyCounted, THREE, &["ABr"])
-                .named("late-reply")
-                .describe("an answer to an earlier operation counts for the present one")
+            mutant(
+                Mutant::LateReplyCounted,
+                THREE,
+                &[&[Put("A"), Put("B"), Get]],
+            )
+            .named("late-reply")
+            .describe("an answer to an earlier operation counts for the present one")
         }),
         Check::violates(RETURN_ONCE, 4, || {
-            mutant(Mutant::AnswerTwice, TWO, &["r"])
+            mutant(Mutant::AnswerTwice, TWO, &[&[Get]])
                 .named("answered-twice")
                 .describe("a call is answered again by every late reply")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(Mutant::IncarnationForgotten, THREE, &["Ar", "r"])
-                .describe("operation ids repeat after a restart")
-                .crashes(everyone(THREE), 1)
+            mutant(
+                Mutant::IncarnationForgotten,
+                THREE,
+                &[&[Put("A"), Get], &[Get]],
+            )
+            .describe("operation ids repeat after a restart")
+            .crashes(everyone(THREE), 1)
         }),
         Check::violates(LINEARIZABLE, 11, || {
             let cluster = Cluster {
                 coordinators: 1,
                 ..THREE
             };
-            mutant(Mutant::ReplyCountedTwice, cluster, &["Ar"])
+            mutant(Mutant::ReplyCountedTwice, cluster, &[&[Put("A"), Get]])
                 .describe("a repeated answer counts again")
         }),
         Check::violates(LINEARIZABLE, 6, || {
-            mutant(Mutant::MajorityOfTheReachable, THREE, &["Ar"])
+            mutant(Mutant::MajorityOfTheReachable, THREE, &[&[Put("A"), Get]])
                 .describe("a majority of the replicas that answer in time is enough")
         }),
         Check::violates(FAIR_RUNS, 3, || {
-            mutant(Mutant::IgnoresEmptyReplies, THREE, &["r"])
+            mutant(Mutant::IgnoresEmptyReplies, THREE, &[&[Get]])
                 .named("get-of-no-value-starves")
                 .eventually_for_clients(FAIR_RUNS, nobody_waits)
                 .describe(
@@ -376,11 +412,12 @@ fn mutants() -> Vec<Check> {
                 )
         }),
         Check::violates(CALLS_RETURN, 0, || {
-            mutant(Mutant::IgnoresEmptyReplies, THREE, &["r"])
+            mutant(Mutant::IgnoresEmptyReplies, THREE, &[&[Get]])
                 .describe("an answer without a value does not count")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(Mutant::NoRetries, THREE, &["A"]).describe("lost messages are not sent again")
+            mutant(Mutant::NoRetries, THREE, &[&[Put("A")]])
+                .describe("lost messages are not sent again")
         }),
     ]
 }
@@ -392,7 +429,7 @@ fn weakened() -> Vec<Check> {
             world(
                 "no-write-back",
                 REGULAR_READS,
-                &["A", "rr"],
+                &[&[Put("A")], &[Get, Get]],
                 &Variant::correct,
             )
             .describe("gets do not write back the value that they return")
@@ -402,34 +439,39 @@ fn weakened() -> Vec<Check> {
             world(
                 "disjoint-quorums",
                 Cluster { read: 1, ..THREE },
-                &["Ar"],
+                &[&[Put("A"), Get]],
                 &Variant::correct,
             )
             .describe("quorums need not intersect: R = 1, W = 2, N = 3")
         }),
         Check::violates(LINEARIZABLE, 9, || {
-            world("lying-disk", THREE, &["A", "r"], &Variant::correct)
-                .describe("a disk loses writes that it acknowledged")
-                .crashes(everyone(THREE), 1)
-                .disk(Disk::Lying)
+            world(
+                "lying-disk",
+                THREE,
+                &[&[Put("A")], &[Get]],
+                &Variant::correct,
+            )
+            .describe("a disk loses writes that it acknowledged")
+            .crashes(everyone(THREE), 1)
+            .disk(Disk::Lying)
         }),
     ]
 }
 
 /// A put and a get on three replicas, with a budget of cuts: for comparing the reachable states.
 pub fn with_cuts(cuts: u32) -> World<Variant<Register>, History> {
-    correct("cuts", THREE, &["A", "r"]).cuts(Cut::all(3), cuts)
+    correct("cuts", THREE, &[&[Put("A")], &[Get]]).cuts(Cut::all(3), cuts)
 }
 
 /// The obligations of the reductions. Nodes that write are not symmetric: the writer's id breaks
 /// ties between tags.
 fn obligations() -> Vec<Obligation> {
-    let obsolete = |name, bug, clients: &'static [&'static str]| {
+    let obsolete = |name, bug, clients: &'static [Script]| {
         Obligation::obsolete(name, move || {
             mutant(bug, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
-    let symmetric = |name, replicas: Cluster, clients: &'static [&'static str]| {
+    let symmetric = |name, replicas: Cluster, clients: &'static [Script]| {
         let cluster = Cluster {
             coordinators: 1,
             ..replicas
@@ -439,47 +481,67 @@ fn obligations() -> Vec<Obligation> {
         })
     };
     vec![
-        Obligation::obsolete("obsolete put", || correct("", THREE, &["A"])),
+        Obligation::obsolete("obsolete put", || correct("", THREE, &[&[Put("A")]])),
         Obligation::obsolete("obsolete with a crash", || {
-            correct("", TWO, &["A", "r"]).crashes(everyone(TWO), 1)
+            correct("", TWO, &[&[Put("A")], &[Get]]).crashes(everyone(TWO), 1)
         }),
         Obligation::obsolete("obsolete regular get", || {
-            correct("", REGULAR_READS, &["r"])
+            correct("", REGULAR_READS, &[&[Get]])
         }),
-        obsolete("obsolete repair", Mutant::RepairAfterTheAnswer, &["A", "r"]),
+        obsolete(
+            "obsolete repair",
+            Mutant::RepairAfterTheAnswer,
+            &[&[Put("A")], &[Get]],
+        ),
         obsolete(
             "obsolete without a query",
             Mutant::NoQueryPhase,
-            &["A", "r"],
+            &[&[Put("A")], &[Get]],
         ),
         obsolete(
             "obsolete old version",
             Mutant::VersionNotIncremented,
-            &["A", "r"],
+            &[&[Put("A")], &[Get]],
         ),
-        obsolete("obsolete tie", Mutant::NoTieBreak, &["A", "B"]),
+        obsolete(
+            "obsolete tie",
+            Mutant::NoTieBreak,
+            &[&[Put("A")], &[Put("B")]],
+        ),
         obsolete(
             "obsolete forgotten version",
             Mutant::CoordinatorSkipsStore,
-            &["A", "B"],
+            &[&[Put("A")], &[Put("B")]],
         ),
         Obligation::obsolete("obsolete unconditional store", || {
-            mutant(Mutant::StoreUnconditionally, TWO, &["A", "B"])
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
+            mutant(
+                Mutant::StoreUnconditionally,
+                TWO,
+                &[&[Put("A")], &[Put("B")]],
+            )
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
         }),
         // If a replica stores every version that it receives, no store message is obsolete.
         Obligation::new("unconditional stores are obsolete", || {
             let world = || {
-                mutant(Mutant::StoreUnconditionally, TWO, &["A", "B"])
-                    .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+                mutant(
+                    Mutant::StoreUnconditionally,
+                    TWO,
+                    &[&[Put("A")], &[Put("B")]],
+                )
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             };
             reduction::obligations(world).map(drop)
         })
         .refuted(),
-        symmetric("symmetric replicas", THREE, &["A", "r"]),
-        symmetric("two symmetric replicas", TWO, &["A", "B", "r"]),
+        symmetric("symmetric replicas", THREE, &[&[Put("A")], &[Get]]),
+        symmetric(
+            "two symmetric replicas",
+            TWO,
+            &[&[Put("A")], &[Put("B")], &[Get]],
+        ),
         Obligation::new("symmetric writers", || {
-            let world = || correct("", TWO, &["A", "B"]).symmetric(everyone(TWO));
+            let world = || correct("", TWO, &[&[Put("A")], &[Put("B")]]).symmetric(everyone(TWO));
             symmetry::obligations(world).map(drop)
         })
         .refuted(),

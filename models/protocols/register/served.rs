@@ -6,6 +6,8 @@ use quorate_protocols::storage::register::{
 };
 
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use super::script::Op::{Get, Put};
+use super::script::Script;
 use super::{Cluster, FAIR_RUNS, Model, Mutant, world};
 use crate::prelude::*;
 use crate::trials::{
@@ -19,7 +21,7 @@ const UNDER_CUTS: &str = "serves while a cut lasts";
 const FREED: &str = "pending operations are freed";
 
 /// A world with all properties but [`BUSY`] and [`FAIR_RUNS`].
-fn served(replicas: usize, clients: &[&str], make: Make<'_, Register>) -> Model {
+fn served(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Model {
     let all = NodeSet::first(replicas);
     let cluster = Cluster {
         replicas,
@@ -44,7 +46,7 @@ fn served(replicas: usize, clients: &[&str], make: Make<'_, Register>) -> Model 
     )
 }
 
-fn correct(replicas: usize, clients: &[&str]) -> Model {
+fn correct(replicas: usize, clients: &[Script]) -> Model {
     served(replicas, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
@@ -92,7 +94,7 @@ fn with_lasting_cuts(world: Model) -> Model {
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(6_899, 25_535, || {
-            trials::always(correct(3, &["A", "r"]), BUSY, is_busy_when_full)
+            trials::always(correct(3, &[&[Put("A")], &[Get]]), BUSY, is_busy_when_full)
                 .eventually_for_clients(FAIR_RUNS, nobody_waits)
                 .named("served-crash")
                 .describe("as served: 3 replicas, n0 may crash; one client puts, another gets")
@@ -100,7 +102,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .never("fire Retry")
         }),
         Check::holds(3_697, 11_749, || {
-            correct(3, &["ABr"])
+            correct(3, &[&[Put("A"), Put("B"), Get]])
                 .named("served-in-a-row")
                 .describe(
                     "as served: 3 replicas, n0 may crash; a client of n0 and n1 puts twice and \
@@ -112,14 +114,14 @@ pub(super) fn worlds() -> Vec<Check> {
                 .never("fire Retry")
         }),
         Check::holds(1_127, 3_899, || {
-            with_lasting_cuts(correct(3, &["A", "r"]))
+            with_lasting_cuts(correct(3, &[&[Put("A")], &[Get]]))
                 .named("served-lasting-cuts")
                 .describe("as served: 3 replicas; a put and a get at n0 or n1; then any cut lasts")
                 .contacts(NodeSet::first(2))
                 .never("fire Retry")
         }),
         Check::holds(223, 223, || {
-            correct(1, &["rAr", "Br"])
+            correct(1, &[&[Get, Put("A"), Get], &[Put("B"), Get]])
                 .named("served-alone")
                 .describe("as served: 1 replica, 1 crash; two clients put and get")
                 .crashes(0..1, 1)
@@ -131,7 +133,7 @@ pub(super) fn worlds() -> Vec<Check> {
 }
 
 pub(super) fn mutants() -> Vec<Check> {
-    let seeded = |bug: Bug| bug.label(served(2, &["A"], &with(bug)));
+    let seeded = |bug: Bug| bug.label(served(2, &[&[Put("A")]], &with(bug)));
     vec![
         Check::violates(REFUSALS, 0, move || seeded(Bug::SilentRefusals)),
         Check::violates(BUSY, 0, move || {
@@ -142,14 +144,14 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(PROMPT, 0, move || seeded(Bug::SentOnlyByTimers)),
         Check::violates(UNDER_CUTS, 0, || {
             let bug = Mutant::AsksOneQuorum;
-            with_lasting_cuts(served(3, &["A"], &with(bug)))
+            with_lasting_cuts(served(3, &[&[Put("A")]], &with(bug)))
                 .only(&[UNDER_CUTS])
                 .named(&name_of(bug))
                 .describe("a coordinator asks only the next replica, with which it has a quorum")
         }),
         Check::violates(FREED, 0, || {
             let bug = Mutant::AnsweredOperationKept;
-            with_lasting_cuts(served(3, &["A"], &with(bug)))
+            with_lasting_cuts(served(3, &[&[Put("A")]], &with(bug)))
                 .only(&[FREED])
                 .named(&name_of(bug))
                 .describe("an operation stays pending after its call has returned")

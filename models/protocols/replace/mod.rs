@@ -23,11 +23,14 @@ use quorate_protocols::values::ring::{Member, Rack, Ring, Token};
 mod history;
 mod host;
 mod roster;
+mod script;
 mod stores;
 
 use history::History;
 use host::{Call, Host, LOST, Mutant};
 use roster::{ADMITTED, REJECTED, Roster};
+use script::Op::{Delete, FireTimer, Get, Join, Put};
+use script::{Op, Script};
 use stores::{Convergent, DELETED, KEY, Replica, Reply};
 
 /// Each put and get takes effect at one moment between call and return.
@@ -50,13 +53,55 @@ const TREE: Shape = Shape {
 
 type Model<M> = World<Host<M>, History>;
 
-/// A world's name, its clients, the links that lose everything until the recovery, and its bug.
-///
-/// `"0:AB 12:r"` is a client that puts A and B at n0, and one that gets at n1 or n2. `-` deletes,
-/// `+` lets n3 join, and a digit fires the timer with that index in the store's list. `"12"` is the
-/// link between n1 and n2.
+/// The parts of a world that do not depend on the store.
+#[derive(Default)]
+struct Plan {
+    name: &'static str,
+    clients: Vec<Client>,
+    /// The links that lose every message until the recovery, each as the set of its two ends.
+    cuts: Vec<NodeSet>,
+    mutant: Option<Mutant>,
+}
+
 #[derive(Clone, Copy)]
-struct Plan(&'static str, &'static str, &'static str, Option<Mutant>);
+struct Client {
+    /// The nodes among which the client chooses for each call.
+    contacts: NodeSet,
+    script: Script,
+}
+
+impl Plan {
+    fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            ..Self::default()
+        }
+    }
+
+    fn client_at(mut self, contacts: &[u64], script: Script) -> Self {
+        let contacts = nodes(contacts);
+        self.clients.push(Client { contacts, script });
+        self
+    }
+
+    fn cut(mut self, one: u64, other: u64) -> Self {
+        self.cuts.push(nodes(&[one, other]));
+        self
+    }
+
+    fn with_bug(mut self, mutant: Mutant) -> Self {
+        self.mutant = Some(mutant);
+        self
+    }
+
+    /// The operations of all clients.
+    fn ops(&self) -> impl Iterator<Item = Op> {
+        self.clients
+            .iter()
+            .flat_map(|client| client.script)
+            .copied()
+    }
+}
 
 /// The nodes from which nothing arrives.
 #[derive(Debug)]
@@ -72,11 +117,8 @@ impl<M: Machine> Bound<M> for Unheard {
     }
 }
 
-fn nodes(digits: &str) -> NodeSet {
-    digits
-        .bytes()
-        .map(|digit| NodeId((digit - b'0').into()))
-        .collect()
+fn nodes(ids: &[u64]) -> NodeSet {
+    ids.iter().copied().map(NodeId).collect()
 }
 
 fn world<M: Replica>(
@@ -85,11 +127,15 @@ fn world<M: Replica>(
     store: &dyn Fn(NodeId, NodeSet) -> M,
     history: History,
 ) -> Model<M> {
-    let Plan(name, clients, cuts, mutant) = plan;
+    let Plan { name, mutant, .. } = plan;
     // A fourth node exists if a client uses it as a coordinator, or if it joins.
-    let count = 3 + u64::from(clients.contains("3:") || clients.contains('+'));
+    let is_contacted = plan
+        .clients
+        .iter()
+        .any(|it| it.contacts.contains(NodeId(3)));
+    let count = 3 + u64::from(is_contacted || plan.ops().any(|op| op == Join));
     let host = |me: NodeId| {
-        let cut = cuts.split(' ').map(nodes).filter(|link| link.contains(me));
+        let cut = plan.cuts.iter().copied().filter(|link| link.contains(me));
         let store =
             Variant::correct(store(me, NodeSet::first(3))).within(Unheard(cut.flatten().collect()));
         Host {
@@ -101,18 +147,16 @@ fn world<M: Replica>(
     };
     let mut world = World::new(name, (0..count).map(NodeId).map(host).collect(), history);
     let mut call_ids = 0..;
-    for (contacts, script) in clients.split(' ').filter_map(|it| it.split_once(':')) {
-        let calls =
-            script
-                .chars()
-                .zip(&mut call_ids)
-                .map(|(letter, call_id)| match letter.to_digit(10) {
-                    Some(timer) => Call::Fire(timers[timer as usize].clone()),
-                    None if letter == '+' => Call::Join,
-                    None if letter == 'r' => Call::Get(call_id),
-                    None => Call::Put(call_id, letter.into()),
-                });
-        world = world.client_at(nodes(contacts), calls);
+    for client in &plan.clients {
+        let ops = client.script.iter().zip(&mut call_ids);
+        let calls = ops.map(|(op, call_id)| match *op {
+            FireTimer(index) => Call::Fire(timers[index].clone()),
+            Join => Call::Join,
+            Get => Call::Get(call_id),
+            Put(value) => Call::Put(call_id, value.into()),
+            Delete => Call::Put(call_id, DELETED.into()),
+        });
+        world = world.client_at(client.contacts, calls);
     }
     world
         .crashes(NodeSet::from_iter([LOST]), 1)
@@ -149,8 +193,9 @@ fn linearizable<M: Replica>(
     is_ready: fn(&M::Volatile) -> bool,
     store: &dyn Fn(NodeId, NodeSet) -> M,
 ) -> Model<M> {
+    let has_join = plan.ops().any(|op| op == Join);
     // Clients that only fire timers observe nothing: such a world is about elections.
-    let world = if plan.1.contains(|it: char| it.is_alphabetic() || it == '+') {
+    let world = if plan.ops().any(|op| matches!(op, Put(_) | Get | Join)) {
         world(
             plan,
             timers,
@@ -169,7 +214,7 @@ fn linearizable<M: Replica>(
     };
     world.recovers_with(
         SERVES,
-        if plan.1.contains('+') { 300 } else { 20 },
+        if has_join { 300 } else { 20 },
         move |state| {
             is_whole(state)
                 && state
@@ -398,87 +443,137 @@ pub fn protocol() -> Protocol {
         summary: "a lost disk: the others notice it, fence it off and rebuild it",
         worlds: vec![
             Check::holds(49_844, 177_581, || {
-                register(Plan("register", "01:A 2:r", "", None))
-                    .describe("register; a put at n0 or n1, a get at n2")
+                let plan = Plan::new("register")
+                    .client_at(&[0, 1], &[Put("A")])
+                    .client_at(&[2], &[Get]);
+                register(plan).describe("register; a put at n0 or n1, a get at n2")
             }),
             Check::holds(83_152, 278_819, || {
-                register(Plan("register-anywhere", "012:Ar", "", None))
-                    .describe("register; a put and then a get, at any nodes")
+                let plan = Plan::new("register-anywhere").client_at(&[0, 1, 2], &[Put("A"), Get]);
+                register(plan).describe("register; a put and then a get, at any nodes")
             }),
             Check::holds(22_500, 55_250, || {
-                store(Plan("store", "1:0A 2:00Br", "12", None))
-                    .describe("strong store; n1 and n2 campaign and put, and reach only n0")
+                let plan = Plan::new("store")
+                    .client_at(&[1], &[FireTimer(0), Put("A")])
+                    .client_at(&[2], &[FireTimer(0), FireTimer(0), Put("B"), Get])
+                    .cut(1, 2);
+                store(plan).describe("strong store; n1 and n2 campaign and put, and reach only n0")
             }),
             Check::holds_by_subsumption(5_352, 6_084, || {
-                store(Plan("store-leader", "0:0A0r", "", None))
-                    .describe("strong store; n0 leads, puts, leads again and gets")
+                let plan = Plan::new("store-leader")
+                    .client_at(&[0], &[FireTimer(0), Put("A"), FireTimer(0), Get]);
+                store(plan).describe("strong store; n0 leads, puts, leads again and gets")
             }),
             Check::holds(1_110, 2_018, || {
-                store(Plan("store-votes", "1:00 2:00", "12", None))
-                    .describe("strong store; n1 and n2 campaign twice, and reach only n0")
+                let plan = Plan::new("store-votes")
+                    .client_at(&[1], &[FireTimer(0), FireTimer(0)])
+                    .client_at(&[2], &[FireTimer(0), FireTimer(0)])
+                    .cut(1, 2);
+                store(plan).describe("strong store; n1 and n2 campaign twice, and reach only n0")
             }),
             Check::holds(7_669, 21_397, || {
-                cap_cp(Plan("cap-cp", "1:A 2:r", "12", None))
-                    .describe("CP; n1 puts, n2 gets, and both reach only n0")
+                let plan = Plan::new("cap-cp")
+                    .client_at(&[1], &[Put("A")])
+                    .client_at(&[2], &[Get])
+                    .cut(1, 2);
+                cap_cp(plan).describe("CP; n1 puts, n2 gets, and both reach only n0")
             }),
             Check::holds_by_subsumption(1_105, 1_267, || {
-                cap_cp(Plan("cap-cp-leader", "0:ABr", "", None))
-                    .describe("CP; n0 puts twice and gets")
+                let plan = Plan::new("cap-cp-leader").client_at(&[0], &[Put("A"), Put("B"), Get]);
+                cap_cp(plan).describe("CP; n0 puts twice and gets")
             }),
             Check::holds(1_171, 2_043, || {
-                cap_ap(Plan("cap-ap", "0:A1B2 1:C0", "", None))
-                    .describe("AP; n0 puts twice, n1 once")
+                let plan = Plan::new("cap-ap")
+                    .client_at(&[0], &[Put("A"), FireTimer(1), Put("B"), FireTimer(2)])
+                    .client_at(&[1], &[Put("C"), FireTimer(0)]);
+                cap_ap(plan).describe("AP; n0 puts twice, n1 once")
             }),
             Check::holds(15_832, 56_434, || {
-                gossip(Plan("gossip", "0:A1BC", "", None))
-                    .describe("gossip; three puts of n0 spread by digest and by push")
+                let plan = Plan::new("gossip")
+                    .client_at(&[0], &[Put("A"), FireTimer(1), Put("B"), Put("C")]);
+                gossip(plan).describe("gossip; three puts of n0 spread by digest and by push")
             }),
             Check::holds_by_subsumption(11_483, 20_432, || {
-                gossip(Plan("gossip-siblings", "0:A 1:B 2:C0", "", None))
-                    .describe("gossip; all three put concurrently")
+                let plan = Plan::new("gossip-siblings")
+                    .client_at(&[0], &[Put("A")])
+                    .client_at(&[1], &[Put("B")])
+                    .client_at(&[2], &[Put("C"), FireTimer(0)]);
+                gossip(plan).describe("gossip; all three put concurrently")
             }),
             Check::holds(9_606, 29_371, || {
-                gossip(Plan("gossip-delete", "1:A2-3", "", None))
-                    .describe("gossip; n1 puts and deletes")
+                let plan = Plan::new("gossip-delete")
+                    .client_at(&[1], &[Put("A"), FireTimer(2), Delete, FireTimer(3)]);
+                gossip(plan).describe("gossip; n1 puts and deletes")
             }),
             Check::holds(17_448, 76_111, || {
-                causal(Plan("causal", "0:ABC", "", None))
-                    .describe("causal store; n0 puts three times")
+                let plan = Plan::new("causal").client_at(&[0], &[Put("A"), Put("B"), Put("C")]);
+                causal(plan).describe("causal store; n0 puts three times")
             }),
             Check::holds(10_410, 31_833, || {
-                causal(Plan("causal-two-origins", "0:A 1:B", "", None))
-                    .describe("causal store; n0 and n1 put")
+                let plan = Plan::new("causal-two-origins")
+                    .client_at(&[0], &[Put("A")])
+                    .client_at(&[1], &[Put("B")]);
+                causal(plan).describe("causal store; n0 and n1 put")
             }),
             Check::holds(90_368, 397_297, || {
-                database(Plan("database", "3:A 3:0 2:r", "", None))
+                let plan = Plan::new("database")
+                    .client_at(&[3], &[Put("A")])
+                    .client_at(&[3], &[FireTimer(0)])
+                    .client_at(&[2], &[Get]);
+                database(plan)
                     .describe("database; a fourth node coordinates a put and retries, n2 gets")
             }),
             Check::holds(73_481, 237_808, || {
-                transactions(Plan("transactions", "1:A 2:r 12:0", "12", None))
+                let plan = Plan::new("transactions")
+                    .client_at(&[1], &[Put("A")])
+                    .client_at(&[2], &[Get])
+                    .client_at(&[1, 2], &[FireTimer(0)])
+                    .cut(1, 2);
+                transactions(plan)
                     .describe("database; transactions of n1 and n2, which reach only n0")
             }),
             Check::holds(4_540, 11_477, || {
-                tombstones(Plan("tombstones", "1:A-00", "", None))
-                    .describe("database; n1 puts, deletes and collects the tombstone")
+                let plan = Plan::new("tombstones")
+                    .client_at(&[1], &[Put("A"), Delete, FireTimer(0), FireTimer(0)]);
+                tombstones(plan).describe("database; n1 puts, deletes and collects the tombstone")
             }),
             Check::holds(81_036, 292_442, || {
-                ring(Plan("ring", "3:A 2:r", "", None), 4)
+                let plan = Plan::new("ring")
+                    .client_at(&[3], &[Put("A")])
+                    .client_at(&[2], &[Get]);
+                ring(plan, 4)
                     .describe("ring of four with hints; n3, which is no replica, puts, and n2 gets")
             }),
             Check::holds(98_702, 317_645, || {
-                hints(Plan("hints", "3:A0 1:B", "", None), Some(TREE))
+                let plan = Plan::new("hints")
+                    .client_at(&[3], &[Put("A"), FireTimer(0)])
+                    .client_at(&[1], &[Put("B")]);
+                hints(plan, Some(TREE))
                     .describe("ring of four; n3 and n1 put, and n3 delivers its hint")
             }),
             Check::holds(359, 709, || {
-                hints(Plan("hints-lost", "0:A0B 3:", "", None), Some(TREE))
-                    .describe("ring of four; n0 puts twice, and loses its hints")
+                let plan = Plan::new("hints-lost")
+                    .client_at(&[0], &[Put("A"), FireTimer(0), Put("B")])
+                    .client_at(&[3], &[]);
+                hints(plan, Some(TREE)).describe("ring of four; n0 puts twice, and loses its hints")
             }),
             Check::holds(1_854, 4_217, || {
-                join(Plan("ring-votes", "1:+ 2:+1", "12 03 13 23", None))
-                    .describe("n1 and n2 propose different rings, and reach only n0")
+                let plan = Plan::new("ring-votes")
+                    .client_at(&[1], &[Join])
+                    .client_at(&[2], &[Join, FireTimer(1)])
+                    .cut(1, 2)
+                    .cut(0, 3)
+                    .cut(1, 3)
+                    .cut(2, 3);
+                join(plan).describe("n1 and n2 propose different rings, and reach only n0")
             }),
             Check::holds(27_264, 65_093, || {
-                join(Plan("ring-join", "1:A+r", "12 23 02", None))
+                let plan = Plan::new("ring-join")
+                    .client_at(&[1], &[Put("A"), Join, Get])
+                    .cut(1, 2)
+                    .cut(2, 3)
+                    .cut(0, 2);
+                join(plan)
                     .sometimes_without_messages("the new member has the key", |state| {
                         state
                             .disks()
@@ -498,123 +593,131 @@ pub fn protocol() -> Protocol {
         ],
         mutants: vec![
             Check::violates(LINEARIZABLE, 21, || {
-                store(Plan(
-                    "empty-disk",
-                    "1:0A 2:0r",
-                    "12",
-                    Some(Mutant::NothingCopied),
-                ))
-                .describe("a member takes part with an empty disk")
+                let plan = Plan::new("empty-disk")
+                    .client_at(&[1], &[FireTimer(0), Put("A")])
+                    .client_at(&[2], &[FireTimer(0), Get])
+                    .cut(1, 2)
+                    .with_bug(Mutant::NothingCopied);
+                store(plan).describe("a member takes part with an empty disk")
             }),
             Check::violates(LINEARIZABLE, 15, || {
-                register(Plan("one-copy", "2:A 1:r", "12", Some(Mutant::OneCopy)))
-                    .describe("the disk is copied from one other replica")
+                let plan = Plan::new("one-copy")
+                    .client_at(&[2], &[Put("A")])
+                    .client_at(&[1], &[Get])
+                    .cut(1, 2)
+                    .with_bug(Mutant::OneCopy);
+                register(plan).describe("the disk is copied from one other replica")
             }),
             Check::violates(LINEARIZABLE, 18, || {
-                database(Plan(
-                    "unstable-quorum",
-                    "3:A 3:0 2:r",
-                    "23 12",
-                    Some(Mutant::NoRestart),
-                ))
-                .describe("a coordinator keeps an acknowledgement of the lost disk")
+                let plan = Plan::new("unstable-quorum")
+                    .client_at(&[3], &[Put("A")])
+                    .client_at(&[3], &[FireTimer(0)])
+                    .client_at(&[2], &[Get])
+                    .cut(2, 3)
+                    .cut(1, 2)
+                    .with_bug(Mutant::NoRestart);
+                database(plan).describe("a coordinator keeps an acknowledgement of the lost disk")
             }),
             Check::violates(LINEARIZABLE, 14, || {
-                database(Plan(
-                    "one-round",
-                    "3:A 2:r",
-                    "23 12",
-                    Some(Mutant::OneRound),
-                ))
-                .describe("a node is copied before the next is fenced")
+                let plan = Plan::new("one-round")
+                    .client_at(&[3], &[Put("A")])
+                    .client_at(&[2], &[Get])
+                    .cut(2, 3)
+                    .cut(1, 2)
+                    .with_bug(Mutant::OneRound);
+                database(plan).describe("a node is copied before the next is fenced")
             }),
             Check::violates(CONVERGE, 11, || {
-                causal(Plan("held-update", "0:ABC", "02", Some(Mutant::NoRestart))).describe(
+                let plan = Plan::new("held-update")
+                    .client_at(&[0], &[Put("A"), Put("B"), Put("C")])
+                    .cut(0, 2)
+                    .with_bug(Mutant::NoRestart);
+                causal(plan).describe(
                     "an update of the lost disk waits in memory while its dot is used again",
                 )
             }),
             Check::violates(CONVERGE, 9, || {
-                causal(Plan(
-                    "lost-journal-heard",
-                    "0:AB",
-                    "",
-                    Some(Mutant::LostJournalHeard),
-                ))
-                .describe("messages of the lost journal arrive after the fence")
+                let plan = Plan::new("lost-journal-heard")
+                    .client_at(&[0], &[Put("A"), Put("B")])
+                    .with_bug(Mutant::LostJournalHeard);
+                causal(plan).describe("messages of the lost journal arrive after the fence")
             }),
             Check::violates(CONVERGE, 2, || {
-                causal(Plan("origin-unknown", "1:A", "", Some(Mutant::Forgets)))
-                    .describe("the new disk does not know that a node has its own updates")
+                let plan = Plan::new("origin-unknown")
+                    .client_at(&[1], &[Put("A")])
+                    .with_bug(Mutant::Forgets);
+                causal(plan).describe("the new disk does not know that a node has its own updates")
             }),
             Check::violates(CONVERGE, 11, || {
-                cap_ap(Plan(
-                    "tag-reused",
-                    "0:A1B2",
-                    "",
-                    Some(Mutant::NothingCopied),
-                ))
-                .describe("anti-entropy alone is to fill an empty disk, whose clock starts again")
+                let plan = Plan::new("tag-reused")
+                    .client_at(&[0], &[Put("A"), FireTimer(1), Put("B"), FireTimer(2)])
+                    .with_bug(Mutant::NothingCopied);
+                cap_ap(plan).describe(
+                    "anti-entropy alone is to fill an empty disk, whose clock starts again",
+                )
             }),
             Check::violates(CONVERGE, 11, || {
-                gossip(Plan("dot-reused", "0:A1B", "", Some(Mutant::NothingCopied)))
+                let plan = Plan::new("dot-reused")
+                    .client_at(&[0], &[Put("A"), FireTimer(1), Put("B")])
+                    .with_bug(Mutant::NothingCopied);
+                gossip(plan)
                     .describe("gossip alone is to fill an empty disk, whose dots start again")
             }),
             Check::violates(SERVES, 2, || {
-                register(Plan(
-                    "never-repeated",
-                    "1:A",
-                    "",
-                    Some(Mutant::NeverRepeated),
-                ))
-                .describe("an interrupted replacement is not run again")
+                let plan = Plan::new("never-repeated")
+                    .client_at(&[1], &[Put("A")])
+                    .with_bug(Mutant::NeverRepeated);
+                register(plan).describe("an interrupted replacement is not run again")
             }),
             Check::violates(ONE_LEADER, 13, || {
-                store(Plan(
-                    "vote-forgotten",
-                    "1:0 2:0",
-                    "12",
-                    Some(Mutant::ForgetsVote),
-                ))
-                .describe("the new disk may vote in the latest term")
+                let plan = Plan::new("vote-forgotten")
+                    .client_at(&[1], &[FireTimer(0)])
+                    .client_at(&[2], &[FireTimer(0)])
+                    .cut(1, 2)
+                    .with_bug(Mutant::ForgetsVote);
+                store(plan).describe("the new disk may vote in the latest term")
             }),
             Check::violates(ONE_LEADER, 13, || {
-                store(Plan(
-                    "term-forgotten",
-                    "1:0 2:0",
-                    "12",
-                    Some(Mutant::Forgets),
-                ))
-                .describe("the new disk begins in the first term")
+                let plan = Plan::new("term-forgotten")
+                    .client_at(&[1], &[FireTimer(0)])
+                    .client_at(&[2], &[FireTimer(0)])
+                    .cut(1, 2)
+                    .with_bug(Mutant::Forgets);
+                store(plan).describe("the new disk begins in the first term")
             }),
             Check::violates(SERVES, 4, || {
-                cap_cp(Plan(
-                    "epoch-forgotten",
-                    "2:A",
-                    "12",
-                    Some(Mutant::ForgetsVote),
-                ))
-                .describe("the new disk has versions of an epoch that it has not promised")
+                let plan = Plan::new("epoch-forgotten")
+                    .client_at(&[2], &[Put("A")])
+                    .cut(1, 2)
+                    .with_bug(Mutant::ForgetsVote);
+                cap_cp(plan)
+                    .describe("the new disk has versions of an epoch that it has not promised")
             }),
             Check::violates(AGREE, 22, || {
-                join(Plan(
-                    "ballot-forgotten",
-                    "1:+ 2:+1",
-                    "12 03 13 23",
-                    Some(Mutant::ForgetsVote),
-                ))
-                .describe("the new disk has promised nothing about the next ring")
+                let plan = Plan::new("ballot-forgotten")
+                    .client_at(&[1], &[Join])
+                    .client_at(&[2], &[Join, FireTimer(1)])
+                    .cut(1, 2)
+                    .cut(0, 3)
+                    .cut(1, 3)
+                    .cut(2, 3)
+                    .with_bug(Mutant::ForgetsVote);
+                join(plan).describe("the new disk has promised nothing about the next ring")
             }),
             Check::violates(AGREE, 19, || {
-                join(Plan(
-                    "ring-unsettled",
-                    "1:+ 2:+",
-                    "12 03 13 23",
-                    Some(Mutant::RefusalIgnored),
-                ))
-                .describe("if the copies know different rings, the first is taken")
+                let plan = Plan::new("ring-unsettled")
+                    .client_at(&[1], &[Join])
+                    .client_at(&[2], &[Join])
+                    .cut(1, 2)
+                    .cut(0, 3)
+                    .cut(1, 3)
+                    .cut(2, 3)
+                    .with_bug(Mutant::RefusalIgnored);
+                join(plan).describe("if the copies know different rings, the first is taken")
             }),
             Check::violates(CONVERGE, 4, || {
-                hints(Plan("hints-alone", "3:A", "", None), None).describe(
+                let plan = Plan::new("hints-alone").client_at(&[3], &[Put("A")]);
+                hints(plan, None).describe(
                     "without anti-entropy, no hint repeats what the lost disk acknowledged",
                 )
             }),
@@ -632,7 +735,8 @@ pub fn protocol() -> Protocol {
             }),
         ],
         obligations: vec![Obligation::obsolete("ended sessions", || {
-            register(Plan("", "1:A", "12", None))
+            let plan = Plan::new("").client_at(&[1], &[Put("A")]).cut(1, 2);
+            register(plan)
         })],
     }
 }

@@ -11,6 +11,8 @@ use super::bounds::InstantPreVotes;
 use super::history::History;
 use super::properties::{LINEARIZABLE, SEEN};
 use super::script;
+use super::script::Op::{Get, Put};
+use super::script::Script;
 use crate::prelude::*;
 use quorate_checker::bounded::Bound;
 
@@ -42,7 +44,7 @@ impl Bound<Server> for Bounds {
     }
 }
 
-fn world(members: u64, letters: &str, gives_up: bool) -> Model {
+fn world(members: u64, ops: Script, gives_up: bool) -> Model {
     let all: NodeSet = (0..members).map(NodeId).collect();
     let server = |me| {
         Variant::correct(Server(Store {
@@ -61,7 +63,7 @@ fn world(members: u64, letters: &str, gives_up: bool) -> Model {
         })
     });
     let world = World::new("", bounded.collect(), History::new(all.len()))
-        .client_at(NodeId(members - 1), script(0, letters, &mut (0..)))
+        .client_at(NodeId(members - 1), script(0, ops, &mut (0..)))
         .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable())
         .sometimes_observed(SEEN, |seen| seen.ghost.has_read_a_value)
         // Within two seconds no call is given up.
@@ -87,7 +89,7 @@ fn world(members: u64, letters: &str, gives_up: bool) -> Model {
 
 /// A put at n2, while a client at the next leader gets, puts and gets.
 fn failover() -> Model {
-    world(3, "A", false).client_at(NodeId(1), script(1, "rBr", &mut (10..)))
+    world(3, &[Put("A")], false).client_at(NodeId(1), script(1, &[Get, Put("B"), Get], &mut (10..)))
 }
 
 pub(super) fn worlds() -> Vec<Check> {
@@ -98,12 +100,12 @@ pub(super) fn worlds() -> Vec<Check> {
             )
         }),
         Check::holds(20_835, 50_025, || {
-            world(3, "rAr", false).crashes(0..1, 1).named("forwarded-gets").describe(
+            world(3, &[Get, Put("A"), Get], false).crashes(0..1, 1).named("forwarded-gets").describe(
                 "the same members; the third forwards a get, a put and a get, and the first may crash",
             )
         }),
         Check::holds(57_895, 159_263, || {
-            (world(2, "ABr", true).crashes(1..2, 1).named("forwarder-restarts")).describe(
+            (world(2, &[Put("A"), Put("B"), Get], true).crashes(1..2, 1).named("forwarder-restarts")).describe(
                 "two members; the follower forwards two puts and a get, may give up each, and may crash",
             )
         }),
@@ -179,19 +181,25 @@ pub(super) fn mutants() -> Vec<Check> {
     let seeded = |world: Model, bug| world.with_bug(bug).named(&name_of(bug));
     vec![
         Check::violates(LINEARIZABLE, 21, move || {
-            seeded(world(2, "ABr", false), Bug::SlotsForgotten)
-                .describe("the leader executes a forwarded put as often as it arrives")
+            seeded(
+                world(2, &[Put("A"), Put("B"), Get], false),
+                Bug::SlotsForgotten,
+            )
+            .describe("the leader executes a forwarded put as often as it arrives")
         }),
         Check::violates(LINEARIZABLE, 23, move || {
             seeded(failover(), Bug::ForwardedToNextLeader)
                 .describe("a put without an answer is forwarded to the next leader, too")
         }),
         Check::violates(LINEARIZABLE, 14, move || {
-            seeded(world(2, "Ar", true), Bug::GivenUpReportedAsRefused)
-                .describe("a forwarded put without an answer is said to have had no effect")
+            seeded(
+                world(2, &[Put("A"), Get], true),
+                Bug::GivenUpReportedAsRefused,
+            )
+            .describe("a forwarded put without an answer is said to have had no effect")
         }),
         Check::violates(RETURNS, 2, move || {
-            let world = world(2, "Ar", false);
+            let world = world(2, &[Put("A"), Get], false);
             let mutant =
                 |it: &Variant<Server>| Variant::mutant(it.machine().clone(), Bug::ForwardedOnce);
             let mutants = world.machines().map(mutant).collect();

@@ -11,6 +11,7 @@ use super::history::History;
 use super::properties::{DECIDED, SERVES, has_leader, invariants};
 use super::rules::has_its_timers;
 use super::script;
+use super::script::Op::Put;
 use crate::prelude::*;
 use crate::trials::{self, TIMERS};
 
@@ -168,7 +169,7 @@ const ELECTION_OF_FIVE: [&str; 24] = [
 /// n1 forwards a put to n0, which may step down at any moment.
 fn with_a_put() -> Model {
     world(3, Adversary::FailsQuorumChecks)
-        .client_at(NodeId(1), script(0, "A", &mut (0..)))
+        .client_at(NodeId(1), script(0, &[Put("A")], &mut (0..)))
         .begins_after(&[&ELECTION[..], &N2_FOLLOWS].concat())
 }
 
@@ -221,7 +222,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(68_256, 355_825, || {
             world(5, Adversary::FiresNoTimer)
-                .client_at(NodeId(0), script(0, "A", &mut (0..)))
+                .client_at(NodeId(0), script(0, &[Put("A")], &mut (0..)))
                 .begins_after(&ELECTION_OF_FIVE)
                 .sometimes_observed(DECIDED, |seen| !seen.ghost.decided.is_empty())
                 .never("fire Election")

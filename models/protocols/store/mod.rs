@@ -21,6 +21,7 @@ mod obsolete;
 mod properties;
 mod request_ids;
 mod rules;
+mod script;
 mod served;
 
 use crate::kv::RETRY;
@@ -33,6 +34,8 @@ use properties::{
     ABORTED, FENCED, FENCED_CALLED, FINISHED, LINEARIZABLE, MISMATCHED, ONE_LEADER, ONE_VALUE,
     ONLY_DECIDED, SEEN, SERVES, SURVIVES, TWO_LEADERS, has_leader, safety,
 };
+use script::Op::{DeleteWithSameId, Get, Increment, Put, Retry, Swap, SwitchKey};
+use script::Script;
 
 /// A cluster and its bounds.
 #[derive(Clone, Copy)]
@@ -120,57 +123,48 @@ impl Member for Variant<Server> {
 }
 
 /// Translates a script into the calls of one client.
-///
-/// - `r` gets, and a capital letter puts that letter as the value.
-/// - A lowercase letter is a compare-and-swap: `b` replaces A with B, and `a` replaces an absent
-///   value with A.
-/// - `+` increments under a new request id, and `*` retries the previous command.
-/// - `-` deletes under the previous request id.
-/// - `/` switches to a second key for the calls that follow.
-fn script(client: u64, letters: &str, call_ids: &mut RangeFrom<CallId>) -> Vec<Call> {
+fn script(client: u64, ops: Script, call_ids: &mut RangeFrom<CallId>) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
     let (mut key, mut serial) = ("x", 0);
-    for letter in letters.chars() {
+    for &op in ops {
         let mut last = calls.last().cloned();
-        if let ('*', Some(Call::Command { call_id, .. })) = (letter, &mut last) {
+        if let (Retry, Some(Call::Command { call_id, .. })) = (op, &mut last) {
             *call_id += RETRY;
             calls.extend(last);
             continue;
         }
-        if letter == '/' {
+        if op == SwitchKey {
             key = "y";
             continue;
         }
         let (call_id, key) = (call_ids.next().unwrap_or_default(), key.to_owned());
-        serial += u64::from(letter == '+');
+        serial += u64::from(op == Increment);
         let request_id = RequestId::new(client, serial);
-        calls.push(match letter {
-            'r' => Call::Get { call_id, key },
-            'a'..='z' => {
-                let new = letter.to_ascii_uppercase();
-                let expected = char::from(new as u8 - 1);
-                Call::CompareAndSwap {
-                    call_id,
-                    key,
-                    expected: expected.is_ascii_uppercase().then(|| expected.to_string()),
-                    new: new.to_string(),
-                }
-            }
-            '+' => Call::Command {
+        calls.push(match op {
+            Get => Call::Get { call_id, key },
+            Swap(expected, new) => Call::CompareAndSwap {
+                call_id,
+                key,
+                expected: expected.map(str::to_owned),
+                new: new.to_owned(),
+            },
+            Increment => Call::Command {
                 call_id,
                 request_id,
                 operation: Operation::Increment { key, by: 1 },
             },
-            '-' => Call::Command {
+            DeleteWithSameId => Call::Command {
                 call_id,
                 request_id,
                 operation: Operation::Delete { key },
             },
-            value => Call::Put {
+            Put(value) => Call::Put {
                 call_id,
                 key,
-                value: value.to_string(),
+                value: value.to_owned(),
             },
+            Retry => unreachable!("a retry follows a command"),
+            SwitchKey => unreachable!("switching the key makes no call"),
         });
     }
     calls
@@ -185,12 +179,12 @@ fn script(client: u64, letters: &str, call_ids: &mut RangeFrom<CallId>) -> Vec<C
 const ROUNDS: u32 = 7;
 
 /// A world with all properties.
-fn world(cluster: Cluster, scripts: &[&str], make: Make<'_, Store>) -> Model {
+fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     let history = History::new(cluster.members);
     let mut world = World::new("", cluster.machines(make), history);
     let mut call_ids = 0..;
-    for (client, letters) in (0..).zip(scripts) {
-        world = world.client(script(client, letters, &mut call_ids));
+    for (client, ops) in (0..).zip(scripts) {
+        world = world.client(script(client, ops, &mut call_ids));
     }
     let world = world
         .crashes(cluster.all(), cluster.crashes)
@@ -213,7 +207,7 @@ fn world(cluster: Cluster, scripts: &[&str], make: Make<'_, Store>) -> Model {
 }
 
 /// A world with the reductions, which assume the correct machine.
-fn reduced(cluster: Cluster, scripts: &[&str], make: Make<'_, Store>) -> Model {
+fn reduced(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     let crashes = cluster.crashes > 0;
     world(cluster, scripts, make)
         .drop_obsolete(obsolete_at_sender, move |sent, to| {
@@ -225,7 +219,7 @@ fn reduced(cluster: Cluster, scripts: &[&str], make: Make<'_, Store>) -> Model {
 }
 
 /// The correct machine, with all properties.
-fn correct(cluster: Cluster, scripts: &[&str]) -> Model {
+fn correct(cluster: Cluster, scripts: &[Script]) -> Model {
     reduced(cluster, scripts, &Variant::correct)
 }
 
@@ -242,7 +236,7 @@ fn make(mutant: Mutant) -> impl Fn(Store) -> Variant<Store> {
 }
 
 /// A world with a seeded bug. It has no reductions, because they could hide the bug.
-fn mutant(mutant: Mutant, cluster: Cluster, scripts: &[&str]) -> Model {
+fn mutant(mutant: Mutant, cluster: Cluster, scripts: &[Script]) -> Model {
     world(cluster, scripts, &make(mutant)).named(&name_of(mutant))
 }
 
@@ -276,19 +270,19 @@ pub fn protocol() -> Protocol {
 fn live_worlds() -> Vec<Check> {
     vec![
         Check::holds(23_975, 133_721, || {
-            correct(THREE, &["A", "r"])
+            correct(THREE, &[&[Put("A")], &[Get]])
                 .named("put-and-get")
                 .describe("three members, two terms; one client puts, another gets")
                 .except(ABORTED)
         }),
         Check::holds(25_390, 128_440, || {
-            correct(THREE, &["A", "B"])
+            correct(THREE, &[&[Put("A")], &[Put("B")]])
                 .named("two-puts")
                 .describe("three members, two terms; two clients put")
                 .except(SEEN)
         }),
         Check::holds(540, 1_155, || {
-            correct(TWO, &["A", "r"])
+            correct(TWO, &[&[Put("A")], &[Get]])
                 .named("two-members")
                 .describe("two members, two terms; one client puts, another gets")
                 .except(TWO_LEADERS)
@@ -297,7 +291,7 @@ fn live_worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(465, 1_042, || {
-            correct(CRASH_OF_TWO, &["A"])
+            correct(CRASH_OF_TWO, &[&[Put("A")]])
                 .named("two-members-crash")
                 .describe("two members, two terms, one crash; a client puts")
                 .except(TWO_LEADERS)
@@ -308,7 +302,7 @@ fn live_worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(118_760, 684_141, || {
-            correct(CRASH, &["A", "r"])
+            correct(CRASH, &[&[Put("A")], &[Get]])
                 .named("crash")
                 .describe("three members, two terms, one crash; one client puts, another gets")
                 .except(ABORTED)
@@ -319,7 +313,7 @@ fn live_worlds() -> Vec<Check> {
                     stopped: 1,
                     ..CRASH
                 },
-                &["A", "r"],
+                &[&[Put("A")], &[Get]],
                 &crash_stop,
             )
             .named("crash-stop")
@@ -327,13 +321,13 @@ fn live_worlds() -> Vec<Check> {
             .except(ABORTED)
         }),
         Check::holds_by_subsumption(135_050, 140_158, || {
-            correct(CUT, &["A", "r"])
+            correct(CUT, &[&[Put("A")], &[Get]])
                 .named("cut")
                 .describe("three members, two terms, one cut; one client puts, another gets")
                 .except(ABORTED)
         }),
         Check::holds(132_090, 707_177, || {
-            correct(CRASH_AND_CUT, &["A"])
+            correct(CRASH_AND_CUT, &[&[Put("A")]])
                 .named("crash-and-cut")
                 .describe("three members, two terms, one crash, one cut; a client puts")
                 .except(FINISHED)
@@ -341,7 +335,7 @@ fn live_worlds() -> Vec<Check> {
                 .except(SEEN)
         }),
         Check::holds_by_subsumption(64_742, 66_655, || {
-            correct(THREE_TERMS, &["A", "r"])
+            correct(THREE_TERMS, &[&[Put("A")], &[Get]])
                 .named("three-terms")
                 .describe("three members, three terms; one client puts, another gets")
                 .except(ABORTED)
@@ -353,31 +347,31 @@ fn live_worlds() -> Vec<Check> {
 fn safe_worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(41_037, 43_325, || {
-            correct(THREE, &["A", "rr"])
+            correct(THREE, &[&[Put("A")], &[Get, Get]])
                 .named("two-gets")
                 .describe("three members, two terms; one client puts, another gets twice")
                 .except(ABORTED)
         }),
         Check::holds_by_subsumption(54_745, 57_159, || {
-            correct(THREE, &["a", "br"])
+            correct(THREE, &[&[Swap(None, "A")], &[Swap(Some("A"), "B"), Get]])
                 .named("swaps")
                 .describe("three members, two terms; two clients compare and swap, one gets")
                 .except(ABORTED)
                 .sometimes_observed(MISMATCHED, |seen| seen.ghost.has_mismatch)
         }),
         Check::holds_by_subsumption(81_750, 84_844, || {
-            correct(THREE, &["AB", "r"])
+            correct(THREE, &[&[Put("A"), Put("B")], &[Get]])
                 .named("puts-and-get")
                 .describe("three members, two terms; one client puts twice, another gets")
         }),
         Check::holds(153_667, 821_575, || {
-            correct(CRASH, &["A", "B"])
+            correct(CRASH, &[&[Put("A")], &[Put("B")]])
                 .named("crash-between-puts")
                 .describe("three members, two terms, one crash; two clients put")
                 .except(SEEN)
         }),
         Check::holds(354_004, 1_866_568, || {
-            correct(CUT, &["A", "B"])
+            correct(CUT, &[&[Put("A")], &[Put("B")]])
                 .named("cut-between-puts")
                 .describe("three members, two terms, one cut; two clients put")
                 .except(SEEN)
@@ -387,30 +381,30 @@ fn safe_worlds() -> Vec<Check> {
                 crashes: 2,
                 ..THREE
             };
-            correct(two_crashes, &["A", "r"])
+            correct(two_crashes, &[&[Put("A")], &[Get]])
                 .named("two-crashes")
                 .describe("three members, two terms, two crashes; one client puts, another gets")
                 .except(ABORTED)
         }),
         Check::holds(204_737, 1_090_250, || {
-            correct(THREE_TERMS, &["A", "B"])
+            correct(THREE_TERMS, &[&[Put("A")], &[Put("B")]])
                 .named("puts-in-three-terms")
                 .describe("three members, three terms; two clients put")
                 .except(SEEN)
         }),
         Check::holds_by_subsumption(198_805, 222_964, || {
-            correct(THREE, &["A/B", "r"])
+            correct(THREE, &[&[Put("A"), SwitchKey, Put("B")], &[Get]])
                 .named("two-keys")
                 .describe("three members, two terms; one client puts two keys, another gets one")
                 .except(ABORTED)
         }),
         Check::holds_by_subsumption(223_907, 232_271, || {
-            correct(THREE, &["A", "B", "r"])
+            correct(THREE, &[&[Put("A")], &[Put("B")], &[Get]])
                 .named("three-clients")
                 .describe("three members, two terms; two clients put, another gets")
         }),
         Check::holds_by_subsumption(70_028, 75_820, || {
-            correct(FOUR, &["A", "r"])
+            correct(FOUR, &[&[Put("A")], &[Get]])
                 .named("four-members")
                 .describe("four members, two terms; one client puts, another gets")
                 .except(ABORTED)
@@ -420,7 +414,7 @@ fn safe_worlds() -> Vec<Check> {
                 members: 5,
                 ..THREE
             };
-            correct(five, &["A"])
+            correct(five, &[&[Put("A")]])
                 .named("five-members")
                 .describe("five members, two terms; a client puts")
                 .except(FINISHED)
@@ -434,7 +428,7 @@ fn safe_worlds() -> Vec<Check> {
 fn large_worlds() -> Vec<Check> {
     vec![
         Check::holds(1_656_096, 9_997_985, || {
-            correct(CRASH_AND_CUT, &["A", "r"])
+            correct(CRASH_AND_CUT, &[&[Put("A")], &[Get]])
                 .named("crash-and-cut-and-get")
                 .describe(
                     "three members, two terms, one crash, one cut; one client puts, another gets",
@@ -446,7 +440,7 @@ fn large_worlds() -> Vec<Check> {
                 crashes: 1,
                 ..THREE_TERMS
             };
-            correct(cluster, &["A", "r"])
+            correct(cluster, &[&[Put("A")], &[Get]])
                 .named("three-terms-and-a-crash")
                 .describe("three members, three terms, one crash; one client puts, another gets")
                 .except(ABORTED)
@@ -464,7 +458,7 @@ fn mutants_of_leaders() -> Vec<Check> {
                 .describe("a member without a leader leads at once, without votes")
         }),
         Check::violates(SERVES, 0, || {
-            mutant(Mutant::FixedLeader, THREE, &["A"])
+            mutant(Mutant::FixedLeader, THREE, &[&[Put("A")]])
                 .describe("after the first leader no other is elected")
         }),
         Check::violates(ONE_LEADER, 8, move || {
@@ -486,74 +480,75 @@ fn mutants_of_leaders() -> Vec<Check> {
                 .describe("a leader that learns of a later term leads that")
         }),
         Check::violates(FENCED, 11, || {
-            mutant(Mutant::LeadsAfterRestart, CRASH, &["rr"])
+            mutant(Mutant::LeadsAfterRestart, CRASH, &[&[Get, Get]])
                 .describe("a leader that crashed continues to lead when it restarts")
         }),
         Check::violates(LINEARIZABLE, 12, || {
-            mutant(Mutant::ReadsLocally, THREE, &["Ar"])
+            mutant(Mutant::ReadsLocally, THREE, &[&[Put("A"), Get]])
                 .named("gets-unconfirmed")
                 .describe(
                     "a leader answers gets from its own disk, without confirming that it leads",
                 )
         }),
         Check::violates(LINEARIZABLE, 13, || {
-            mutant(Mutant::DirtyReads, THREE, &["A", "rr"])
+            mutant(Mutant::DirtyReads, THREE, &[&[Put("A")], &[Get, Get]])
                 .describe("a get returns a value that is prepared and not decided")
         }),
         Check::violates(FENCED, 10, || {
-            mutant(Mutant::CountsLateAnswers, THREE, &["rr"])
+            mutant(Mutant::CountsLateAnswers, THREE, &[&[Get, Get]])
                 .named("late-reply")
                 .describe("an answer to an earlier request counts for the present one")
         }),
         Check::violates(LINEARIZABLE, 12, || {
-            mutant(Mutant::AbortUndoesNothing, THREE, &["Ar"]).describe(
+            mutant(Mutant::AbortUndoesNothing, THREE, &[&[Put("A"), Get]]).describe(
                 "after a timeout a leader reports a write as failed, and does not undo it",
             )
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(Mutant::UnknownReportedAsFailed, THREE, &["Ar"])
+            mutant(Mutant::UnknownReportedAsFailed, THREE, &[&[Put("A"), Get]])
                 .describe("a deposed leader reports a write of unknown outcome as failed")
         }),
         Check::violates(SURVIVES, 13, || {
-            mutant(Mutant::AbortsByKey, THREE, &["AB"])
+            mutant(Mutant::AbortsByKey, THREE, &[&[Put("A"), Put("B")]])
                 .named("abort-by-key")
                 .describe("an abort removes whatever is prepared of a key")
         }),
         Check::violates(ONE_VALUE, 11, || {
-            mutant(Mutant::VersionsFromClock, THREE, &["AB"])
+            mutant(Mutant::VersionsFromClock, THREE, &[&[Put("A"), Put("B")]])
                 .describe("versions are milliseconds, and two writes may share one")
         }),
         Check::violates(SERVES, 4, || {
-            mutant(Mutant::NoRetries, THREE, &["A"]).describe("lost messages are not sent again")
+            mutant(Mutant::NoRetries, THREE, &[&[Put("A")]])
+                .describe("lost messages are not sent again")
         }),
         Check::violates(ONE_VALUE, 12, || {
-            mutant(Mutant::NewLeaderSkipsQuery, THREE, &["AB"])
+            mutant(Mutant::NewLeaderSkipsQuery, THREE, &[&[Put("A"), Put("B")]])
                 .describe("a new leader goes by its own disk, and aborts what was committed")
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(Mutant::PresumesAbort, THREE, &["Ar"])
+            mutant(Mutant::PresumesAbort, THREE, &[&[Put("A"), Get]])
                 .named("ignores-prepared")
                 .describe("a new leader takes prepared records for aborted ones")
         }),
         Check::violates(ONLY_DECIDED, 12, || {
-            mutant(Mutant::PresumesCommit, THREE, &["Ar"])
+            mutant(Mutant::PresumesCommit, THREE, &[&[Put("A"), Get]])
                 .describe("a new leader takes prepared records for committed ones")
         }),
         Check::violates(SURVIVES, 6, || {
-            mutant(Mutant::DecidesAlone, THREE, &["A"])
+            mutant(Mutant::DecidesAlone, THREE, &[&[Put("A")]])
                 .named("ignores-replies")
                 .describe("a leader decides without waiting for acknowledgements")
         }),
         Check::violates(SURVIVES, 6, || {
-            mutant(Mutant::CountsOnlyReachable, THREE, &["A"])
+            mutant(Mutant::CountsOnlyReachable, THREE, &[&[Put("A")]])
                 .describe("members that do not answer in time are not counted as members")
         }),
         Check::violates(SURVIVES, 10, || {
-            mutant(Mutant::HalfDecides, FOUR, &["A"])
+            mutant(Mutant::HalfDecides, FOUR, &[&[Put("A")]])
                 .describe("half of the members count as a majority")
         }),
         Check::violates(SURVIVES, 11, || {
-            mutant(Mutant::CountsRepeatedAnswers, FOUR, &["A"])
+            mutant(Mutant::CountsRepeatedAnswers, FOUR, &[&[Put("A")]])
                 .named("reply-counted-twice")
                 .describe("a repeated answer counts again")
         }),
@@ -564,34 +559,34 @@ fn mutants_of_leaders() -> Vec<Check> {
 fn mutants_of_members() -> Vec<Check> {
     vec![
         Check::violates(FENCED, 8, || {
-            mutant(Mutant::NoFencing, THREE, &["r"])
+            mutant(Mutant::NoFencing, THREE, &[&[Get]])
                 .named("no-fencing-of-gets")
                 .describe("members obey leaders of earlier terms")
         }),
         Check::violates(ONE_VALUE, 16, || {
-            mutant(Mutant::NoFencing, THREE, &["A", "B"])
+            mutant(Mutant::NoFencing, THREE, &[&[Put("A")], &[Put("B")]])
                 .describe("members obey leaders of earlier terms, so that two write at once")
                 .symmetric(THREE.all())
         }),
         Check::violates(SURVIVES, 8, || {
-            mutant(Mutant::PrepareStoresNothing, THREE, &["A"])
+            mutant(Mutant::PrepareStoresNothing, THREE, &[&[Put("A")]])
                 .describe("a member acknowledges a prepare, and persists nothing")
         }),
         Check::violates(SURVIVES, 12, || {
-            mutant(Mutant::LastArrivalWins, THREE, &["AB"])
+            mutant(Mutant::LastArrivalWins, THREE, &[&[Put("A"), Put("B")]])
                 .named("arrival-wins")
                 .describe("a member keeps whatever record arrives last")
         }),
         Check::violates(ONLY_DECIDED, 7, || {
-            mutant(Mutant::CommitsOnPrepare, THREE, &["A"])
+            mutant(Mutant::CommitsOnPrepare, THREE, &[&[Put("A")]])
                 .describe("a member takes prepared records for committed ones")
         }),
         Check::violates(SURVIVES, 10, || {
-            mutant(Mutant::NoDecisionLog, CRASH, &["A"])
+            mutant(Mutant::NoDecisionLog, CRASH, &[&[Put("A")]])
                 .describe("a leader does not persist its decisions")
         }),
         Check::violates(SURVIVES, 10, || {
-            world(CRASH, &["A"], &Variant::correct)
+            world(CRASH, &[&[Put("A")]], &Variant::correct)
                 .named("lying-disk")
                 .describe("a disk loses acknowledged writes")
                 .disk(Disk::Lying)
@@ -608,14 +603,22 @@ fn obligations() -> Vec<Obligation> {
         ..ONE_TERM
     };
     vec![
-        Obligation::obsolete("obsolete get", || correct(TWO, &["Ar"])),
-        Obligation::obsolete("obsolete with two keys", || correct(TWO, &["A/B"])),
-        Obligation::obsolete("obsolete retry", || correct(TWO, &["+*"])),
-        Obligation::obsolete("obsolete with three members", || correct(ONE_TERM, &["A"])),
-        Obligation::obsolete("obsolete with a crash", || correct(CRASH_OF_TWO, &["A"])),
-        Obligation::obsolete("obsolete with a cut", move || correct(cut_of_two, &["A"])),
+        Obligation::obsolete("obsolete get", || correct(TWO, &[&[Put("A"), Get]])),
+        Obligation::obsolete("obsolete with two keys", || {
+            correct(TWO, &[&[Put("A"), SwitchKey, Put("B")]])
+        }),
+        Obligation::obsolete("obsolete retry", || correct(TWO, &[&[Increment, Retry]])),
+        Obligation::obsolete("obsolete with three members", || {
+            correct(ONE_TERM, &[&[Put("A")]])
+        }),
+        Obligation::obsolete("obsolete with a crash", || {
+            correct(CRASH_OF_TWO, &[&[Put("A")]])
+        }),
+        Obligation::obsolete("obsolete with a cut", move || {
+            correct(cut_of_two, &[&[Put("A")]])
+        }),
         Obligation::obsolete("obsolete after a last crash", || {
-            reduced(CRASH_OF_TWO, &["A"], &crash_stop)
+            reduced(CRASH_OF_TWO, &[&[Put("A")]], &crash_stop)
         }),
         // A restart forgets the leader, so a known leader's heartbeat may still matter.
         Obligation::obsolete("known heartbeats are obsolete in spite of crashes", || {
@@ -623,24 +626,29 @@ fn obligations() -> Vec<Obligation> {
                 terms: 1,
                 ..CRASH_OF_TWO
             };
-            world(crash, &["A"], &Variant::correct).drop_obsolete(obsolete_at_sender, |sent, to| {
-                obsolete_at_receiver(sent, to, false)
-            })
+            world(crash, &[&[Put("A")]], &Variant::correct)
+                .drop_obsolete(obsolete_at_sender, |sent, to| {
+                    obsolete_at_receiver(sent, to, false)
+                })
         })
         .refuted(),
-        Obligation::symmetric("symmetric put", || correct(ONE_TERM, &["A"])),
+        Obligation::symmetric("symmetric put", || correct(ONE_TERM, &[&[Put("A")]])),
         Obligation::symmetric("symmetric elections", || correct(THREE, &[])),
-        Obligation::symmetric("symmetric swap and get", || correct(TWO, &["ar"])),
-        Obligation::symmetric("symmetric retry", || correct(TWO, &["+*"])),
-        Obligation::symmetric("symmetric with a crash", || correct(CRASH_OF_TWO, &["A"])),
+        Obligation::symmetric("symmetric swap and get", || {
+            correct(TWO, &[&[Swap(None, "A"), Get]])
+        }),
+        Obligation::symmetric("symmetric retry", || correct(TWO, &[&[Increment, Retry]])),
+        Obligation::symmetric("symmetric with a crash", || {
+            correct(CRASH_OF_TWO, &[&[Put("A")]])
+        }),
         Obligation::symmetric("symmetric with a cut", move || {
             correct(cut_in_one_term, &[])
         }),
         Obligation::symmetric("symmetric after a last crash", || {
-            reduced(CRASH_OF_TWO, &["A"], &crash_stop)
+            reduced(CRASH_OF_TWO, &[&[Put("A")]], &crash_stop)
         }),
         Obligation::symmetric("symmetric without fencing", || {
-            mutant(Mutant::NoFencing, TWO, &["A"]).symmetric(TWO.all())
+            mutant(Mutant::NoFencing, TWO, &[&[Put("A")]]).symmetric(TWO.all())
         }),
     ]
 }

@@ -7,6 +7,8 @@ use quorate_protocols::storage::store::{
 use quorate_protocols::values::kv::Records;
 
 use super::properties::{ABORTED, FENCED_CALLED, LINEARIZABLE, SEEN, TWO_LEADERS};
+use super::script::Op::{DeleteWithSameId, Increment, Put, Retry};
+use super::script::Script;
 use super::{Cluster, Model, THREE, TWO, correct, reduced};
 use crate::kv::{CONFLICT, FORGOTTEN, RETRIED, ignore_conflict, without_expiry};
 use crate::prelude::*;
@@ -19,7 +21,7 @@ const ONE_RECORD: Cluster = Cluster { clients: 1, ..TWO };
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(12_245, 67_658, || {
-            correct(THREE, &["+*"])
+            correct(THREE, &[&[Increment, Retry]])
                 .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
                 .named("retry")
                 .describe("three members, two terms; a client increments, and retries that")
@@ -27,14 +29,14 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(SEEN)
         }),
         Check::holds_by_subsumption(88_767, 92_970, || {
-            correct(THREE, &["+*", "A"])
+            correct(THREE, &[&[Increment, Retry], &[Put("A")]])
                 .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
                 .named("retry-between-puts")
                 .describe("three members, two terms; one client retries an increment, another puts")
                 .except(SEEN)
         }),
         Check::holds(12_703, 69_164, || {
-            correct(THREE, &["+-"])
+            correct(THREE, &[&[Increment, DeleteWithSameId]])
                 .sometimes_observed(CONFLICT, |seen| seen.ghost.clients.has_conflict())
                 .named("id-conflict")
                 .describe("three members, two terms; a client uses one request id for two commands")
@@ -42,7 +44,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(SEEN)
         }),
         Check::holds(2_159, 4_811, || {
-            correct(ONE_RECORD, &["+*", "+"])
+            correct(ONE_RECORD, &[&[Increment, Retry], &[Increment]])
                 .sometimes_observed(FORGOTTEN, |seen| seen.ghost.clients.forgotten)
                 .named("session-expiry")
                 .describe("two members keep the record of one client; two increment, one retries")
@@ -55,33 +57,49 @@ pub(super) fn worlds() -> Vec<Check> {
 }
 
 pub(super) fn mutants() -> Vec<Check> {
-    fn mutant(mutant: Mutant, cluster: Cluster, scripts: &[&str]) -> Model {
+    fn mutant(mutant: Mutant, cluster: Cluster, scripts: &[Script]) -> Model {
         reduced(cluster, scripts, &with(mutant)).named(&name_of(mutant))
     }
     vec![
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(Mutant::NoRequestIds, ONE_TERM, &["+*"])
+            mutant(Mutant::NoRequestIds, ONE_TERM, &[&[Increment, Retry]])
                 .describe("a retried command is executed again")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(Mutant::IdConflictIgnored, ONE_TERM, &["+-"])
-                .describe("a command gets the reply of another one with its request id")
+            mutant(
+                Mutant::IdConflictIgnored,
+                ONE_TERM,
+                &[&[Increment, DeleteWithSameId]],
+            )
+            .describe("a command gets the reply of another one with its request id")
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(Mutant::PutsDropRecords, ONE_TERM, &["+*", "A"])
-                .describe("a put drops the records of earlier commands")
+            mutant(
+                Mutant::PutsDropRecords,
+                ONE_TERM,
+                &[&[Increment, Retry], &[Put("A")]],
+            )
+            .describe("a put drops the records of earlier commands")
         }),
         Check::violates(LINEARIZABLE, 16, || {
-            mutant(Mutant::FinishesWithoutRecords, THREE, &["+*"])
-                .describe("a leader that finishes another's write drops its records")
+            mutant(
+                Mutant::FinishesWithoutRecords,
+                THREE,
+                &[&[Increment, Retry]],
+            )
+            .describe("a leader that finishes another's write drops its records")
         }),
         Check::violates(LINEARIZABLE, 14, || {
             let cluster = Cluster {
                 terms: 1,
                 ..ONE_RECORD
             };
-            mutant(Mutant::ExpiredSessionAccepted, cluster, &["+*", "+"])
-                .describe("a client whose record is forgotten counts as a new one")
+            mutant(
+                Mutant::ExpiredSessionAccepted,
+                cluster,
+                &[&[Increment, Retry], &[Increment]],
+            )
+            .describe("a client whose record is forgotten counts as a new one")
         }),
     ]
 }

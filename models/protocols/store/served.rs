@@ -19,6 +19,7 @@ use super::rules::{
     recovers_before_it_writes, refuses_exactly, tells_outcomes,
 };
 use super::script;
+use super::script::Op::{Get, Increment, Put, Retry, Swap};
 use crate::kv::{FORGOTTEN, RETRIED};
 use crate::prelude::*;
 use crate::trials::{self, BUSY, Bug, INVALID, PROMPT, REFUSALS, TIMERS};
@@ -216,8 +217,8 @@ fn worlds_of_three() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(5_496, 9_754, || {
             led(Cluster { terms: 2, ..THREE })
-                .client_at(NodeId(0), script(0, "A", &mut (0..)))
-                .client_at(NodeId(2), script(1, "r", &mut (10..)))
+                .client_at(NodeId(0), script(0, &[Put("A")], &mut (0..)))
+                .client_at(NodeId(2), script(1, &[Get], &mut (10..)))
                 .sometimes(FINISHED, finishes)
                 .sometimes_observed(SEEN, |seen| seen.ghost.has_read_a_value)
                 .sometimes_observed(FENCED_CALLED, |seen| {
@@ -231,7 +232,7 @@ fn worlds_of_three() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(5_561, 5_579, || {
             led(Cluster { terms: 2, ..THREE })
-                .client_at(NodeId(2), script(0, "A", &mut (0..)))
+                .client_at(NodeId(2), script(0, &[Put("A")], &mut (0..)))
                 .crashes(0..3, 1)
                 .named("served-crash")
                 .describe(
@@ -241,8 +242,8 @@ fn worlds_of_three() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(818, 914, || {
             led(Cluster { terms: 2, ..THREE })
-                .client_at(NodeId(0), script(0, "AB", &mut (0..)))
-                .client_at(NodeId(1), script(1, "C", &mut (10..)))
+                .client_at(NodeId(0), script(0, &[Put("A"), Put("B")], &mut (0..)))
+                .client_at(NodeId(1), script(1, &[Put("C")], &mut (10..)))
                 .begins_after(&[&ELECTION[..], &N1_MISSES_A_PUT].concat())
                 .never("fire Election")
                 .named("served-stale-leader")
@@ -263,7 +264,7 @@ fn small_worlds() -> Vec<Check> {
                 ..TWO
             };
             trials::always(world(cluster, &Variant::correct), BUSY, is_busy_when_full)
-                .client_at(NodeId(1), script(0, "+*", &mut (0..)))
+                .client_at(NodeId(1), script(0, &[Increment, Retry], &mut (0..)))
                 .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
                 .never("fire Resend")
                 .named("served-retry")
@@ -274,9 +275,9 @@ fn small_worlds() -> Vec<Check> {
         }),
         Check::holds(12_416, 31_474, || {
             led(TWO)
-                .client_at(NodeId(0), script(0, "a", &mut (0..)))
-                .client_at(NodeId(1), script(1, "a", &mut (10..)))
-                .client_at(NodeId(1), script(2, "r", &mut (20..)))
+                .client_at(NodeId(0), script(0, &[Swap(None, "A")], &mut (0..)))
+                .client_at(NodeId(1), script(1, &[Swap(None, "A")], &mut (10..)))
+                .client_at(NodeId(1), script(2, &[Get], &mut (20..)))
                 .sometimes_observed(MISMATCHED, |seen| seen.ghost.has_mismatch)
                 .named("served-queue")
                 .describe(
@@ -286,13 +287,16 @@ fn small_worlds() -> Vec<Check> {
         }),
         Check::holds(2_529, 4_448, || {
             let mut call_ids = 0..;
-            let increments = (0..3).flat_map(|client| script(client, "+", &mut call_ids));
+            let increments = (0..3).flat_map(|client| script(client, &[Increment], &mut call_ids));
             let cluster = Cluster {
                 clients_max: Some(1),
                 ..TWO
             };
             led(cluster)
-                .client_at(NodeId(1), increments.chain(script(0, "A", &mut (10..))))
+                .client_at(
+                    NodeId(1),
+                    increments.chain(script(0, &[Put("A")], &mut (10..))),
+                )
                 .sometimes_observed(FORGOTTEN, |seen| seen.ghost.clients.forgotten)
                 .named("served-expiry")
                 .describe(
@@ -318,8 +322,9 @@ fn small_worlds() -> Vec<Check> {
 }
 
 pub(super) fn mutants() -> Vec<Check> {
-    let with_a_put =
-        |make: Make<'_, Server>| world(TWO, make).client_at(NodeId(1), script(0, "A", &mut (0..)));
+    let with_a_put = |make: Make<'_, Server>| {
+        world(TWO, make).client_at(NodeId(1), script(0, &[Put("A")], &mut (0..)))
+    };
     let seeded = move |bug: Bug| bug.label(with_a_put(&with(bug)));
     let mutant = move |bug: Mutant| with_a_put(&with(bug)).named(&name_of(bug));
     vec![

@@ -5,12 +5,15 @@ use quorate_protocols::values::merkle::keyed::{Place, Shape};
 
 mod history;
 mod mutants;
+mod script;
 mod symbolic_hash;
 
 use history::History;
 use mutants::Mutant;
 
 use crate::prelude::*;
+use script::Op::{Delete, Put};
+use script::{Op, Script};
 pub use symbolic_hash::{Encoding, SymbolicHash};
 
 /// Once faults end, all replicas become equal.
@@ -71,12 +74,12 @@ impl Line {
     }
 }
 
-/// The script of a client: `a=x` puts *x* under *a*, and `a-` deletes it.
-fn script(writes: &str, call_ids: &mut impl Iterator<Item = u64>) -> Vec<Call> {
-    let call = |(write, call_id): (&str, u64)| {
-        let (key, value) = match write.split_once('=') {
-            Some((key, value)) => (key, Some(value.to_owned())),
-            None => (write.trim_end_matches('-'), None),
+/// Translates a script into the calls of one client.
+fn script(writes: Script, call_ids: &mut impl Iterator<Item = u64>) -> Vec<Call> {
+    let call = |(write, call_id): (&Op, u64)| {
+        let (key, value) = match *write {
+            Put(key, value) => (key, Some(value.to_owned())),
+            Delete(key) => (key, None),
         };
         let key = key.to_owned();
         Call::Put {
@@ -85,7 +88,7 @@ fn script(writes: &str, call_ids: &mut impl Iterator<Item = u64>) -> Vec<Call> {
             value,
         }
     };
-    writes.split(' ').zip(call_ids).map(call).collect()
+    writes.iter().zip(call_ids).map(call).collect()
 }
 
 /// Timers that may fire in a recovery: a line of three takes two comparisons of each pair, and one
@@ -93,7 +96,7 @@ fn script(writes: &str, call_ids: &mut impl Iterator<Item = u64>) -> Vec<Call> {
 const ROUNDS: u32 = 8;
 
 /// A world with every property.
-fn world(name: &str, line: Line, clients: &[&str], make: Make<'_, Sync<SymbolicHash>>) -> Model {
+fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<SymbolicHash>>) -> Model {
     let replicas = NodeSet::first(line.count).iter();
     let replicas = replicas.map(|me| make(line.machine(me)));
     let mut world = World::new(name, replicas.collect(), History::default());
@@ -152,7 +155,7 @@ fn stored_entries_stay(snapshot: &Snapshot<'_, Replica, History>) -> bool {
     })
 }
 
-fn correct(name: &str, line: Line, clients: &[&str]) -> Model {
+fn correct(name: &str, line: Line, clients: &[Script]) -> Model {
     world(name, line, clients, &Variant::correct)
 }
 
@@ -171,7 +174,7 @@ fn under_cuts(name: &str, make: Make<'_, Sync<SymbolicHash>>) -> Model {
         let entries: Vec<_> = nodes.map(|(_, state)| &state.durable.entries).collect();
         entries.windows(2).all(|pair| pair[0] == pair[1])
     };
-    world(name, ring, &["a=x a-"], make)
+    world(name, ring, &[&[Put("a", "x"), Delete("a")]], make)
         .contacts(NodeSet::first(1))
         .tolerates_cuts(
             UNDER_CUTS,
@@ -183,7 +186,7 @@ fn under_cuts(name: &str, make: Make<'_, Sync<SymbolicHash>>) -> Model {
 }
 
 /// A world of two replicas with a seeded bug.
-fn mutant(mutant: Mutant, clients: &[&str]) -> Model {
+fn mutant(mutant: Mutant, clients: &[Script]) -> Model {
     world(&name_of(mutant), TWO, clients, &with(mutant))
 }
 
@@ -201,7 +204,7 @@ pub fn protocol() -> Protocol {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(468, 756, || {
-            correct("one-key", TWO, &["a=x", "a=y"])
+            correct("one-key", TWO, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("two replicas; two clients write one key, at any replica")
                 .sometimes_observed("two writes are concurrent", |seen| {
                     seen.ghost.has_concurrent_writes()
@@ -209,51 +212,62 @@ fn worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(11_644, 25_979, || {
-            correct("deletes", TWO, &["a=x a-", "a=y"])
-                .describe("two replicas; one client writes and deletes a key, another writes it")
+            correct(
+                "deletes",
+                TWO,
+                &[&[Put("a", "x"), Delete("a")], &[Put("a", "y")]],
+            )
+            .describe("two replicas; one client writes and deletes a key, another writes it")
         }),
         Check::holds(1_810, 3_432, || {
-            correct("shapes", TWO, &["a=x b=x"])
+            correct("shapes", TWO, &[&[Put("a", "x"), Put("b", "x")]])
                 .describe("two replicas with trees of different shapes; one client writes two keys")
         })
         .cross_checked(),
         Check::holds_by_subsumption(281, 515, || {
-            correct("more-shapes", TWO, &["a=x b=x", "c=y"]).describe(
-                "two replicas with trees of different shapes; two clients write three keys",
+            correct(
+                "more-shapes",
+                TWO,
+                &[&[Put("a", "x"), Put("b", "x")], &[Put("c", "y")]],
             )
+            .describe("two replicas with trees of different shapes; two clients write three keys")
         }),
         Check::holds_by_subsumption(281, 459, || {
             let wide = Line {
                 bucket_max: 2,
                 ..TWO
             };
-            correct("wide", wide, &["a=x b=x", "c=y"])
-                .describe("two replicas whose trees branch at three keys; two clients write three")
+            correct(
+                "wide",
+                wide,
+                &[&[Put("a", "x"), Put("b", "x")], &[Put("c", "y")]],
+            )
+            .describe("two replicas whose trees branch at three keys; two clients write three")
         }),
         Check::holds(1_872, 4_138, || {
-            correct("crash", TWO, &["a=x", "a=y"])
+            correct("crash", TWO, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("two replicas, one crash of any; two clients write one key")
                 .crashes(NodeSet::first(2), 1)
         })
         .cross_checked(),
         Check::holds(7_240, 17_534, || {
-            correct("shapes-crash", TWO, &["a=x b=x"])
+            correct("shapes-crash", TWO, &[&[Put("a", "x"), Put("b", "x")]])
                 .describe("two replicas, one crash of any; one client writes two keys")
                 .crashes(NodeSet::first(2), 1)
         }),
         Check::holds(27_102, 80_227, || {
-            correct("three", THREE, &["a=x", "a=y"])
+            correct("three", THREE, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("three replicas in a line; two clients write one key")
         }),
         Check::holds_by_subsumption(2_030, 2_030, || {
-            correct("three-cut", THREE, &["a=x", "a=y"])
+            correct("three-cut", THREE, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe(
                     "three replicas in a line, one cut of any shape; two clients write one key",
                 )
                 .cuts(Cut::all(3), 1)
         }),
         Check::holds_by_subsumption(725, 725, || {
-            correct("three-crash", THREE, &["a=x", "a=y"])
+            correct("three-crash", THREE, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("three replicas in a line, one crash of any; two clients write one key")
                 .crashes(NodeSet::first(3), 1)
         }),
@@ -262,14 +276,14 @@ fn worlds() -> Vec<Check> {
                 .describe("three replicas in a ring; a client writes and deletes, and a cut lasts")
         }),
         Check::holds_by_subsumption(145, 216, || {
-            correct("three-keys", THREE, &["a=x b=y"])
+            correct("three-keys", THREE, &[&[Put("a", "x"), Put("b", "y")]])
                 .describe("three replicas in a line; one client writes two keys")
         }),
     ]
 }
 
 fn mutants() -> Vec<Check> {
-    let encoded = |encoding, name: &str, clients: &[&str]| {
+    let encoded = |encoding, name: &str, clients: &[Script]| {
         world(name, Line { encoding, ..TWO }, clients, &Variant::correct)
     };
     vec![
@@ -281,59 +295,76 @@ fn mutants() -> Vec<Check> {
             .describe("an entry is taken only from its writer, so none gets around a cut link")
         }),
         Check::violates(CONVERGED, 1, || {
-            mutant(Mutant::SkipOtherShapes, &["a=x", "b=y"])
-                .named("skips-other-shapes")
-                .describe("a replica ignores a place at which only one of the two trees branches")
+            mutant(
+                Mutant::SkipOtherShapes,
+                &[&[Put("a", "x")], &[Put("b", "y")]],
+            )
+            .named("skips-other-shapes")
+            .describe("a replica ignores a place at which only one of the two trees branches")
         }),
         Check::violates(ONE_MAP, 2, move || {
-            encoded(Encoding::Joined, "fields-joined", &["a=b:c", "a:b=c"])
-                .describe("digests are taken of the fields of an entry joined by colons")
+            encoded(
+                Encoding::Joined,
+                "fields-joined",
+                &[&[Put("a", "b:c")], &[Put("a:b", "c")]],
+            )
+            .describe("digests are taken of the fields of an entry joined by colons")
         }),
         Check::violates(ONE_MAP, 2, move || {
-            encoded(Encoding::NoWriter, "no-writer", &["a=x", "a=x"])
-                .describe("digests leave out the writer of an entry")
+            encoded(
+                Encoding::NoWriter,
+                "no-writer",
+                &[&[Put("a", "x")], &[Put("a", "x")]],
+            )
+            .describe("digests leave out the writer of an entry")
         }),
         Check::violates(CONVERGED, 0, || {
-            mutant(Mutant::NeverDescends, &["a=x", "b=y"])
+            mutant(Mutant::NeverDescends, &[&[Put("a", "x")], &[Put("b", "y")]])
                 .describe("a replica answers a different digest by its own instead of descending")
         }),
         Check::violates(CONVERGED, 0, || {
-            mutant(Mutant::NoTieBreak, &["a=x", "a=y"])
+            mutant(Mutant::NoTieBreak, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("of two entries of one time each replica keeps its own")
         }),
         Check::violates(CONVERGED, 0, || {
-            mutant(Mutant::NeverPull, &["a=x", "a=y"])
+            mutant(Mutant::NeverPull, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .named("never-pulls")
                 .describe("a replica does not request newer entries that it is offered")
         }),
         Check::violates(CONVERGED, 1, || {
-            mutant(Mutant::CompareOnce, &["a=x", "b=y"])
+            mutant(Mutant::CompareOnce, &[&[Put("a", "x")], &[Put("b", "y")]])
                 .named("compares-once")
                 .describe("trees are compared once, not periodically")
         }),
         Check::violates(NOTHING_BACK, 6, || {
-            mutant(Mutant::ArrivalWins, &["a=x a=y"])
+            mutant(Mutant::ArrivalWins, &[&[Put("a", "x"), Put("a", "y")]])
                 .describe("an entry that arrives replaces the present one, older or newer")
         }),
         Check::violates(NOTHING_BACK, 7, || {
-            mutant(Mutant::ClockNotMerged, &["a=x a=y", "a=z"])
-                .describe("entries that arrive do not advance the clock")
+            mutant(
+                Mutant::ClockNotMerged,
+                &[&[Put("a", "x"), Put("a", "y")], &[Put("a", "z")]],
+            )
+            .describe("entries that arrive do not advance the clock")
         }),
         Check::violates(NO_RESURRECTION, 6, || {
-            mutant(Mutant::NoTombstones, &["a=x a-"])
+            mutant(Mutant::NoTombstones, &[&[Put("a", "x"), Delete("a")]])
                 .describe("a deletion removes the entry and leaves no tombstone")
         }),
         Check::violates(ONE_VALUE, 4, || {
-            mutant(Mutant::ClockNotPersisted, &["a=x a=y"])
-                .describe("the clock begins anew after a restart")
-                .crashes(NodeSet::first(2), 1)
+            mutant(
+                Mutant::ClockNotPersisted,
+                &[&[Put("a", "x"), Put("a", "y")]],
+            )
+            .describe("the clock begins anew after a restart")
+            .crashes(NodeSet::first(2), 1)
         }),
         Check::violates(TREE, 2, || {
-            mutant(Mutant::StaleTree, &["a=x a=y"])
+            mutant(Mutant::StaleTree, &[&[Put("a", "x"), Put("a", "y")]])
                 .describe("the tree does not change when a key is written again")
         }),
         Check::violates(STAYS, 3, || {
-            world("lying-disk", TWO, &["a=x"], &Variant::correct)
+            world("lying-disk", TWO, &[&[Put("a", "x")]], &Variant::correct)
                 .describe("a disk forgets a write that it acknowledged")
                 .crashes(NodeSet::first(2), 1)
                 .disk(Disk::Lying)

@@ -10,6 +10,7 @@ mod crash_stop;
 mod history;
 mod mutants;
 mod obsolete;
+pub(crate) mod script;
 pub mod specification;
 
 pub(crate) use crash_stop::{ALIVE, CrashStop};
@@ -19,6 +20,8 @@ use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use specification::{Stage, refines};
 
 use crate::prelude::*;
+use script::Op::Transact;
+use script::Script;
 
 /// No two nodes decide differently.
 pub(crate) const AC1: &str = "AC1 agreement";
@@ -89,23 +92,27 @@ impl Cluster {
     }
 }
 
-/// Adds clients, with a transaction for each letter. Each transaction writes its letter under the
+/// Adds a client for each script. Each transaction writes its value under the
 /// key *x* of every participant, so that any two transactions conflict everywhere.
 pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
     mut world: World<M, History>,
     participants: usize,
-    clients: &[&str],
+    clients: &[Script],
 ) -> World<M, History> {
     let mut call_ids = 0..;
-    for letters in clients {
-        let calls = letters.chars().zip(&mut call_ids).map(|(letter, call_id)| {
-            let writes = Writes::from_iter([("x".to_owned(), letter.to_string())]);
-            let participants = NodeSet::first(participants).iter();
-            Call::Begin {
-                call_id,
-                branches: participants.map(|node| (node, writes.clone())).collect(),
-            }
-        });
+    for ops in clients {
+        let calls = ops
+            .iter()
+            .copied()
+            .zip(&mut call_ids)
+            .map(|(Transact(value), call_id)| {
+                let writes = Writes::from_iter([("x".to_owned(), value.to_owned())]);
+                let participants = NodeSet::first(participants).iter();
+                Call::Begin {
+                    call_id,
+                    branches: participants.map(|node| (node, writes.clone())).collect(),
+                }
+            });
         world = world.client(calls.collect::<Vec<_>>());
     }
     world
@@ -135,7 +142,7 @@ pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
 /// a node's disk.
 pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
     world: World<M, History>,
-    clients: &[&str],
+    clients: &[Script],
     branches: fn(&M::Durable) -> &Branches,
 ) -> World<M, History> {
     let world = world
@@ -163,7 +170,7 @@ pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
 fn world(
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
     crashes: u32,
     make: Make<'_, Commit>,
 ) -> Model {
@@ -233,7 +240,7 @@ fn with_lasting_cuts(world: Model) -> Model {
     )
 }
 
-fn correct(name: &str, cluster: Cluster, clients: &[&str], crashes: u32) -> Model {
+fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
     world(name, cluster, clients, crashes, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         // A retry only repeats messages that are already in the network, so retries matter only in
@@ -241,7 +248,7 @@ fn correct(name: &str, cluster: Cluster, clients: &[&str], crashes: u32) -> Mode
         .never("fire Retry")
 }
 
-fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str], crashes: u32) -> Model {
+fn mutant(mutant: Mutant, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
     world(&name_of(mutant), cluster, clients, crashes, &with(mutant))
 }
 
@@ -249,7 +256,7 @@ fn mutant(mutant: Mutant, cluster: Cluster, clients: &[&str], crashes: u32) -> M
 /// its violation says as much as possible: all faults end, the messages in flight are lost, and a
 /// participant that has not voted is free to abort.
 fn crash_stop(name: &str) -> Model {
-    world(name, THREE, &["A"], 1, &|correct| {
+    world(name, THREE, &[&[Transact("A")]], 1, &|correct| {
         Variant::correct(correct).bounded(CrashStop::<Commit>(|disk| &mut disk.incarnation))
     })
     .except(RECOVERY)
@@ -286,25 +293,25 @@ pub fn protocol() -> Protocol {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(1_573, 7_361, || {
-            correct("no-crash", THREE, &["A"], 0)
+            correct("no-crash", THREE, &[&[Transact("A")]], 0)
                 .describe("three participants and a coordinator; one transaction")
                 .eventually(TERMINATION, everything_is_settled)
         })
         .cross_checked(),
         Check::holds(14_123, 71_240, || {
-            correct("crash", THREE, &["A"], 1)
+            correct("crash", THREE, &[&[Transact("A")]], 1)
                 .describe("the same, and one crash of any node")
                 .eventually(TERMINATION, everything_is_settled)
         })
         .cross_checked(),
         Check::holds(55_055, 290_247, || {
-            correct("cut", THREE, &["A"], 0)
+            correct("cut", THREE, &[&[Transact("A")]], 0)
                 .describe("the same without the crash, and one partition of any shape")
                 .eventually(TERMINATION, everything_is_settled)
                 .cuts(Cut::all(4), 1)
         }),
         Check::holds_by_subsumption(95_060, 95_060, || {
-            correct("crash-and-cut", THREE, &["A"], 1)
+            correct("crash-and-cut", THREE, &[&[Transact("A")]], 1)
                 .describe("the same, with one crash and one partition")
                 .cuts(Cut::all(4), 1)
         }),
@@ -314,43 +321,65 @@ fn worlds() -> Vec<Check> {
                 .except(AC5)
         }),
         Check::holds(34_034, 141_325, || {
-            correct("coordinator-takes-part", THREE_OF_THREE, &["A"], 1)
-                .describe(
-                    "three participants, any of them the coordinator; one crash, one partition",
-                )
-                .cuts(Cut::all(3), 1)
+            correct(
+                "coordinator-takes-part",
+                THREE_OF_THREE,
+                &[&[Transact("A")]],
+                1,
+            )
+            .describe("three participants, any of them the coordinator; one crash, one partition")
+            .cuts(Cut::all(3), 1)
         }),
         Check::holds(999, 1_989, || {
-            correct("two-transactions", TWO_OF_TWO, &["A", "B"], 0)
-                .describe(
-                    "two participants, any of them the coordinator; two conflicting transactions",
-                )
-                // A participant would ask the coordinator, whose decision is in the network
-                // already.
-                .never("deliver Inquire")
+            correct(
+                "two-transactions",
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .describe("two participants, any of them the coordinator; two conflicting transactions")
+            // A participant would ask the coordinator, whose decision is in the network
+            // already.
+            .never("deliver Inquire")
         })
         .cross_checked(),
         Check::holds(7_299, 15_953, || {
-            correct("two-transactions-crash", TWO_OF_TWO, &["A", "B"], 1)
-                .describe("the same, and one crash of any node")
+            correct(
+                "two-transactions-crash",
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                1,
+            )
+            .describe("the same, and one crash of any node")
         })
         .cross_checked(),
         Check::holds_by_subsumption(28_399, 28_399, || {
-            correct("two-of-three", THREE_OF_THREE, &["A", "B"], 0).describe(
+            correct(
+                "two-of-three",
+                THREE_OF_THREE,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .describe(
                 "three participants, any of them the coordinator; two conflicting transactions",
             )
         }),
         Check::holds_by_subsumption(244_309, 244_309, || {
-            correct("two-of-three-crash", THREE_OF_THREE, &["A", "B"], 1)
-                .describe("the same, and one crash of any node")
+            correct(
+                "two-of-three-crash",
+                THREE_OF_THREE,
+                &[&[Transact("A")], &[Transact("B")]],
+                1,
+            )
+            .describe("the same, and one crash of any node")
         }),
         Check::holds(819, 2_469, || {
-            with_lasting_cuts(correct("lasting-cuts", TWO, &["A"], 1)).describe(
+            with_lasting_cuts(correct("lasting-cuts", TWO, &[&[Transact("A")]], 1)).describe(
                 "two participants and a coordinator; one transaction, one crash; then a cut lasts",
             )
         }),
         Check::holds(53_976, 234_032, || {
-            correct("two-in-a-row", TWO, &["AB"], 1).describe(
+            correct("two-in-a-row", TWO, &[&[Transact("A"), Transact("B")]], 1).describe(
                 "two participants and a coordinator; two transactions in a row; one crash",
             )
         }),
@@ -360,36 +389,36 @@ fn worlds() -> Vec<Check> {
 fn vote_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC2, 3, || {
-            mutant(Mutant::FirstVoteDecides, TWO, &["A"], 0)
+            mutant(Mutant::FirstVoteDecides, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator commits on the first yes")
         }),
         Check::violates(AC2, 2, || {
-            mutant(Mutant::CountsOnlyReachable, TWO, &["A"], 0).describe(
+            mutant(Mutant::CountsOnlyReachable, TWO, &[&[Transact("A")]], 0).describe(
                 "the coordinator commits without the participants that do not vote in time",
             )
         }),
         Check::violates(AC4, 4, || {
-            mutant(Mutant::VoteNotLogged, TWO, &["A"], 0)
+            mutant(Mutant::VoteNotLogged, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant votes yes without a durable record")
         }),
         Check::violates(AC1, 9, || {
-            mutant(Mutant::VoteForgotten, TWO, &["A"], 1)
+            mutant(Mutant::VoteForgotten, TWO, &[&[Transact("A")]], 1)
                 .describe("a participant forgets its yes votes in a crash")
         }),
         Check::violates(AC1, 6, || {
-            mutant(Mutant::AbortInDoubt, TWO, &["A"], 0)
+            mutant(Mutant::AbortInDoubt, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant aborts after a time-out although it voted yes")
         }),
         Check::violates(AC2, 3, || {
-            mutant(Mutant::CommitInDoubt, TWO, &["A"], 0)
+            mutant(Mutant::CommitInDoubt, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant commits after a time-out because it voted yes")
         }),
         Check::violates(AC4, 4, || {
-            mutant(Mutant::PreparesAgain, TWO, &["A"], 0)
+            mutant(Mutant::PreparesAgain, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant that has aborted votes again when it is asked again")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(Mutant::NoRetries, TWO, &["A"], 0)
+            mutant(Mutant::NoRetries, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator sends the request to prepare once, and has no time-out")
         }),
     ]
@@ -398,49 +427,64 @@ fn vote_mutants() -> Vec<Check> {
 fn decision_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC1, 8, || {
-            mutant(Mutant::PresumesTooSoon, TWO, &["A"], 0)
+            mutant(Mutant::PresumesTooSoon, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator presumes an abort while it still counts votes")
         }),
         Check::violates(AC1, 9, || {
-            mutant(Mutant::InDoubtPeersAbort, THREE, &["A"], 0).describe(
+            mutant(Mutant::InDoubtPeersAbort, THREE, &[&[Transact("A")]], 0).describe(
                 "two participants in doubt abort without the third, which knows the outcome",
             )
         }),
         Check::violates(AC1, 8, || {
-            mutant(Mutant::RefusalNotLogged, TWO, &["A"], 0)
+            mutant(Mutant::RefusalNotLogged, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant answers an inquiry with an abort, and votes yes later")
         }),
         Check::violates(AC1, 10, || {
-            mutant(Mutant::RecordNotForced, TWO, &["A"], 1)
+            mutant(Mutant::RecordNotForced, TWO, &[&[Transact("A")]], 1)
                 .describe("the coordinator sends the decision before the commit record is durable")
         }),
         Check::violates(AC1, 10, || {
-            mutant(Mutant::EndAtFirstAcknowledgement, TWO, &["A"], 0)
-                .named("end-too-early")
-                .describe("the coordinator drops the commit record at the first acknowledgement")
+            mutant(
+                Mutant::EndAtFirstAcknowledgement,
+                TWO,
+                &[&[Transact("A")]],
+                0,
+            )
+            .named("end-too-early")
+            .describe("the coordinator drops the commit record at the first acknowledgement")
         }),
         Check::violates(AC2, 8, || {
-            mutant(Mutant::IncarnationForgotten, TWO, &["AB"], 1)
-                .describe("a coordinator that restarts uses earlier transaction ids again")
+            mutant(
+                Mutant::IncarnationForgotten,
+                TWO,
+                &[&[Transact("A"), Transact("B")]],
+                1,
+            )
+            .describe("a coordinator that restarts uses earlier transaction ids again")
         }),
         Check::violates(RECOVERY, 3, || {
-            mutant(Mutant::DecisionSentOnce, TWO, &["A"], 0)
+            mutant(Mutant::DecisionSentOnce, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator sends the decision once, and no participant asks for it")
         }),
         Check::violates(RECOVERY, 3, || {
-            mutant(Mutant::NoInquiry, TWO, &["A"], 0)
+            mutant(Mutant::NoInquiry, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant in doubt does not ask for the outcome")
         }),
         Check::violates(RECOVERY, 0, || {
-            mutant(Mutant::RecordNeverEnded, TWO, &["A"], 0)
+            mutant(Mutant::RecordNeverEnded, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator keeps a commit record that all have acknowledged")
         }),
         Check::violates(UNDER_CUTS, 2, || {
-            with_lasting_cuts(mutant(Mutant::AsksOnlyTheCoordinator, TWO, &["A"], 0))
-                .describe("a participant in doubt does not ask the other participants")
+            with_lasting_cuts(mutant(
+                Mutant::AsksOnlyTheCoordinator,
+                TWO,
+                &[&[Transact("A")]],
+                0,
+            ))
+            .describe("a participant in doubt does not ask the other participants")
         }),
         Check::violates(TERMINATION, 9, || {
-            mutant(Mutant::NoInquiry, TWO, &["A"], 1)
+            mutant(Mutant::NoInquiry, TWO, &[&[Transact("A")]], 1)
                 .named("in-doubt-for-ever")
                 .describe(
                     "nobody in doubt asks, and the coordinator forgets the transaction in a crash",
@@ -453,19 +497,32 @@ fn decision_mutants() -> Vec<Check> {
 fn lock_mutants() -> Vec<Check> {
     vec![
         Check::violates(AC3, 4, || {
-            mutant(Mutant::AbortByKey, TWO_OF_TWO, &["A", "B"], 0)
-                .describe("an abort names a key, and ends whichever transaction holds it")
+            mutant(
+                Mutant::AbortByKey,
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .describe("an abort names a key, and ends whichever transaction holds it")
         }),
         Check::violates(ONE_LOCK, 3, || {
-            mutant(Mutant::LocksNothing, TWO_OF_TWO, &["A", "B"], 0)
-                .describe("a participant votes yes although another transaction holds the keys")
+            mutant(
+                Mutant::LocksNothing,
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .describe("a participant votes yes although another transaction holds the keys")
         }),
         Check::violates(ONE_ORDER, 8, || {
-            mutant(Mutant::LocksNothing, TWO_OF_TWO, &["A", "B"], 0)
-                .named("last-writer-wins")
-                .describe(
-                    "without locks, commits overwrite each other in the order of their arrival",
-                )
+            mutant(
+                Mutant::LocksNothing,
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .named("last-writer-wins")
+            .describe("without locks, commits overwrite each other in the order of their arrival")
         }),
     ]
 }
@@ -483,7 +540,7 @@ fn weakened() -> Vec<Check> {
                 .eventually(TERMINATION, survivors_are_settled)
         }),
         Check::violates(AC1, 9, || {
-            world("lying-disk", TWO, &["A"], 1, &Variant::correct)
+            world("lying-disk", TWO, &[&[Transact("A")]], 1, &Variant::correct)
                 .describe("a disk loses an acknowledged vote")
                 .disk(Disk::Lying)
         }),
@@ -492,20 +549,28 @@ fn weakened() -> Vec<Check> {
 
 fn obligations() -> Vec<Obligation> {
     vec![
-        Obligation::obsolete("obsolete with a crash", || correct("", TWO, &["A"], 1)),
+        Obligation::obsolete("obsolete with a crash", || {
+            correct("", TWO, &[&[Transact("A")]], 1)
+        }),
         Obligation::obsolete("obsolete with a participating coordinator", || {
-            correct("", THREE_OF_THREE, &["A"], 0)
+            correct("", THREE_OF_THREE, &[&[Transact("A")]], 0)
         }),
         Obligation::obsolete("obsolete with two transactions", || {
-            correct("", TWO_OF_TWO, &["A", "B"], 0)
+            correct("", TWO_OF_TWO, &[&[Transact("A")], &[Transact("B")]], 0)
         }),
         Obligation::obsolete("requests to prepare are obsolete after an abort", || {
-            mutant(Mutant::PreparesAgain, TWO, &["A"], 0)
+            mutant(Mutant::PreparesAgain, TWO, &[&[Transact("A")]], 0)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),
         Obligation::new("refines the specification", || {
-            let world = world("", THREE_OF_THREE, &["A"], 0, &Variant::correct);
+            let world = world(
+                "",
+                THREE_OF_THREE,
+                &[&[Transact("A")]],
+                0,
+                &Variant::correct,
+            );
             refines(&world, |state| {
                 world.view(state, |snapshot| {
                     let disks = snapshot.disks();

@@ -12,6 +12,7 @@ use super::super::NEW_CLIENT;
 use super::super::properties::running;
 use super::history::ServerHistory;
 use super::{Member, Model, SOON, calls};
+use crate::raft::script::Op::Put;
 
 /// Under any cut of one link or one node, some leader commits its log and remains the leader. Every
 /// member that is connected to all possible leaders then serves a new command.
@@ -110,7 +111,11 @@ fn then_stays_and_serves(
     recovery
         .without_history()
         .then_keeps(STEADY, move |state| working_leader(state, &cut))
-        .then_reaches(contacts, calls(NEW_CLIENT, "Z").remove(0), is_served)
+        .then_reaches(
+            contacts,
+            calls(NEW_CLIENT, &[Put("Z")]).remove(0),
+            is_served,
+        )
 }
 
 /// The leader that has committed its whole log at every member that it is connected to, with its

@@ -11,6 +11,7 @@ use quorate_protocols::consensus::raft::{
 use super::super::NEW_CLIENT;
 use super::super::properties::is_leader;
 use super::{Model, calls, transfer};
+use crate::raft::script::Op::Put;
 use crate::trials::{self, OUTSIDER, Trial};
 
 /// A member ignores unknown senders, messages that contradict themselves or its own leadership, and
@@ -59,7 +60,7 @@ fn ignores_messages(trial: &Trial<Server>) -> bool {
         impossible.push(Message::TimeoutNow { term });
     }
     let possible = append(next, last, &[next]);
-    let command = calls(NEW_CLIENT, "Z").remove(0);
+    let command = calls(NEW_CLIENT, &[Put("Z")]).remove(0);
     let mut overwritten = trial.clone();
     overwritten.receive(peer, append(next, base, &[next]));
     let commit = state.volatile.raft.commit;

@@ -13,6 +13,7 @@ use quorate_protocols::values::keyspace::Keyspace;
 
 use super::super::NEW_CLIENT;
 use super::{Member, Model, calls, changes, transfer};
+use crate::raft::script::Op::{Get, Put};
 use crate::trials::{self, Trial};
 
 /// A call is refused if and only if there is a documented reason, and then for that reason. A
@@ -24,7 +25,7 @@ pub(super) const REFUSALS: &str = "calls are refused for their reasons only";
 pub(super) fn with_refusals(world: Model) -> Model {
     trials::always(world, REFUSALS, |trial| {
         let raft = &trial.machine().raft;
-        let mut tried = calls(NEW_CLIENT, "Zr");
+        let mut tried = calls(NEW_CLIENT, &[Put("Z"), Get]);
         // Include one node beyond the cluster, which no member knows.
         for (count, node) in NodeSet::first(raft.members.len() + raft.spares.len() + 1)
             .iter()

@@ -7,6 +7,7 @@ use quorate_protocols::values::keyspace::Keyspace;
 use super::super::NEW_CLIENT;
 use super::super::rules::{DUE, Ruled, sends_what_is_due};
 use super::calls;
+use crate::raft::script::Op::{Get, Put};
 use crate::trials::steps::{Rule, Step};
 
 impl Ruled for Server {
@@ -21,7 +22,7 @@ impl Ruled for Server {
     }
 
     fn calls() -> Vec<Self::Call> {
-        calls(NEW_CLIENT, "Zr")
+        calls(NEW_CLIENT, &[Put("Z"), Get])
     }
 }
 

@@ -32,6 +32,7 @@ use super::{
 };
 
 use crate::kv::{CONFLICT, FORGOTTEN, RETRIED};
+use crate::raft::script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 
 // The kinds of steps that never change anything in some worlds: see `World::never`.
 const ELECTIONS: &str = "fire Raft Election";
@@ -121,7 +122,7 @@ const QUIET_TIMERS: &[&str] = &[HEARTBEATS, QUORUM_CHECKS, RETRIES, GIVING_UP];
 /// A client puts and reads at any members, while the second leader may depose the first.
 fn two_terms(name: &str, scenario: Scenario) -> Model {
     without(QUIET_TIMERS, reading(scenario.world(name, CORRECT)))
-        .client(calls(0, "Ar"))
+        .client(calls(0, &[Put("A"), Get]))
         .sometimes(TWO_LEADERS, two_leaders)
 }
 
@@ -164,8 +165,8 @@ fn lagging_in(
         "n0 receives from n1: Appended { term: t1, matching: 3",
     ];
     let world = (scenario.world(name, make))
-        .client_at(N0, calls(0, "A"))
-        .client_at(N0, calls(1, "B+"))
+        .client_at(N0, calls(0, &[Put("A")]))
+        .client_at(N0, calls(1, &[Put("B"), Increment]))
         .crashes(N2, 1)
         .begins_after(&[&FIRST_COMMIT[..], &commits].concat());
     let world = with_catching_up(world, catches_up);
@@ -186,8 +187,8 @@ fn growing(name: &str, scenario: Scenario, operator: Vec<Call>, make: Make<'_, S
         ..scenario
     };
     let world = reading(scenario.world(name, make))
-        .client_at(N0, [calls(0, "A"), operator].concat())
-        .client(calls(1, "r"))
+        .client_at(N0, [calls(0, &[Put("A")]), operator].concat())
+        .client(calls(1, &[Get]))
         .crashes(0..2, 1);
     let world = with_prompt_answers(with_impossible_messages(with_refusals(world)));
     let world = with_catching_up(world, BEFORE_ANY_TIMEOUT);
@@ -220,7 +221,7 @@ fn transferring(name: &str) -> Model {
         ..ONE_LEADER
     };
     let world = with_duties(scenario.world(name, CORRECT))
-        .client_at(N0, calls(0, "A"))
+        .client_at(N0, calls(0, &[Put("A")]))
         .client_at(N0, [transfer(1)])
         .begins_after(&FIRST_COMMIT);
     showing(with_catching_up(world, BEFORE_ANY_TIMEOUT), &[TRANSFERRED])
@@ -235,7 +236,7 @@ pub(super) fn inheriting(name: &str, make: Make<'_, Server>) -> Model {
         ..QUIET
     };
     (scenario.world(name, make))
-        .client_at(N1, calls(0, "A"))
+        .client_at(N1, calls(0, &[Put("A")]))
         .always_of_nodes(ONE_ENTRY, has_no_repeated_command)
         .begins_after(&FIRST_COMMIT)
 }
@@ -313,7 +314,7 @@ fn sized(
         ..GROWING
     };
     let put = |(client, length): (u64, usize)| {
-        let mut call = calls(client, "A").remove(0);
+        let mut call = calls(client, &[Put("A")]).remove(0);
         if let Call::Command {
             operation,
             request_id,
@@ -349,9 +350,9 @@ fn sessions(name: &str) -> Model {
         ..GROWING
     };
     let world = with_duties(with_refusals(scenario.world(name, CORRECT)))
-        .client(calls(0, "+*^A"))
-        .client(calls(1, "1+*"))
-        .client(calls(2, "2+r"))
+        .client(calls(0, &[Increment, Retry, ReuseRequestId, Put("A")]))
+        .client(calls(1, &[Since(1), Increment, Retry]))
+        .client(calls(2, &[Since(2), Increment, Get]))
         .crashes(N0, 1)
         .sometimes_observed(RETRIED, |seen| seen.ghost.clients.calls.has_retried())
         .sometimes_observed(CONFLICT, |seen| seen.ghost.clients.calls.has_conflict())
@@ -371,8 +372,8 @@ fn forwarding(name: &str, make: Make<'_, Server>) -> Model {
         ..ONE_LEADER
     };
     let world = reading(scenario.world(name, make))
-        .client_at(N1, calls(0, "+*"))
-        .client(calls(1, "rr"))
+        .client_at(N1, calls(0, &[Increment, Retry]))
+        .client(calls(1, &[Get, Get]))
         .begins_after(&FIRST_COMMIT);
     with_catching_up(with_prompt_answers(world), BEFORE_ANY_TIMEOUT)
 }
@@ -389,7 +390,7 @@ pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
     };
     let prefix = [&["n1's timer fires: Raft(Election)"], &FIRST_COMMIT[..]].concat();
     with_quorum_checks(with_duties(scenario.world(name, make)))
-        .client_at(N0, calls(0, "r"))
+        .client_at(N0, calls(0, &[Get]))
         .begins_after(&prefix)
 }
 
@@ -418,7 +419,7 @@ const QUIET_LEADER: Scenario = Scenario {
 /// Three members, of which node 1 forwards a put. A cut may begin at any point.
 pub(super) fn cut_while_writing(name: &str, make: Make<'_, Server>) -> Model {
     let world = (QUIET_LEADER.world(name, make))
-        .client_at(N1, calls(0, "A"))
+        .client_at(N1, calls(0, &[Put("A")]))
         .begins_after(&FIRST_COMMIT);
     with_freed_calls(with_lasting_cuts(world, NodeSet::first(3)))
 }
@@ -443,7 +444,7 @@ fn cut_with_leases(name: &str) -> Model {
     };
     let prefix = [&["n1's timer fires: Raft(Election)"], &FIRST_COMMIT[..]].concat();
     let world = reading(scenario.world(name, CORRECT))
-        .client_at(N1, calls(0, "r"))
+        .client_at(N1, calls(0, &[Get]))
         .begins_after(&prefix);
     with_freed_calls(with_lasting_cuts(world, NodeSet::first(3)))
 }
@@ -468,7 +469,7 @@ fn cut_among_five(name: &str) -> Model {
         "n0 receives from n2: Vote",
     ];
     let world = (scenario.world(name, CORRECT))
-        .client_at(N0, calls(0, "A"))
+        .client_at(N0, calls(0, &[Put("A")]))
         .begins_after(&election);
     with_lasting_cuts(world, NodeSet::first(5))
 }
@@ -569,14 +570,14 @@ fn leases(name: &str) -> TimedModel {
         ],
     ];
     (scenario.timed_world(name, CORRECT))
-        .client_at(N2, calls(0, "A"))
-        .client_at(N0, calls(1, "r"))
+        .client_at(N2, calls(0, &[Put("A")]))
+        .client_at(N0, calls(1, &[Get]))
         .begins_after(&prefix.concat())
 }
 
 /// Every feature: as [`growing`], with leases and clocks.
 fn growing_with_leases(name: &str) -> TimedModel {
-    let script = [calls(0, "A"), handing_over(), calls(1, "r")];
+    let script = [calls(0, &[Put("A")]), handing_over(), calls(1, &[Get])];
     let prefix = [
         &TICKS_OF_N0[..],
         &[
@@ -638,7 +639,7 @@ fn three_members() -> Vec<Check> {
         Check::holds_by_subsumption(7_606, 58_843, || {
             let world = reading(THREE.world("served-one-term", CORRECT));
             without(&[QUORUM_CHECKS, RETRIES, GIVING_UP], world)
-                .client(calls(0, "Ar"))
+                .client(calls(0, &[Put("A"), Get]))
                 .symmetric(NodeSet::first(3))
                 .describe("as served: three members, one term; a put and a read at any members")
         }),
@@ -650,7 +651,7 @@ fn three_members() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(27_684, 40_830, || {
             let world = without(QUIET_TIMERS, QUIET.world("served-crash", CORRECT))
-                .client(calls(0, "A"))
+                .client(calls(0, &[Put("A")]))
                 .crashes(0..3, 1)
                 .begins_after(&FIRST_COMMIT);
             showing(world, &[RESTARTED]).describe(
@@ -749,7 +750,7 @@ fn fewer_members() -> Vec<Check> {
             };
             let world = with_refusals(scenario.world("fixed-members", CORRECT));
             without(&[HEARTBEATS, QUORUM_CHECKS, GIVING_UP], world)
-                .client_at(N0, calls(0, "A"))
+                .client_at(N0, calls(0, &[Put("A")]))
                 .describe("one server that must refuse all reads and all changes of its members")
         }),
         Check::holds(3_774, 9_936, || {
@@ -764,9 +765,9 @@ fn fewer_members() -> Vec<Check> {
             let world = reading(with_duties(
                 scenario.world("served-concurrent-reads", CORRECT),
             ))
-            .client_at(N0, calls(0, "Ar"))
-            .client_at(N0, calls(1, "r"))
-            .client_at(N0, calls(2, "r"))
+            .client_at(N0, calls(0, &[Put("A"), Get]))
+            .client_at(N0, calls(1, &[Get]))
+            .client_at(N0, calls(2, &[Get]))
             .begins_after(&FIRST_COMMIT);
             let world = with_catching_up(
                 with_refusals(with_prompt_answers(world)),
@@ -919,8 +920,8 @@ pub fn large() -> AnyWorld {
     let mut operator = changes(steps.map(|change| [change; 3]).as_flattened());
     operator.splice(6..6, [2, 3, 4].map(transfer));
     let world = reading(served.world("served-five-members", CORRECT))
-        .client(calls(0, "A+*r+"))
-        .client(calls(1, "+r+*r"))
+        .client(calls(0, &[Put("A"), Increment, Retry, Get, Increment]))
+        .client(calls(1, &[Increment, Get, Increment, Retry, Get]))
         .client(operator)
         .crashes(served.nodes(), 3);
     showing(world, &[INSTALLED, CHANGED, TRANSFERRED, RESTARTED]).into()

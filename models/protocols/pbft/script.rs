@@ -1,0 +1,15 @@
+//! The operations from which the scripts of clients are written.
+
+/// The operations of one client, in order.
+pub(super) type Script = &'static [Op];
+
+/// One operation of a [`Script`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Op {
+    /// Puts this value.
+    Put(&'static str),
+    /// Gets the value.
+    Get,
+    /// Increments the value.
+    Increment,
+}
