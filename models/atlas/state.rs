@@ -25,8 +25,17 @@ struct Tree<'a> {
     tail: &'a str,
 }
 
+/// A character outside of strings.
+struct Scanned {
+    /// The offset in bytes.
+    at: usize,
+    letter: char,
+    /// The number of brackets around the character.
+    depth: i32,
+}
+
 /// The characters outside of strings, each with its byte offset and its bracket depth.
-fn scan(text: &str) -> impl Iterator<Item = (usize, char, i32)> {
+fn scan(text: &str) -> impl Iterator<Item = Scanned> {
     let (mut depth, mut is_quoted, mut is_escaped) = (0, false, false);
     text.char_indices().filter_map(move |(at, letter)| {
         is_quoted ^= letter == '"' && !is_escaped;
@@ -34,7 +43,11 @@ fn scan(text: &str) -> impl Iterator<Item = (usize, char, i32)> {
         (!is_quoted).then(|| {
             let around = depth - i32::from(matches!(letter, ')' | ']' | '}'));
             depth = around + i32::from(matches!(letter, '(' | '[' | '{'));
-            (at, letter, around)
+            Scanned {
+                at,
+                letter,
+                depth: around,
+            }
         })
     })
 }
@@ -42,8 +55,8 @@ fn scan(text: &str) -> impl Iterator<Item = (usize, char, i32)> {
 /// Splits a text at the separators that are outside all brackets.
 fn split<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
     let (mut parts, mut start) = (Vec::new(), 0);
-    for (at, ..) in
-        scan(text).filter(|(at, _, depth)| *depth == 0 && text[*at..].starts_with(separator))
+    for Scanned { at, .. } in
+        scan(text).filter(|it| it.depth == 0 && text[it.at..].starts_with(separator))
     {
         parts.push(&text[start..at]);
         start = at + separator.len();
@@ -60,9 +73,10 @@ impl<'a> Tree<'a> {
             head: text,
             ..Self::default()
         };
-        let mut brackets =
-            scan(text).filter(|(_, letter, depth)| *depth == 0 && "([{}])".contains(*letter));
-        if let (Some((open, ..)), Some((close, ..))) = (brackets.next(), brackets.next()) {
+        let mut brackets = scan(text)
+            .filter(|it| it.depth == 0 && "([{}])".contains(it.letter))
+            .map(|it| it.at);
+        if let (Some(open), Some(close)) = (brackets.next(), brackets.next()) {
             let start = close - text[open + 1..close].trim_start().len();
             let inner = text[start..close].trim_end();
             (tree.head, tree.tail) = (&text[..start], &text[start + inner.len()..]);

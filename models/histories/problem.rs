@@ -224,11 +224,11 @@ impl Problem {
                 .iter()
                 .for_each(|&write| expires[write] = end.max(expires[write]));
             let mut has_others = since.is_none() && leads(INITIAL);
-            for (_, _, class) in writes
+            for PendingClass { members: class, .. } in writes
                 .pending
                 .iter()
-                .take_while(|class| class.0 < end)
-                .filter(|class| leads(class.1))
+                .take_while(|class| class.first_call < end)
+                .filter(|class| leads(class.state))
             {
                 expires[class[0]] = end.max(expires[class[0]]);
                 // A class is taken in order, so its last member in time stands for all.
@@ -265,7 +265,7 @@ impl Problem {
         let classes = writes
             .pending
             .iter()
-            .map(|class| &class.2[..])
+            .map(|class| &class.members[..])
             .chain(writes.by_deadline.chunks(1));
         let firsts = classes.clone().map(|class| class[0]);
         let conditionals: Vec<usize> = firsts
@@ -344,13 +344,29 @@ fn sorted(items: &[Item], key: &dyn Fn(&Item) -> Option<usize>) -> Vec<usize> {
     keyed.into_iter().map(|(_, at)| at).collect()
 }
 
+/// The times of one write, among all writes in the order of their deadlines.
+struct WriteTimes {
+    deadline: usize,
+    /// The latest call of a barrier, among the writes up to this one.
+    latest_barrier: Option<usize>,
+    /// The earliest call, among the writes from this one on.
+    earliest_call: usize,
+}
+
+/// A class of pending writes, which all leave the same state.
+struct PendingClass {
+    first_call: usize,
+    state: State,
+    /// The items of the class, in the order of their calls.
+    members: Vec<usize>,
+}
+
 /// The items that leave a known state, indexed by time.
 struct Writes {
     by_deadline: Vec<usize>,
-    /// For each of those: its deadline, the latest call of a barrier up to it, and the earliest call from it on.
-    times: Vec<(usize, Option<usize>, usize)>,
-    /// The classes of pending writes: the first call, the state, and the members by call.
-    pending: Vec<(usize, State, Vec<usize>)>,
+    /// The times of each item in `by_deadline`.
+    times: Vec<WriteTimes>,
+    pending: Vec<PendingClass>,
 }
 
 impl Writes {
@@ -363,11 +379,15 @@ impl Writes {
             (Vec::with_capacity(by_deadline.len()), None, NEVER);
         for item in by_deadline.iter().map(|&at| &items[at]) {
             latest = latest.max(item.is_barrier().then_some(item.called));
-            times.push((item.deadline, latest, item.called));
+            times.push(WriteTimes {
+                deadline: item.deadline,
+                latest_barrier: latest,
+                earliest_call: item.called,
+            });
         }
         for time in times.iter_mut().rev() {
-            earliest = earliest.min(time.2);
-            time.2 = earliest;
+            earliest = earliest.min(time.earliest_call);
+            time.earliest_call = earliest;
         }
         let (mut pending, mut places) = (Vec::new(), vec![None; items.len()]);
         for at in sorted(items, &|item| {
@@ -375,10 +395,14 @@ impl Writes {
         }) {
             if let Some(state) = items[at].written() {
                 let place = *places[items[at].class].get_or_insert_with(|| {
-                    pending.push((items[at].called, state, Vec::new()));
+                    pending.push(PendingClass {
+                        first_call: items[at].called,
+                        state,
+                        members: Vec::new(),
+                    });
                     pending.len() - 1
                 });
-                pending[place].2.push(at);
+                pending[place].members.push(at);
             }
         }
         Self {
@@ -390,15 +414,15 @@ impl Writes {
 
     /// The latest time such that all that was written before it is overwritten at `now`.
     fn overwritten_before(&self, now: usize) -> Option<usize> {
-        self.times[..self.times.partition_point(|time| time.0 < now)]
+        self.times[..self.times.partition_point(|time| time.deadline < now)]
             .last()?
-            .1
+            .latest_barrier
     }
 
     /// The writes with a deadline that may take effect in this time, and some more. None if they are many.
     fn between(&self, start: usize, end: usize) -> Option<&[usize]> {
-        let first = self.times.partition_point(|time| time.0 < start);
-        let count = self.times[first..].partition_point(|time| time.2 < end);
+        let first = self.times.partition_point(|time| time.deadline < start);
+        let count = self.times[first..].partition_point(|time| time.earliest_call < end);
         (count <= WRITES_MAX).then(|| &self.by_deadline[first..first + count])
     }
 }

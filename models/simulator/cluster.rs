@@ -265,6 +265,14 @@ enum Phase {
     Scripted,
 }
 
+/// A future event. Events happen by time, and at equal times in the order of their scheduling.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Scheduled {
+    at: Duration,
+    sequence: u64,
+    event: Event,
+}
+
 struct Simulation<M: Served> {
     plan: Plan,
     workload: Option<&'static Workload>,
@@ -274,7 +282,7 @@ struct Simulation<M: Served> {
     rng: Rng,
     now: Duration,
     sequence: u64,
-    events: BinaryHeap<Reverse<(Duration, u64, Event)>>,
+    events: BinaryHeap<Reverse<Scheduled>>,
     nodes: Vec<Node<M>>,
     clients: Vec<Client>,
     /// Links that drop everything, as sender and receiver.
@@ -485,8 +493,8 @@ impl<M: Served> Simulation<M> {
             if goal(self) {
                 return Ok(true);
             }
-            let next = self.events.peek_mut().filter(|next| next.0.0 <= end);
-            let Some(Reverse((at, _, event))) = next.map(PeekMut::pop) else {
+            let next = self.events.peek_mut().filter(|next| next.0.at <= end);
+            let Some(Reverse(Scheduled { at, event, .. })) = next.map(PeekMut::pop) else {
                 self.now = end;
                 return Ok(false);
             };
@@ -576,7 +584,11 @@ impl<M: Served> Simulation<M> {
     fn schedule(&mut self, delay: Duration, event: Event) {
         self.sequence += 1;
         let at = self.now + delay;
-        self.events.push(Reverse((at, self.sequence, event)));
+        self.events.push(Reverse(Scheduled {
+            at,
+            sequence: self.sequence,
+            event,
+        }));
     }
 
     fn log(&mut self, line: impl FnOnce() -> String) {

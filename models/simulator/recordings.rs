@@ -31,7 +31,11 @@ use crate::workload::Workload;
 ///
 /// If an output differs, or the recording cannot be used.
 pub fn replay(path: &Path) -> Result<String, String> {
-    let (recording, settings, cluster) = open(path)?;
+    let Opened {
+        recording,
+        settings,
+        cluster,
+    } = open(path)?;
     let replay = Replay {
         recording,
         settings,
@@ -75,7 +79,11 @@ pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, String
     let mut protocol: Option<Protocol> = None;
     for (boot, path) in paths.iter().enumerate() {
         report.push(replay(path)?);
-        let (recording, settings, cluster) = open(path)?;
+        let Opened {
+            recording,
+            settings,
+            cluster,
+        } = open(path)?;
         if protocol.is_some_and(|protocol| protocol != cluster.protocol) {
             return Err(in_file(path, "the protocol differs from that of the first"));
         }
@@ -144,12 +152,23 @@ fn in_file(path: &Path, why: &str) -> String {
     format!("{}: {why}", path.display())
 }
 
-fn open(path: &Path) -> Result<(Recording, Settings, Cluster), String> {
+/// A recording, with the configuration that its header holds.
+struct Opened {
+    recording: Recording,
+    settings: Settings,
+    cluster: Cluster,
+}
+
+fn open(path: &Path) -> Result<Opened, String> {
     let open = || -> Result<_, Box<dyn std::error::Error>> {
         let recording = Recording::open(BufReader::new(File::open(path)?))?;
         let settings = recording::settings(&recording)?;
         let cluster = settings.cluster()?;
-        Ok((recording, settings, cluster))
+        Ok(Opened {
+            recording,
+            settings,
+            cluster,
+        })
     };
     open().map_err(|error| in_file(path, &error.to_string()))
 }

@@ -165,7 +165,7 @@ fn reconcile(machines: &[Database; 2], tables: [Table; 2]) -> [usize; 3] {
         compares += 1;
         let compare = Input::Timer(Timer::Compare(NodeId(0)));
         let mut waiting: VecDeque<_> = step(machines, &mut replicas, 1, compare).into();
-        while let Some((from, to, message)) = waiting.pop_front() {
+        while let Some(Sent { from, to, message }) = waiting.pop_front() {
             messages += 1;
             let encoded = postcard::to_stdvec(&message).expect("a message has an encoding");
             bytes += encoded.len();
@@ -180,20 +180,30 @@ fn reconcile(machines: &[Database; 2], tables: [Table; 2]) -> [usize; 3] {
     }
 }
 
+struct Sent {
+    from: NodeId,
+    to: NodeId,
+    message: Message,
+}
+
 /// Runs a step of one replica. Returns its messages, with sender and receiver.
 fn step(
     machines: &[Database; 2],
     replicas: &mut [State<Database>; 2],
     at: usize,
     input: Input<Database>,
-) -> Vec<(NodeId, NodeId, Message)> {
+) -> Vec<Sent> {
     let step = quorate_machine::step(&machines[at], replicas[at].clone(), input);
     replicas[at] = step.state;
     let Ok(outputs) = step
         .sealed
         .persist(|_| Ok::<(), std::convert::Infallible>(()));
     let sent = outputs.into_iter().filter_map(|output| match output {
-        Output::Send { to, message } => Some((machines[at].me, to, message)),
+        Output::Send { to, message } => Some(Sent {
+            from: machines[at].me,
+            to,
+            message,
+        }),
         Output::SetTimer(_) | Output::CancelTimer(_) | Output::Event(_) => None,
     });
     sent.collect()

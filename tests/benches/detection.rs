@@ -44,7 +44,11 @@ const STABLE: Duration = Duration::from_secs(6);
 const POLL: Duration = Duration::from_millis(20);
 
 /// An event with its time and member.
-type Observed = (Instant, NodeId, Event);
+struct Observed {
+    when: Instant,
+    observer: NodeId,
+    event: Event,
+}
 
 /// The results of all trials with one rate of loss.
 #[derive(Default)]
@@ -198,7 +202,12 @@ fn run_trial(loss: u64, trial: u64, results: &mut Results) -> io::Result<()> {
 fn evaluate(observed: &[Observed], stopped_at: Instant, victim: NodeId, results: &mut Results) {
     let mut dead: BTreeMap<NodeId, Instant> = BTreeMap::new();
     let mut first = None;
-    for (when, observer, event) in observed {
+    for Observed {
+        when,
+        observer,
+        event,
+    } in observed
+    {
         match event {
             Event::Suspected { .. } if *when < stopped_at => results.false_suspicions += 1,
             Event::Suspected { node, .. } if *node == victim => {
@@ -293,8 +302,12 @@ fn run(
         let (mut node, _) = booted.map_err(io::Error::other)?;
         while !stop.load(Ordering::Relaxed) {
             for event in node.run_batch([], POLL).map_err(io::Error::other)? {
-                // The receiver may be stopped_at.
-                let _ = observed.send((Instant::now(), me, event));
+                // The receiver may have stopped.
+                let _ = observed.send(Observed {
+                    when: Instant::now(),
+                    observer: me,
+                    event,
+                });
             }
         }
         Ok(node.state().volatile.number)

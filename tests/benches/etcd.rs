@@ -168,8 +168,8 @@ impl Quorate {
     }
 
     fn measure(&self, load: Load) -> Latencies {
-        let members = match load {
-            ("SET", ..) => self.replying("INFO", "role:leader"),
+        let members = match load.command {
+            "SET" => self.replying("INFO", "role:leader"),
             _ => self.replying("GET key000", VALUE),
         };
         let addresses = self.members.addresses();
@@ -178,14 +178,31 @@ impl Quorate {
     }
 }
 
-/// A command, the number of clients, and the number of commands in a pipeline.
-type Load = (&'static str, usize, u8);
+/// The requests of one measurement.
+#[derive(Clone, Copy)]
+struct Load {
+    command: &'static str,
+    clients: usize,
+    /// The number of commands in a pipeline.
+    pipeline: u8,
+}
 
 /// The load that writes the keys which readers read.
-const PIPELINE: Load = ("SET", 1, 16);
+const PIPELINE: Load = Load {
+    command: "SET",
+    clients: 1,
+    pipeline: 16,
+};
 
 /// Measures servers that speak the Redis protocol.
-fn measure(servers: &[SocketAddr], (command, clients, pipeline): Load) -> Latencies {
+fn measure(
+    servers: &[SocketAddr],
+    Load {
+        command,
+        clients,
+        pipeline,
+    }: Load,
+) -> Latencies {
     let (value, reply) = match command {
         "SET" => (&[VALUE][..], "+OK\r\n".into()),
         _ => (&[][..], format!("$16\r\n{VALUE}\r\n")),
@@ -250,16 +267,42 @@ fn main() {
         "ours" => Some(ours.measure(load)),
         "one member" => Some(single.measure(load)),
         "old" => old.as_ref().map(|it| it.measure(load)),
-        "etcd" => etcd.as_ref().map(|it| it.measure(load.1)),
+        "etcd" => etcd.as_ref().map(|it| it.measure(load.clients)),
         _ => redis.as_ref().map(|it| measure(&[it.1], load)),
     };
     // The first server is the measure of the others.
-    for (load @ (command, clients, pipeline), servers) in [
-        (("SET", 1, 1), &["etcd", "ours"][..]),
-        (("SET", 64, 1), &["etcd", "ours"]),
+    for (load, servers) in [
+        (
+            Load {
+                command: "SET",
+                clients: 1,
+                pipeline: 1,
+            },
+            &["etcd", "ours"][..],
+        ),
+        (
+            Load {
+                command: "SET",
+                clients: 64,
+                pipeline: 1,
+            },
+            &["etcd", "ours"],
+        ),
         (PIPELINE, &["old", "ours", "one member"]),
-        (("GET", 64, 1), &["old", "ours", "redis-server"]),
+        (
+            Load {
+                command: "GET",
+                clients: 64,
+                pipeline: 1,
+            },
+            &["old", "ours", "redis-server"],
+        ),
     ] {
+        let Load {
+            command,
+            clients,
+            pipeline,
+        } = load;
         let title = format!("{command}, clients {clients}, pipeline {pipeline}");
         println!("\n{title:32} {COLUMNS}");
         let mut rounds: Vec<Vec<Latencies>> = servers.iter().map(|_| Vec::new()).collect();

@@ -141,7 +141,7 @@ fn reconcile(machines: &[Sync<Sha256>; 2], mut replicas: [Replica; 2]) -> Cost {
     let mut out = Outbox::default();
     machines[0].on_timer(&mut replicas[0], Timer::Compare(OTHER), &mut out);
     let mut waiting: VecDeque<_> = sent(&mut out, 1).collect();
-    while let Some((to, message, depth)) = waiting.pop_front() {
+    while let Some(Sent { to, message, depth }) = waiting.pop_front() {
         count(&message, &mut cost);
         cost.depth = cost.depth.max(depth);
         let (at, from) = if to == ONE { (0, OTHER) } else { (1, ONE) };
@@ -156,14 +156,17 @@ fn reconcile(machines: &[Sync<Sha256>; 2], mut replicas: [Replica; 2]) -> Cost {
     cost
 }
 
-/// The messages in the outbox, with their receivers and depth.
-fn sent(
-    out: &mut Outbox<Sync<Sha256>>,
+struct Sent {
+    to: NodeId,
+    message: Message<Sha256Digest>,
     depth: usize,
-) -> impl Iterator<Item = (NodeId, Message<Sha256Digest>, usize)> + use<> {
+}
+
+/// The messages in the outbox, with their receivers and depth.
+fn sent(out: &mut Outbox<Sync<Sha256>>, depth: usize) -> impl Iterator<Item = Sent> + use<> {
     let outputs: Vec<_> = out.drain().collect();
     outputs.into_iter().filter_map(move |output| match output {
-        Output::Send { to, message } => Some((to, message, depth)),
+        Output::Send { to, message } => Some(Sent { to, message, depth }),
         Output::SetTimer(_) | Output::CancelTimer(_) | Output::Event(_) => None,
     })
 }

@@ -13,8 +13,16 @@ use tempfile::TempDir;
 
 use crate::generate::{self, make_stale, store_call};
 
-/// The exit status, all output, and the folder in which the command ran on the file `history`.
-pub(crate) fn run(content: impl AsRef<[u8]>, options: &str) -> (i32, String, TempDir) {
+/// The result of a command that has ended.
+pub(crate) struct Finished {
+    pub(crate) status: i32,
+    /// The standard output, followed by the standard error.
+    pub(crate) output: String,
+    pub(crate) folder: TempDir,
+}
+
+/// Runs the command on the file `history`, in a new folder.
+pub(crate) fn run(content: impl AsRef<[u8]>, options: &str) -> Finished {
     let folder = TempDir::new().unwrap();
     fs::write(folder.path().join("history"), content).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_check-history"));
@@ -24,11 +32,11 @@ pub(crate) fn run(content: impl AsRef<[u8]>, options: &str) -> (i32, String, Tem
         .args(options.split_whitespace())
         .output()
         .unwrap();
-    (
-        output.status.code().unwrap(),
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+    Finished {
+        status: output.status.code().unwrap(),
+        output: String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
         folder,
-    )
+    }
 }
 
 /// A write of 1, and then a read of `?`, in each format.
@@ -60,8 +68,8 @@ fn every_format_is_told_by_its_content_with_or_without_gzip() {
         packed.write_all(text.as_bytes()).unwrap();
         let (packed, plain) = (packed.finish().unwrap(), run(&text, "--initial nil"));
         assert_eq!(plain.0, status, "{text}: {}", plain.1);
-        assert_eq!(run(&packed, "--initial nil").1, plain.1);
-        assert_eq!(run(&packed[..packed.len() - 3], "").0, 2);
+        assert_eq!(run(&packed, "--initial nil").output, plain.1);
+        assert_eq!(run(&packed[..packed.len() - 3], "").status, 2);
     }
 }
 
@@ -192,7 +200,8 @@ fn every_model_accepts_the_right_result_and_refuses_a_wrong_one() {
         ),
     ] {
         for (value, expected) in [(right, 0), (wrong, 1)] {
-            let (status, output, _) = run(log(&operations.replace('?', value)), options);
+            let Finished { status, output, .. } =
+                run(log(&operations.replace('?', value)), options);
             let guessed = if options.contains("--model") {
                 ""
             } else {
@@ -300,14 +309,18 @@ fn bad_input_is_named_by_line_with_what_was_expected() {
         (&write, "--html history", "would overwrite"),
         (&write, "history", "one at a time"),
     ] {
-        let (status, output, _) = run(text, options);
+        let Finished { status, output, .. } = run(text, options);
         assert!(status == 2 && output.contains(expected), "{text}: {output}");
     }
 }
 
 #[track_caller]
 pub(crate) fn expect(text: &str, options: &str, status: i32, part: &str) {
-    let (found, output, _) = run(text, options);
+    let Finished {
+        status: found,
+        output,
+        ..
+    } = run(text, options);
     assert!(found == status && output.contains(part), "{text}: {output}");
 }
 
@@ -420,7 +433,7 @@ fn damaged_text_never_panics() {
 #[test]
 fn json_has_the_conflict_and_the_longest_order() {
     let stale = log("0 write 1; 1 read nil>1; 0 write 2; 1 read nil>1; 0 write 3");
-    let report: Value = serde_json::from_str(&run(&stale, "--format json").1).unwrap();
+    let report: Value = serde_json::from_str(&run(&stale, "--format json").output).unwrap();
     let finding = &report["findings"][0];
     let lines: Value = finding["operations"]
         .as_array()
@@ -432,7 +445,7 @@ fn json_has_the_conflict_and_the_longest_order() {
         json!([report["verdict"], finding["order"], lines]),
         json!(["invalid", [0, 1, 2], [[5, 6], [7, 8]]])
     );
-    let (status, output, _) = run(&stale, "--timeout 0");
+    let Finished { status, output, .. } = run(&stale, "--timeout 0");
     assert!(status == 3 && output.contains("the time limit"), "{output}");
 }
 
@@ -441,7 +454,7 @@ fn the_example_of_the_readme_is_true() {
     let blocks: Vec<_> = include_str!("../../models/histories/README.md")
         .split("```")
         .collect();
-    let output = run(blocks[1].trim_start_matches("json\n"), "").1;
+    let output = run(blocks[1].trim_start_matches("json\n"), "").output;
     assert!(blocks[3].ends_with(&output), "{output}");
 }
 
@@ -455,7 +468,7 @@ fn the_page_of_ten_thousand_operations_works_in_a_browser() {
     make_stale(rng, &mut history);
     let fault =
         "{:process :nemesis :type :info :f :cut :value \"</script> n1\" :time 0}\n".to_owned();
-    let (status, _, folder) = run(fault + &generate::edn(&history), "--html page.html");
+    let Finished { status, folder, .. } = run(fault + &generate::edn(&history), "--html page.html");
     assert_eq!(status, 1);
     let page = folder.path().join("page.html");
     let html = fs::read_to_string(&page).unwrap();

@@ -217,7 +217,7 @@ fn a_violation_under_every_reading_is_no_question() {
 #[test]
 fn json_tells_a_question_from_a_refutation() {
     let history = log("0 read nil>1; 0 write 1");
-    let report: Value = serde_json::from_str(&run(history, "--format json").1).unwrap();
+    let report: Value = serde_json::from_str(&run(history, "--format json").output).unwrap();
     let finding = &report["findings"][0];
     assert_eq!(
         json!([report["verdict"], report["guessed"], finding["name"]]),

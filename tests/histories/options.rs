@@ -3,7 +3,7 @@
 use std::io;
 use std::process::Command;
 
-use crate::command::run;
+use crate::command::{Finished, run};
 
 #[test]
 fn an_error_names_the_option_and_what_it_takes() {
@@ -20,7 +20,7 @@ fn an_error_names_the_option_and_what_it_takes() {
         ),
         ("--html no/page", "cannot write the page no/page"),
     ] {
-        let (status, output, _) = run("0 :ok :read nil", options);
+        let Finished { status, output, .. } = run("0 :ok :read nil", options);
         assert!(status == 2 && output.contains(message), "{output}");
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::command::{expect, log, run};
+use crate::command::{Finished, expect, log, run};
 
 #[test]
 fn the_page_of_a_long_history_has_the_neighbourhood_of_its_finding() {
@@ -13,7 +13,7 @@ fn the_page_of_a_long_history_has_the_neighbourhood_of_its_finding() {
         _ => "0 read [:y nil]>[:y nil]",
     };
     let history: String = (0..30_000).map(|at| log(operation(at))).collect();
-    let (status, _, folder) = run(history, "--html page.html");
+    let Finished { status, folder, .. } = run(history, "--html page.html");
     assert_eq!(status, 1);
     let page = std::fs::read_to_string(folder.path().join("page.html")).unwrap();
     let (_, data) = page.split_once(r#"type="application/json">"#).unwrap();

@@ -19,10 +19,18 @@ fn node(me: u64) -> Backoff {
     }
 }
 
+/// A timer of the node with the index `at`. Timers are ordered by the time at which they fire.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Due {
+    when: Duration,
+    at: usize,
+    timer: Timer,
+}
+
 /// Nodes in virtual time on a perfect network. `draw` chooses each delay from its range.
 struct Simulation<D> {
     states: Vec<State<Backoff>>,
-    due: BTreeSet<(Duration, usize, Timer)>,
+    due: BTreeSet<Due>,
     draw: D,
     /// Requests that overlapped.
     overlapped: u32,
@@ -56,14 +64,16 @@ impl<D: FnMut(&Timer, Range<Duration>) -> Duration> Simulation<D> {
                     self.handle(now, to, Input::Message { from, message });
                 }
                 Output::SetTimer(timer) => {
-                    self.due
-                        .retain(|(_, node, other)| (*node, *other) != (at, timer));
+                    self.due.retain(|due| (due.at, due.timer) != (at, timer));
                     let delay = (self.draw)(&timer, machine.delay(&timer));
-                    self.due.insert((now + delay, at, timer));
+                    self.due.insert(Due {
+                        when: now + delay,
+                        at,
+                        timer,
+                    });
                 }
                 Output::CancelTimer(timer) => {
-                    self.due
-                        .retain(|(_, node, other)| (*node, *other) != (at, timer));
+                    self.due.retain(|due| (due.at, due.timer) != (at, timer));
                 }
                 Output::Event(Event::Tried { together: 1, .. }) => self.alone += 1,
                 Output::Event(Event::Tried { .. }) => self.overlapped += 1,
@@ -84,7 +94,7 @@ impl<D: FnMut(&Timer, Range<Duration>) -> Duration> Simulation<D> {
             if usize::try_from(self.returned) == Ok(clients) {
                 break;
             }
-            let (when, at, timer) = self.due.pop_first().expect("a client waits");
+            let Due { when, at, timer } = self.due.pop_first().expect("a client waits");
             now = when;
             self.handle(now, at, Input::Timer(timer));
         }

@@ -305,27 +305,43 @@ proptest! {
 }
 
 /// A client, its call, and the reply.
-type Turn = (
-    u64,
-    RegisterCall<Option<String>>,
-    Option<RegisterReply<Option<String>>>,
-);
+struct Turn {
+    client: u64,
+    call: RegisterCall<Option<String>>,
+    reply: Option<RegisterReply<Option<String>>>,
+}
 
 fn put_of(client: u64, value: &str) -> Turn {
     let call = RegisterCall::Put(Some(value.to_owned()));
-    (client, call, Some(RegisterReply::Done))
+    Turn {
+        client,
+        call,
+        reply: Some(RegisterReply::Done),
+    }
 }
 
 fn get_of(client: u64, value: Option<&str>) -> Turn {
     let value = value.map(str::to_owned);
-    (client, RegisterCall::Get, Some(RegisterReply::Value(value)))
+    Turn {
+        client,
+        call: RegisterCall::Get,
+        reply: Some(RegisterReply::Value(value)),
+    }
 }
 
 /// Checks calls that were made one after the other.
 fn is_sequential_in_a_row(turns: &[Turn]) -> bool {
     let mut calls = Calls::default();
     let mut client_of = Map::new();
-    for (call_id, (client, call, reply)) in (0..).zip(turns) {
+    for (
+        call_id,
+        Turn {
+            client,
+            call,
+            reply,
+        },
+    ) in (0..).zip(turns)
+    {
         client_of.insert(call_id, *client);
         calls.called(OperationId(call_id), call.clone()).unwrap();
         if let Some(reply) = reply {
@@ -359,8 +375,11 @@ fn all_clients_must_see_puts_in_one_order() {
 
 #[test]
 fn a_put_of_unknown_outcome_may_take_effect_late_or_never() {
-    let (client, call, _) = put_of(0, "A");
-    let turns = [(client, call, None), get_of(0, None), get_of(0, Some("A"))];
+    let pending = Turn {
+        reply: None,
+        ..put_of(0, "A")
+    };
+    let turns = [pending, get_of(0, None), get_of(0, Some("A"))];
     assert!(is_sequential_in_a_row(&turns[..2]));
     assert!(is_sequential_in_a_row(&turns));
 }

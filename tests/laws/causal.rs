@@ -199,11 +199,19 @@ fn the_longest_messages_fit_a_datagram() {
     }
 }
 
+/// A message in flight.
+#[derive(Clone)]
+struct Sent {
+    from: NodeId,
+    to: NodeId,
+    message: Message,
+}
+
 /// Three nodes and a lossy network, for longer runs than those of the worlds.
 struct Cluster {
     machines: Vec<Causal>,
     states: Vec<State<Causal>>,
-    messages: VecDeque<(NodeId, NodeId, Message)>,
+    messages: VecDeque<Sent>,
     events: Vec<Vec<Event>>,
 }
 
@@ -231,14 +239,18 @@ impl Cluster {
         self.states[node] = state;
         for output in released(sealed) {
             match output {
-                Output::Send { to, message } => self.messages.push_back((machine.me, to, message)),
+                Output::Send { to, message } => self.messages.push_back(Sent {
+                    from: machine.me,
+                    to,
+                    message,
+                }),
                 Output::Event(event) => self.events[node].push(event),
                 Output::SetTimer(_) | Output::CancelTimer(_) => {}
             }
         }
     }
 
-    fn receive(&mut self, (from, to, message): (NodeId, NodeId, Message)) {
+    fn receive(&mut self, Sent { from, to, message }: Sent) {
         let to = usize::try_from(to.0).expect("one of three");
         self.act(to, Input::Message { from, message });
     }

@@ -31,14 +31,21 @@ fn request() -> impl Strategy<Value = Request> {
     ]
 }
 
+struct Command {
+    request_id: RequestId,
+    operation: Operation,
+    /// The reply, once the command has taken effect.
+    reply: Option<Reply>,
+}
+
 /// The oracle, which forgets nothing: the commands with the replies of those that took effect.
 #[derive(Default)]
-struct Oracle(Vec<(RequestId, Operation, Option<Reply>)>);
+struct Oracle(Vec<Command>);
 
 fn earlier(oracle: &Oracle, client: u64, back: usize) -> Option<usize> {
     let mut own = (0..oracle.0.len()).rev();
     own.by_ref()
-        .filter(|at| oracle.0[*at].0.client == client)
+        .filter(|at| oracle.0[*at].request_id.client == client)
         .nth(back)
 }
 
@@ -56,14 +63,14 @@ proptest! {
         for (now, (client, request)) in (1..).zip(requests) {
             let (at, operation, is_new_now) = match request {
                 Request::New { operation, late } => {
-                    let own = oracle.0.iter().filter(|(request_id, ..)| request_id.client == client);
+                    let own = oracle.0.iter().filter(|it| it.request_id.client == client);
                     let since = (now - 1_u64).saturating_sub(late);
                     let request_id = RequestId { client, serial: own.count() as u64, since };
-                    oracle.0.push((request_id, operation.clone(), None));
+                    oracle.0.push(Command { request_id, operation: operation.clone(), reply: None });
                     (oracle.0.len() - 1, operation, late == 0)
                 }
                 Request::Again { back } => match earlier(&oracle, client, back) {
-                    Some(at) => (at, oracle.0[at].1.clone(), false),
+                    Some(at) => (at, oracle.0[at].operation.clone(), false),
                     None => continue,
                 },
                 Request::Other { back, operation } => match earlier(&oracle, client, back) {
@@ -71,9 +78,9 @@ proptest! {
                     None => continue,
                 },
             };
-            let (request_id, named, done) = &oracle.0[at];
+            let Command { request_id, operation: named, reply: done } = &oracle.0[at];
             let is_remembered = last_done.iter().rev().take(clients_max).any(|other| *other == client);
-            let is_last = oracle.0.iter().filter(|(other, _, done)| {
+            let is_last = oracle.0.iter().filter(|Command { request_id: other, reply: done, .. }| {
                 other.client == client && done.is_some() && request_id.serial < other.serial
             }).count() == 0;
             match records.look(&client, *request_id, &operation, now) {
@@ -96,8 +103,8 @@ proptest! {
                     reply: reply.clone(),
                     moment: now,
                 };
-                oracle.0[at].1 = operation;
-                oracle.0[at].2 = Some(reply);
+                oracle.0[at].operation = operation;
+                oracle.0[at].reply = Some(reply);
                 records.record(client, record, clients_max);
                 last_done.retain(|other| *other != client);
                 last_done.push(client);

@@ -32,9 +32,6 @@ fn the_matrix_is_as_expected() {
 #[test]
 fn every_refuted_property_is_a_mutant_with_as_many_steps() {
     let found = MATRIX.refuted();
-    let found: Vec<(&str, usize, usize)> = (found.iter())
-        .map(|(name, script, steps)| (&**name, *script, *steps))
-        .collect();
     assert_eq!(found, REFUTED, "{found:#?}");
     assert_eq!(protocol().mutants.len(), REFUTED.len());
 }

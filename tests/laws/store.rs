@@ -57,12 +57,20 @@ fn refused(call_id: CallId, refusal: Refusal) -> Event {
     Event::Refused { call_id, refusal }
 }
 
+/// A message in flight.
+#[derive(Clone)]
+struct Sent {
+    from: NodeId,
+    to: NodeId,
+    message: Message,
+}
+
 /// A cluster in which every message arrives, in the order of sending, unless the sender or the receiver is
 /// down.
 struct Members {
     machines: Vec<Store>,
     states: Vec<State<Store>>,
-    sent: VecDeque<(NodeId, NodeId, Message)>,
+    sent: VecDeque<Sent>,
     events: Vec<(NodeId, Event)>,
     down: NodeSet,
 }
@@ -97,7 +105,7 @@ impl Members {
         let from = NodeId(node as u64);
         for output in released(sealed) {
             match output {
-                Output::Send { to, message } => self.sent.push_back((from, to, message)),
+                Output::Send { to, message } => self.sent.push_back(Sent { from, to, message }),
                 Output::Event(event) => self.events.push((from, event)),
                 Output::SetTimer(_) | Output::CancelTimer(_) => {}
             }
@@ -109,7 +117,7 @@ impl Members {
     }
 
     fn deliver(&mut self) {
-        while let Some((from, to, message)) = self.sent.pop_front() {
+        while let Some(Sent { from, to, message }) = self.sent.pop_front() {
             if !self.down.contains(from) && !self.down.contains(to) {
                 let to = usize::try_from(to.0).expect("a member");
                 self.give(to, Input::Message { from, message });

@@ -14,11 +14,15 @@ use quorate_server::loopback::free_addresses;
 use quorate_server::served::Served as _;
 use tempfile::TempDir;
 
-use crate::members::{Members, quorate, run};
+use crate::members::{Finished, Members, quorate, run};
 
 /// Asserts that a command fails with one line that contains `expected`.
 fn assert_refused(command: &mut Command, expected: &str) {
-    let (status, output, errors) = run(command);
+    let Finished {
+        status,
+        output,
+        errors,
+    } = run(command);
     assert_eq!((status, output.as_str()), (2, ""), "{errors}");
     assert_eq!(errors.lines().count(), 1, "{errors}");
     assert!(errors.starts_with("quorate: "), "{errors}");
@@ -220,7 +224,11 @@ fn invalid_arguments_are_refused_with_one_line() {
 #[test]
 fn the_completions_of_each_shell_know_commands_and_flags() {
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
-        let (status, script, errors) = run(quorate("completions").arg(shell));
+        let Finished {
+            status,
+            output: script,
+            errors,
+        } = run(quorate("completions").arg(shell));
         assert_eq!((status, errors.as_str()), (0, ""), "{shell}");
         for word in ["serve", "bootstrap", "allow-stale"] {
             assert!(script.contains(word), "{shell} does not complete {word}");
@@ -251,7 +259,11 @@ impl Single {
 
     /// Starts and stops the member, and returns the line in which it reports that it is ready.
     fn run(&self, options: &str) -> String {
-        let (status, output, errors) = run(&mut self.serve(options));
+        let Finished {
+            status,
+            output,
+            errors,
+        } = run(&mut self.serve(options));
         assert_eq!(status, 0, "{errors}");
         output
     }
@@ -346,7 +358,7 @@ fn a_new_cluster_is_closed_to_other_hosts_and_users() {
         assert_eq!(mode & 0o077, 0, "{name}");
     }
     let directory = single.members.directory.path();
-    let (_, output, _) = run(quorate("init far --host=192.0.2.1").current_dir(directory));
+    let Finished { output, .. } = run(quorate("init far --host=192.0.2.1").current_dir(directory));
     let expected = "REDISCLI_AUTH=$(cat far/clients.password) redis-cli -h 192.0.2.1 -p 6379";
     assert!(output.contains(expected), "{output}");
     let settings = Settings::read(&directory.join("far/n0.toml")).unwrap();
@@ -377,12 +389,16 @@ fn missing_and_wrong_keys_are_refused() {
     let mut serve = format!("{serve}{}", data.display());
     let mut public = Vec::new();
     for (id, (address, _)) in free_addresses(4).unwrap().iter().enumerate() {
-        let (status, key, _) = keygen(id);
+        let Finished {
+            status,
+            output: key,
+            ..
+        } = keygen(id);
         assert_eq!(status, 0);
         serve += &format!(" --member={id}={address} --public-key={id}={}", key.trim());
         public.push(key);
     }
-    assert_eq!(keygen(0).0, 2, "no key is replaced");
+    assert_eq!(keygen(0).status, 2, "no key is replaced");
     let refused = |arguments: &str, expected: &str| {
         assert_refused(&mut quorate(arguments), expected);
         assert!(!data.exists(), "nothing was created");
@@ -424,10 +440,10 @@ fn a_new_cluster_runs_and_is_restored_from_backups() {
     let expected = "there are 3 members, and pbft supports 4 to 25";
     assert_refused(&mut init("--protocol=pbft --members=3"), expected);
     assert!(!place.exists(), "nothing was created");
-    assert_eq!(run(&mut init("--protocol=raft")).0, 0);
+    assert_eq!(run(&mut init("--protocol=raft")).status, 0);
     assert_refused(&mut init(""), "exists and was not changed");
     let files = [0, 1, 2].map(|id| place.join(format!("n{id}.toml")));
-    let (_, output, _) = run(quorate("serve --check-config --config").arg(&files[2]));
+    let Finished { output, .. } = run(quorate("serve --check-config --config").arg(&files[2]));
     let expected = "n2 of 3 members of raft, protected by keys";
     assert!(output.starts_with(expected), "{output}");
     assert!(!place.join("n2").exists(), "nothing was started");
@@ -452,14 +468,14 @@ fn a_new_cluster_runs_and_is_restored_from_backups() {
 
     let mut members = Members::configured(directory, files.to_vec(), "");
     members.serve_all("--bootstrap");
-    assert_eq!(members.client("incr visits 41").1, "41\n");
-    let (status, output, _) = run(quorate("status --config").arg(&files[1]));
+    assert_eq!(members.client("incr visits 41").output, "41\n");
+    let Finished { status, output, .. } = run(quorate("status --config").arg(&files[1]));
     assert_eq!(status, 0, "{output}");
     assert_eq!(output.matches("channels 2").count(), 3, "{output}");
     assert_refused(&mut copy("backup", 0, 0), "is in use by another process");
     (0..3).for_each(|id| members.kill(id));
     for (id, file) in files.iter().enumerate() {
-        assert_eq!(run(&mut copy("backup", id, id)).0, 0);
+        assert_eq!(run(&mut copy("backup", id, id)).status, 0);
         assert_refused(&mut copy("backup", id, id), "and it was left as it is");
         assert_refused(&mut copy("restore", id, id), "and it was left as it is");
         fs::remove_dir_all(file.with_extension("")).unwrap();
@@ -469,10 +485,10 @@ fn a_new_cluster_runs_and_is_restored_from_backups() {
         "is of another node, whose `id` is 2",
     );
     for id in 0..3 {
-        assert_eq!(run(&mut copy("restore", id, id)).0, 0);
+        assert_eq!(run(&mut copy("restore", id, id)).status, 0);
     }
     members.serve_all("");
-    assert_eq!(members.client("get visits").1, "41\n");
+    assert_eq!(members.client("get visits").output, "41\n");
 }
 
 #[test]

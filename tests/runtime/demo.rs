@@ -10,7 +10,7 @@ use std::thread;
 use quorate_server::local_cluster::Process;
 use tempfile::TempDir;
 
-use crate::members::{eventually, quorate, run};
+use crate::members::{Finished, eventually, quorate, run};
 
 fn demo(arguments: &str, directory: &Path) -> Command {
     let mut command = quorate("demo");
@@ -26,7 +26,11 @@ fn file_count(directory: &Path) -> usize {
 /// Runs a demonstration, which has to succeed and to remove its files. Returns its output.
 fn output_of(arguments: &str) -> String {
     let directory = TempDir::new().unwrap();
-    let (status, output, errors) = run(&mut demo(arguments, directory.path()));
+    let Finished {
+        status,
+        output,
+        errors,
+    } = run(&mut demo(arguments, directory.path()));
     assert_eq!(status, 0, "{output}{errors}");
     assert_eq!(file_count(directory.path()), 0);
     output

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use quorate_server::loopback::free_addresses;
 use quorate_server::redis::listener::CONNECTIONS_MAX;
 
-use crate::members::{Members, ask, eventually, http, quorate, run};
+use crate::members::{Finished, Members, ask, eventually, http, quorate, run};
 
 /// Writes new keys of about 1 kB each to n0, until the condition holds.
 fn write_until(members: &Members, holds: impl Fn() -> bool + Sync) {
@@ -61,7 +61,7 @@ fn operators_have_places_when_clients_have_none() {
     assert!(open.iter().all(|(reply, _)| reply == "PONG"));
     assert_eq!(ping().0, "ERR max number of clients reached");
     assert!(members.log(0).contains("event=connections_refused"));
-    let (status, output, _) = run(quorate("status --config").arg(&members.settings[0]));
+    let Finished { status, output, .. } = run(quorate("status --config").arg(&members.settings[0]));
     assert!(
         status == 0 && output.contains("client_connections 51"),
         "{output}"
@@ -132,7 +132,7 @@ fn without_descriptors_accepting_backs_off_and_the_journal_names_the_cause() {
     let limit = |count: u32| {
         let arguments = [format!("--pid={pid}"), format!("--nofile={count}:")];
         assert_eq!(
-            run(std::process::Command::new("prlimit").args(arguments)).0,
+            run(std::process::Command::new("prlimit").args(arguments)).status,
             0
         );
     };

@@ -29,12 +29,24 @@ pub(crate) fn quorate(arguments: &str) -> Command {
     command
 }
 
+/// The result of a command that has ended.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Finished {
+    pub(crate) status: i32,
+    pub(crate) output: String,
+    pub(crate) errors: String,
+}
+
 /// Runs a command without input. Returns its exit status, output and errors.
-pub(crate) fn run(command: &mut Command) -> (i32, String, String) {
+pub(crate) fn run(command: &mut Command) -> Finished {
     let output = command.stdin(Stdio::null()).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     let status = output.status.code().unwrap();
-    (status, text(output.stdout), text(output.stderr))
+    Finished {
+        status,
+        output: text(output.stdout),
+        errors: text(output.stderr),
+    }
 }
 
 /// Sends a command, its words separated by spaces. Returns the reply as text.
@@ -225,7 +237,7 @@ impl Members {
     }
 
     /// Runs `quorate client` with the cluster's settings and these arguments.
-    pub(crate) fn client(&self, arguments: &str) -> (i32, String, String) {
+    pub(crate) fn client(&self, arguments: &str) -> Finished {
         let mut command = quorate("client --config");
         command.arg(&self.settings[0]);
         run(command.args(arguments.split_whitespace()))

@@ -10,7 +10,7 @@ use quorate_server::metrics::CommandMetrics;
 use quorate_server::registry::Protocol;
 use quorate_simulator::recordings::{check_history, replay};
 
-use crate::members::{Members, eventually, http};
+use crate::members::{Finished, Members, eventually, http};
 
 /// Runs Prometheus's linter on a page, if it is installed or the variable `PROMTOOL` names it.
 fn lint(page: &str) {
@@ -146,7 +146,14 @@ fn events_are_logged_on_request() {
         ("incr n 5", "6\n"),
         ("incr n -7", "-1\n"),
     ] {
-        assert_eq!(members.client(arguments), (0, sum.into(), String::new()));
+        assert_eq!(
+            members.client(arguments),
+            Finished {
+                status: 0,
+                output: sum.into(),
+                errors: String::new()
+            }
+        );
     }
     drop(members.process(0).0.stdin.take());
     let last = members.await_stop(0);

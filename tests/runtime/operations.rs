@@ -12,7 +12,7 @@ use quorate_runtime::net::PEERS_MAX;
 use quorate_server::loopback::free_addresses;
 use tempfile::TempDir;
 
-use crate::members::{Members, ask, eventually, http, quorate, run};
+use crate::members::{Finished, Members, ask, eventually, http, quorate, run};
 
 #[test]
 fn the_commands_of_the_guide_work() {
@@ -45,7 +45,12 @@ fn the_commands_of_the_guide_work() {
     shell
         .current_dir(&directory)
         .stderr(File::create(&log).unwrap());
-    assert_eq!(run(&mut shell).0, 0, "{}", fs::read_to_string(log).unwrap());
+    assert_eq!(
+        run(&mut shell).status,
+        0,
+        "{}",
+        fs::read_to_string(log).unwrap()
+    );
 }
 
 pub(crate) fn journal(members: &Members, id: usize) -> PathBuf {
@@ -58,7 +63,11 @@ pub(crate) fn operate(members: &Members, arguments: &str) -> (i32, String) {
     command
         .arg("--config")
         .args(members.settings.iter().take(2).next_back());
-    let (status, output, errors) = run(command.current_dir(&members.directory));
+    let Finished {
+        status,
+        output,
+        errors,
+    } = run(command.current_dir(&members.directory));
     (status, output + &errors)
 }
 
@@ -70,7 +79,7 @@ pub(crate) fn succeeds(members: &Members, arguments: &str) -> String {
 
 pub(crate) fn put(members: &Members, key_and_value: &str) {
     eventually("a write", || {
-        members.client(&format!("put {key_and_value}")).0 == 0
+        members.client(&format!("put {key_and_value}")).status == 0
     });
 }
 
@@ -101,7 +110,7 @@ pub(crate) fn await_rejection(members: &Members, id: usize) {
 }
 
 fn copy(from: &Path, to: &Path) {
-    assert_eq!(run(Command::new("cp").arg("-r").args([from, to])).0, 0);
+    assert_eq!(run(Command::new("cp").arg("-r").args([from, to])).status, 0);
 }
 
 /// Only n0 and n1 have a write. n1 loses it, and meets n2 while n0 is down.
@@ -122,7 +131,11 @@ fn a_member_with_a_new_or_restored_journal_counts_only_once_it_is_replaced() {
         }
         members.serve(1, if is_restored { "" } else { "--bootstrap" });
         members.serve(2, "");
-        assert_eq!(members.client("--timeout=1 get colour").0, 3, "no quorum");
+        assert_eq!(
+            members.client("--timeout=1 get colour").status,
+            3,
+            "no quorum"
+        );
         await_rejection(&members, 1);
         assert!(members.log(2).contains("n1 came back with another journal"));
         members.check_replies("n2: MEMBERS FORGET 1 -> BUSY the removal of n1 is not committed");
@@ -319,7 +332,7 @@ fn every_store_rebuilds_its_disks_and_keeps_the_lost_ones_out() {
             }
             let replaced =
                 run(quorate(&format!("replace {id} --config")).arg(&members.settings[id]));
-            assert_eq!(replaced.0, 0, "{protocol}: {replaced:?}");
+            assert_eq!(replaced.status, 0, "{protocol}: {replaced:?}");
             members.serve(id, "");
             assert_eq!(members.info(id, "keys"), "1", "{protocol}");
         }
@@ -339,15 +352,26 @@ fn every_store_rebuilds_its_disks_and_keeps_the_lost_ones_out() {
     });
 }
 
+struct LargeCluster {
+    /// Keeps the other tests of large clusters waiting.
+    turn: MutexGuard<'static, ()>,
+    members: Members,
+    count: usize,
+}
+
 /// Starts a cluster beyond the reach of a `NodeSet`: 72 processes, or as many as `MEMBERS` says.
-fn large(protocol: &str) -> (MutexGuard<'static, ()>, Members, usize) {
+fn large(protocol: &str) -> LargeCluster {
     // The handshakes of one such cluster keep two cores busy, so these tests take turns.
     static TURN: Mutex<()> = Mutex::new(());
     let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let count = std::env::var("MEMBERS").map_or(72, |it| it.parse().unwrap());
     let mut members = Members::prepare(protocol, count, "");
     (0..count).for_each(|id| drop(members.serve(id, "--bootstrap")));
-    (turn, members, count)
+    LargeCluster {
+        turn,
+        members,
+        count,
+    }
 }
 
 /// Waits until a condition holds of each member, and checks that each has few sessions.
@@ -370,7 +394,11 @@ fn everywhere(members: &Members, ids: &[usize], what: &str, holds: impl Fn(usize
 
 #[test]
 fn a_large_gossip_cluster_replaces_a_disk_and_survives_the_death_of_half() {
-    let (_turn, mut members, count) = large("gossip");
+    let LargeCluster {
+        turn: _turn,
+        mut members,
+        count,
+    } = large("gossip");
     let (all, last) = ((0..count).collect::<Vec<_>>(), count - 1);
     members.ask(last, "SET colour green");
     everywhere(&members, &all, "a write", |id| {
@@ -390,7 +418,7 @@ fn a_large_gossip_cluster_replaces_a_disk_and_survives_the_death_of_half() {
         }
     }
     let replaced = run(quorate(&format!("replace {last} --config")).arg(&members.settings[last]));
-    assert_eq!(replaced.0, 0, "{replaced:?}");
+    assert_eq!(replaced.status, 0, "{replaced:?}");
     members.serve(last, "");
     members.kill(last - 1);
     assert!(succeeds(&members, "export all").contains(&format!("only at {{n{}}}", last - 1)));
@@ -406,7 +434,11 @@ fn a_large_gossip_cluster_replaces_a_disk_and_survives_the_death_of_half() {
 
 #[test]
 fn a_large_membership_cluster_detects_deaths_and_replaces_a_worker() {
-    let (_turn, mut members, count) = large("membership");
+    let LargeCluster {
+        turn: _turn,
+        mut members,
+        count,
+    } = large("membership");
     let (workers, last) = ((1..count - 3).collect::<Vec<_>>(), count - 3);
     let holds = |members: &Members, id, status: &str| {
         let view = members.info(id, "view");

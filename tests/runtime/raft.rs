@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::members::{Members, ask, eventually, quorate, run};
+use crate::members::{Finished, Members, ask, eventually, quorate, run};
 
 #[test]
 fn a_partitioned_leader_resigns() {
@@ -28,7 +28,7 @@ fn the_status_command_reports_each_member() {
     let (down, follower) = ((leader + 1) % 3, (leader + 2) % 3);
     members.kill(down);
     let mut command = quorate("status --config");
-    let (status, output, _) = run(command.arg(&members.settings[0]));
+    let Finished { status, output, .. } = run(command.arg(&members.settings[0]));
     assert_eq!(status, 3, "one is down");
     let lines: Vec<&str> = output.lines().collect();
     let begins = |id: usize, text: &str| lines[id].starts_with(&format!("n{id}: {text}"));
@@ -46,7 +46,7 @@ fn the_status_command_reports_each_member() {
 /// receive the log.
 fn succeeds(members: &Members, command: &str) {
     let arguments = format!("--spare=3 --timeout=1 {command}");
-    eventually(command, || members.client(&arguments).0 == 0);
+    eventually(command, || members.client(&arguments).status == 0);
 }
 
 #[test]
@@ -59,7 +59,11 @@ fn the_membership_changes_while_members_serve() {
     assert!(refusal.starts_with(expected), "{refusal}");
     members.kill(3);
     succeeds(&members, "members add 3");
-    let (status, _, early) = members.client("--spare=3 members promote 3");
+    let Finished {
+        status,
+        errors: early,
+        ..
+    } = members.client("--spare=3 members promote 3");
     assert!(status == 2 && early.contains("n3 has 0 of "), "{early}");
     members.serve(3, "");
     succeeds(&members, "members promote 3");

@@ -12,7 +12,7 @@ use quorate_server::redis::resp::Value;
 use quorate_simulator::recordings::{check_history, examine};
 
 use crate::SetOnDrop;
-use crate::members::{Members, eventually, quorate, run};
+use crate::members::{Finished, Members, eventually, quorate, run};
 
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -287,7 +287,7 @@ fn a_recording_never_replaces_a_file() {
     std::fs::write(&file, "something else").unwrap();
     let mut command = quorate("serve --bootstrap --config");
     command.arg(&members.settings[0]).arg("--record").arg(&file);
-    let (status, _, errors) = run(&mut command);
+    let Finished { status, errors, .. } = run(&mut command);
     assert_eq!(status, 2);
     assert!(errors.contains("give --record a new file"), "{errors}");
     assert_eq!(std::fs::read(&file).unwrap(), b"something else");

@@ -88,9 +88,9 @@ fn a_client_without_the_password_is_refused() {
         "HELLO 3 AUTH default open-sesame SETNAME me",
     );
     assert!(hello.contains("server quorate"), "{hello}");
-    assert_eq!(members.client("--timeout=1 put colour green").0, 2);
+    assert_eq!(members.client("--timeout=1 put colour green").status, 2);
     let put = members.client(&format!("--timeout=1 {password} put colour green"));
-    assert_eq!(put.0, 0);
+    assert_eq!(put.status, 0);
     let silent = stream(&members).read(&mut [0]);
     assert_eq!(silent.unwrap(), 0, "the time to authenticate is limited");
     assert_eq!(ask(&mut client, "GET colour"), "green");

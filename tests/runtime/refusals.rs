@@ -4,7 +4,7 @@ use std::fs;
 
 use tempfile::TempDir;
 
-use crate::members::{Members, eventually, quorate, run};
+use crate::members::{Finished, Members, eventually, quorate, run};
 use crate::operations::{acquainted, await_rejection, get, journal, operate, put, succeeds};
 
 fn await_reachable(members: &Members, id: usize, nodes: &str) {
@@ -16,7 +16,7 @@ fn no_member_of_a_cluster_on_several_hosts_gets_a_loopback_address() {
     let directory = TempDir::new().unwrap();
     let command = |arguments| run(quorate(arguments).current_dir(&directory));
     assert_eq!(
-        command("init far --protocol=raft --host=192.0.2.1 --host=192.0.2.2").0,
+        command("init far --protocol=raft --host=192.0.2.1 --host=192.0.2.2").status,
         0
     );
     let settings = || fs::read(directory.path().join("far/n0.toml")).unwrap();
@@ -26,7 +26,11 @@ fn no_member_of_a_cluster_on_several_hosts_gets_a_loopback_address() {
         "extend far",
         "rekey far 1 --host=127.0.0.1",
     ] {
-        let (status, _, why) = command(arguments);
+        let Finished {
+            status,
+            errors: why,
+            ..
+        } = command(arguments);
         assert!(
             status == 2 && why.contains("give each member a --host"),
             "{why}"
@@ -40,7 +44,7 @@ fn no_member_of_a_cluster_on_several_hosts_gets_a_loopback_address() {
 fn members_that_init_puts_on_one_host_get_ports_of_their_own() {
     let directory = TempDir::new().unwrap();
     let mut init = quorate("init six --protocol=raft --host=::1 --host=::1 --host=::1");
-    assert_eq!(run(init.current_dir(&directory)).0, 0);
+    assert_eq!(run(init.current_dir(&directory)).status, 0);
     let settings = fs::read_to_string(directory.path().join("six/n0.toml")).unwrap();
     for address in ["[::1]:7000", "[::1]:7002", "[::1]:6381"] {
         assert!(settings.contains(address), "{settings}");
@@ -55,7 +59,7 @@ fn a_new_key_waits_while_the_quorum_needs_the_old_one() {
     await_reachable(&members, 0, "{n0, n1}");
     assert_eq!(members.info(0, "may_stop"), "no");
     let directory = members.settings[0].parent().unwrap();
-    assert_eq!(run(quorate("rekey").arg(directory).arg("1")).0, 0);
+    assert_eq!(run(quorate("rekey").arg(directory).arg("1")).status, 0);
     members.signal(0, "HUP");
     eventually("a notice", || {
         members.log(0).contains("event=reload_deferred")
@@ -158,7 +162,7 @@ fn two_new_keys_take_effect_one_after_the_other() {
     let mut members = acquainted("raft", 3);
     let directory = members.settings[0].parent().unwrap();
     for id in ["1", "2"] {
-        assert_eq!(run(quorate("rekey").arg(directory).arg(id)).0, 0);
+        assert_eq!(run(quorate("rekey").arg(directory).arg(id)).status, 0);
     }
     members.signal(0, "HUP");
     eventually("a notice", || {

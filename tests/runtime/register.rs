@@ -20,7 +20,7 @@ use quorate_server::redis::remote::display;
 use quorate_server::redis::resp::Value;
 use quorate_server::served::Served as _;
 
-use crate::members::{Members, TIMEOUT, eventually};
+use crate::members::{Finished, Members, TIMEOUT, eventually};
 use crate::{SetOnDrop, store};
 
 fn start() -> Members {
@@ -292,24 +292,28 @@ fn the_client_command_reports_values_and_unknown_outcomes() {
     let read = client(&members, "get nothing");
     assert_eq!(read, (1, nothing(), absent.into()));
     let long = format!("put key {}", "v".repeat(769));
-    let (status, _, errors) = client(&members, &long);
+    let Finished { status, errors, .. } = client(&members, &long);
     assert_eq!(status, 2);
     assert!(errors.contains("and a value 768"), "{errors}");
     for command in ["cas key old new", "incr key"] {
-        let (status, _, errors) = client(&members, command);
+        let Finished { status, errors, .. } = client(&members, command);
         assert_eq!(status, 2);
         assert!(errors.contains("(Herlihy 1991"), "{errors}");
     }
     members.kill(0);
-    assert_eq!(client(&members, "get key").1, "-value\n");
+    assert_eq!(client(&members, "get key").output, "-value\n");
     members.kill(1);
-    let (status, _, errors) = client(&members, "--timeout=0.3 put key other");
+    let Finished { status, errors, .. } = client(&members, "--timeout=0.3 put key other");
     assert_eq!(status, 3);
     let expected = "quorate: unknown outcome: ";
     assert!(errors.starts_with(expected), "{errors}");
     let expected = "may or may not take effect, now or later";
     assert!(errors.contains(expected), "{errors}");
-    let (status, output, errors) = client(&members, "--timeout=0.3 get key");
+    let Finished {
+        status,
+        output,
+        errors,
+    } = client(&members, "--timeout=0.3 get key");
     assert_eq!((status, output), (3, nothing()));
     let expected = "quorate: unknown outcome: no reply in time";
     assert!(errors.starts_with(expected), "{errors}");

@@ -9,7 +9,7 @@ use quorate_server::configuration::Settings;
 use quorate_server::operations::init;
 use tempfile::TempDir;
 
-use crate::members::{Members, ask, eventually, quorate, run};
+use crate::members::{Finished, Members, ask, eventually, quorate, run};
 use crate::operations::{acquainted, get, journal, operate, put, succeeds};
 
 /// The content of each file in a directory, and the time of its last change.
@@ -98,13 +98,17 @@ fn survives(protocol: &str, count: usize) {
         .arg(&new.settings[0])
         .arg("--data")
         .arg(journal(&old, 0));
-    let (status, _, why) = run(&mut with_old_disk);
+    let Finished {
+        status,
+        errors: why,
+        ..
+    } = run(&mut with_old_disk);
     assert!(status == 2 && why.contains("whose `cluster` is 7"), "{why}");
     new.serve(0, "--bootstrap");
 
     succeeds(&new, &format!("import {}", rescued.display()));
     assert_eq!(get(&new, "5"), "green");
-    assert_eq!(new.client("--timeout=60 get 0").0, 1, "it was deleted");
+    assert_eq!(new.client("--timeout=60 get 0").status, 1, "it was deleted");
     eventually("the deadline", || {
         new.ask(1, "PEXPIRETIME lock") == "99999999999999"
     });

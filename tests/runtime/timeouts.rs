@@ -9,7 +9,7 @@ use quorate_server::configuration::{ConfigurationError, Protocol};
 use quorate_server::served::Served as _;
 use quorate_server::timeouts::TimeoutError;
 
-use crate::members::{Members, eventually, quorate, run};
+use crate::members::{Finished, Members, eventually, quorate, run};
 
 /// A machine of Raft with these settings.
 fn raft(timeouts: &[(&str, u32)], lease_drift_ms: Option<u32>) -> Result<Server, TimeoutError> {
@@ -64,7 +64,11 @@ fn the_drift_of_leases_is_compared_with_the_configured_election_timeout() {
 #[test]
 fn every_protocol_lists_valid_defaults_under_distinct_names() {
     for protocol in Protocol::ALL.map(Protocol::name) {
-        let (status, list, errors) = run(&mut quorate(&format!("timeouts --protocol {protocol}")));
+        let Finished {
+            status,
+            output: list,
+            errors,
+        } = run(&mut quorate(&format!("timeouts --protocol {protocol}")));
         assert_eq!(status, 0, "{protocol}: {errors}");
         let settings = list.lines().filter(|line| !line.starts_with('#'));
         let names: Vec<_> = settings.filter_map(|it| it.split_once(" = ")).collect();
@@ -83,11 +87,19 @@ fn a_flag_overrides_one_timeout_of_the_file() {
     let table = "[timeouts]\nelection_ms = 250\nheartbeat_ms = 100";
     fs::write(file, format!("{text}\n{table}\n")).unwrap();
     let with_file = |command: &str| run(quorate(command).arg("--config").arg(file));
-    assert!(with_file("timeouts").1.contains("\nelection_ms = 250\n"));
-    assert_eq!(with_file("serve --check-config").0, 0);
+    assert!(
+        with_file("timeouts")
+            .output
+            .contains("\nelection_ms = 250\n")
+    );
+    assert_eq!(with_file("serve --check-config").status, 0);
     // This value conflicts only with the file's `heartbeat_ms`.
     for command in ["serve --check-config", "serve --bootstrap"] {
-        let (status, _, why) = with_file(&format!("{command} --timeout election_ms=150"));
+        let Finished {
+            status,
+            errors: why,
+            ..
+        } = with_file(&format!("{command} --timeout election_ms=150"));
         assert!(status == 2 && why.contains("twice `heartbeat_ms`"), "{why}");
     }
 }
@@ -95,5 +107,5 @@ fn a_flag_overrides_one_timeout_of_the_file() {
 #[test]
 fn a_cluster_serves_with_other_timeouts() {
     let members = Members::start("raft", 3, "--timeout=election_ms=400");
-    eventually("a write", || members.client("put colour green").0 == 0);
+    eventually("a write", || members.client("put colour green").status == 0);
 }

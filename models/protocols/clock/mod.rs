@@ -170,10 +170,22 @@ fn faulty_clock(name: &str, rules: HybridRules) -> Processes<HybridRules> {
         })
 }
 
+/// The constants N, STOP and EPS of the TLA+ specification.
+#[derive(Clone, Copy)]
+struct Constants {
+    processes: u64,
+    stop: u64,
+    skew: u64,
+}
+
 /// The TLA+ specification with N, STOP and EPS.
 fn abstraction(
     name: &str,
-    (processes, stop, skew): (u64, u64, u64),
+    Constants {
+        processes,
+        stop,
+        skew,
+    }: Constants,
     rule: ReceiveRule,
 ) -> World<Abstraction, AreOrdered> {
     let machine = Abstraction {
@@ -330,14 +342,38 @@ fn hybrid_worlds() -> Vec<Check> {
                 .describe("hybrid clocks: two nodes that allow a drift of 1, and a faulty clock")
         }),
         Check::holds(367, 873, || {
-            abstraction("hybrid-paper-2-4-2", (2, 4, 2), ReceiveRule::Paper)
+            abstraction(
+                "hybrid-paper-2-4-2",
+                Constants {
+                    processes: 2,
+                    stop: 4,
+                    skew: 2,
+                },
+                ReceiveRule::Paper,
+            )
         })
         .cross_checked(),
         Check::holds(1_053, 2_733, || {
-            abstraction("hybrid-paper-2-5-3", (2, 5, 3), ReceiveRule::Paper)
+            abstraction(
+                "hybrid-paper-2-5-3",
+                Constants {
+                    processes: 2,
+                    stop: 5,
+                    skew: 3,
+                },
+                ReceiveRule::Paper,
+            )
         }),
         Check::holds(26_955, 136_990, || {
-            abstraction("hybrid-paper-3-4-2", (3, 4, 2), ReceiveRule::Paper)
+            abstraction(
+                "hybrid-paper-3-4-2",
+                Constants {
+                    processes: 3,
+                    stop: 4,
+                    skew: 2,
+                },
+                ReceiveRule::Paper,
+            )
         }),
     ]
 }
@@ -442,7 +478,11 @@ fn hybrid_mutants() -> Vec<Check> {
         Check::violates(CLOCK_CONDITION, 4, || {
             abstraction(
                 "greater-for-at-least",
-                (2, 4, 2),
+                Constants {
+                    processes: 2,
+                    stop: 4,
+                    skew: 2,
+                },
                 ReceiveRule::Specification,
             )
             .describe(

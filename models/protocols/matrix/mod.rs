@@ -34,7 +34,7 @@ use quorate_checker::engine::{Options, ignore_progress, search};
 
 mod refuted;
 
-pub use refuted::REFUTED;
+pub use refuted::{REFUTED, Refutation};
 
 /// A fault besides those of the network, which loses and delays messages in every cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -324,7 +324,7 @@ pub fn protocol() -> Protocol {
     let all = Place::all().flat_map(|place| PROPERTIES.map(|property| (place, property)));
     let mutants = all.filter_map(|(place, property)| {
         let name = mutant_name(place, property);
-        let (_, script, steps) = REFUTED.iter().find(|(refuted, ..)| *refuted == name)?;
+        let Refutation { script, steps, .. } = REFUTED.iter().find(|row| row.name == name)?;
         let (scripts, _) = SCRIPTS.get(*script)?;
         Some(Check::violates(property.name(), *steps, move || {
             world(place, scripts, &[property])
@@ -348,12 +348,16 @@ impl Matrix {
     }
 
     /// The refuted properties, as in [`REFUTED`].
-    pub fn refuted(&self) -> Vec<(String, usize, usize)> {
+    pub fn refuted(&self) -> Vec<Refutation> {
         let verdicts = (self.0.iter())
             .flat_map(|cell| cell.verdicts.iter().map(|verdict| (cell.place, verdict)));
         let refuted = verdicts.filter_map(|(place, verdict)| {
             let Refuted { steps, script } = verdict.refuted?;
-            Some((mutant_name(place, verdict.property), script, steps))
+            Some(Refutation {
+                name: mutant_name(place, verdict.property).into(),
+                script,
+                steps,
+            })
         });
         refuted.collect()
     }

@@ -6,6 +6,15 @@ use quorate_protocols::storage::rebalance::{Call, Event, Rebalance, Stage, Step}
 use super::{FIRST, IN_ORDER};
 use crate::prelude::*;
 
+/// A node's answer to a proposed change.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Decision {
+    pub(super) node: NodeId,
+    /// The stage of the node when it answered.
+    pub(super) stage: Stage,
+    pub(super) is_chosen: bool,
+}
+
 /// History of the database's calls, `calls`, and of the ring.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History<G> {
@@ -13,8 +22,8 @@ pub(super) struct History<G> {
     /// The stage of each node.
     stages: Vec<Stage>,
     may_abort: bool,
-    /// The answers to changes: the node, its stage, and whether the change was chosen.
-    pub(super) answers: BTreeMap<CallId, (NodeId, Stage, bool)>,
+    /// The answers to changes.
+    pub(super) answers: BTreeMap<CallId, Decision>,
     /// A call has returned a value at a node that reads by the next ring.
     pub(super) is_crossed: bool,
     pub(super) violations: Violations,
@@ -91,7 +100,14 @@ impl<G: Ghost<Variant<Database>>> Ghost<Variant<Rebalance>> for History<G> {
             }
             Event::Decided { call_id, is_chosen } => {
                 if let Some(&mut stage) = self.stage(node) {
-                    self.answers.insert(*call_id, (node, stage, *is_chosen));
+                    self.answers.insert(
+                        *call_id,
+                        Decision {
+                            node,
+                            stage,
+                            is_chosen: *is_chosen,
+                        },
+                    );
                 }
             }
             Event::Learned { stage } => {

@@ -127,9 +127,10 @@ fn world(
         .always_of_nodes(AGREE, agree)
         .always_without_messages(TRUE, move |state| {
             (FIRST_CHANGE..).zip(&proposals).all(|(call_id, proposal)| {
-                (state.ghost.answers.get(&call_id)).is_none_or(|(node, stage, is_chosen)| {
-                    let disk = state.node(*node).and_then(Node::durable);
-                    *is_chosen == (disk.and_then(|disk| disk.changes.get(stage)) == Some(proposal))
+                (state.ghost.answers.get(&call_id)).is_none_or(|answer| {
+                    let disk = state.node(answer.node).and_then(Node::durable);
+                    answer.is_chosen
+                        == (disk.and_then(|disk| disk.changes.get(&answer.stage)) == Some(proposal))
                 })
             })
         })
@@ -175,7 +176,8 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
         ..replicated(Change::JoinAndLeave, &[&[]])
     };
     let answers = |history: &super::History<History>, is_chosen| {
-        (history.answers.get(&(FIRST_CHANGE + 1))).is_some_and(|answer| answer.2 == is_chosen)
+        (history.answers.get(&(FIRST_CHANGE + 1)))
+            .is_some_and(|answer| answer.is_chosen == is_chosen)
     };
     world(name, scenario, ballots, &|machine| {
         make(machine).within(ReadyIsLost)

@@ -183,7 +183,7 @@ fn prompt(world: Model<Ledger>) -> Model<Ledger> {
                 .ghost
                 .answers
                 .values()
-                .all(|(.., is_chosen)| *is_chosen)
+                .all(|answer| answer.is_chosen)
             && properties::is_idle(&snapshot.nodes().collect::<Vec<_>>())
     };
     let has_ended = scripts_ended(&world);
@@ -249,10 +249,10 @@ fn logged(world: Model<Ledger>) -> Model<Ledger> {
         .always_of_nodes(AGREE, agree)
         .always_without_messages(TRUE, move |state| {
             let mut answers = state.ghost.answers.iter();
-            answers.all(|(call_id, (node, stage, is_chosen))| {
-                let disk = state.node(*node).and_then(Node::durable);
-                let chosen = disk.and_then(|disk| disk.changes.get(stage));
-                *is_chosen == (chosen == proposals.get(call_id))
+            answers.all(|(call_id, answer)| {
+                let disk = state.node(answer.node).and_then(Node::durable);
+                let chosen = disk.and_then(|disk| disk.changes.get(&answer.stage));
+                answer.is_chosen == (chosen == proposals.get(call_id))
             })
         })
 }
@@ -763,10 +763,7 @@ fn two_changes() -> Model<Ledger> {
     );
     logged(world)
         .sometimes_observed("a change loses", |seen| {
-            seen.ghost
-                .answers
-                .values()
-                .any(|(.., is_chosen)| !is_chosen)
+            seen.ghost.answers.values().any(|answer| !answer.is_chosen)
         })
         .describe("two members propose different joins, and each reaches only the third")
 }

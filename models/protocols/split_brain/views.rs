@@ -161,15 +161,22 @@ const STEPS: [[Stage; 2]; 4] = [
     [Stage::Leaving, Stage::Unknown],
 ];
 
-/// A joining or leaving member: its step, and the sides that know of it, as bits.
-type Change = (NodeId, [Stage; 2], u64);
+/// A joining or leaving member.
+#[derive(Clone, Copy)]
+struct Change {
+    node: NodeId,
+    /// The stage of the member before and after the change.
+    step: [Stage; 2],
+    /// The sides that know of the change, one bit for each.
+    knows: u64,
+}
 
 fn roster(count: usize, changes: &[Change], side: usize) -> Roster {
     let mut roster = Roster {
         up: NodeSet::first(count),
         ..Roster::default()
     };
-    for (node, step, knows) in changes {
+    for Change { node, step, knows } in changes {
         roster.up.remove(*node);
         match step[usize::from(knows >> side & 1 == 1)] {
             Stage::Unknown => {}
@@ -206,7 +213,7 @@ fn changes(count: usize, sides: usize, changes_max: usize) -> Vec<Vec<Change>> {
             for step in STEPS {
                 for knows in 0..1_u64 << sides {
                     let mut next = changes.clone();
-                    next.push((node, step, knows));
+                    next.push(Change { node, step, knows });
                     more.push(next);
                 }
             }

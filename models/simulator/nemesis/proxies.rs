@@ -87,6 +87,14 @@ impl Drop for Proxies {
     }
 }
 
+/// A datagram that is held back. Datagrams are ordered by the time at which they are due.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Delayed {
+    due: Instant,
+    from: usize,
+    datagram: Vec<u8>,
+}
+
 /// The proxy of one member.
 struct Proxy {
     to: usize,
@@ -94,16 +102,15 @@ struct Proxy {
     members: Vec<SocketAddr>,
     faults: Arc<Mutex<NetworkFaults>>,
     rng: Rng,
-    /// Delayed datagrams: the time at which they are due, the sender, and the content.
-    delayed: BinaryHeap<Reverse<(Instant, usize, Vec<u8>)>>,
+    delayed: BinaryHeap<Reverse<Delayed>>,
 }
 
 impl Proxy {
     /// Forwards the datagrams that are due, and the next one that arrives soon.
     fn forward(&mut self) {
-        while let Some(Reverse((due, ..))) = self.delayed.peek()
+        while let Some(Reverse(Delayed { due, .. })) = self.delayed.peek()
             && *due <= Instant::now()
-            && let Some(Reverse((_, from, datagram))) = self.delayed.pop()
+            && let Some(Reverse(Delayed { from, datagram, .. })) = self.delayed.pop()
         {
             self.send(from, &datagram);
         }
@@ -130,7 +137,11 @@ impl Proxy {
                 continue;
             }
             let delay = Duration::from_millis(self.rng.u64(..=faults.delay_ms));
-            let delayed = (Instant::now() + delay, from, datagram[..length].to_vec());
+            let delayed = Delayed {
+                due: Instant::now() + delay,
+                from,
+                datagram: datagram[..length].to_vec(),
+            };
             self.delayed.push(Reverse(delayed));
         }
     }

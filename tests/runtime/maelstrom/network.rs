@@ -313,18 +313,26 @@ pub(super) struct Operation {
     pub(super) outcome: Outcome,
 }
 
+/// A request that awaits its reply.
+#[derive(Clone, Copy)]
+struct Pending {
+    id: u64,
+    /// The index of the operation in the history.
+    operation: usize,
+    deadline: Instant,
+}
+
 /// A client with one operation at a time, always at the same node, as Maelstrom's clients.
 struct Client {
     name: String,
     node: usize,
-    /// The pending request: its id, its operation and its deadline.
-    pending: Option<(u64, usize, Instant)>,
+    pending: Option<Pending>,
 }
 
 impl Client {
     /// The outcome of the pending request, if it is decided.
     fn outcome(&self, replies: &[Value]) -> Option<Outcome> {
-        let (id, _, deadline) = self.pending?;
+        let Pending { id, deadline, .. } = self.pending?;
         let is_reply = |message: &&Value| {
             message["dest"] == self.name.as_str() && message["body"]["in_reply_to"] == id
         };
@@ -382,7 +390,7 @@ pub(super) fn run_clients(
         chaos(network, started.elapsed());
         let replies = network.step();
         for client in &mut clients {
-            if let Some((_, operation, _)) = client.pending {
+            if let Some(Pending { operation, .. }) = client.pending {
                 let Some(outcome) = client.outcome(&replies) else {
                     continue;
                 };
@@ -402,7 +410,11 @@ pub(super) fn run_clients(
             moment += 1;
             let id = network.next_id();
             let mut body = request(&mut network.rng, started.elapsed());
-            client.pending = Some((id, operations.len(), Instant::now() + CLIENT_TIMEOUT));
+            client.pending = Some(Pending {
+                id,
+                operation: operations.len(),
+                deadline: Instant::now() + CLIENT_TIMEOUT,
+            });
             operations.push(Operation {
                 request: body.clone(),
                 node: client.node,

@@ -137,8 +137,14 @@ fn a_signature_belongs_to_one_kind_of_statement() {
     assert_eq!(signatures.iter().collect::<BTreeSet<_>>().len(), 3);
 }
 
+struct Backup {
+    machine: Machine,
+    state: State<Machine>,
+    messages: Vec<(u64, Message)>,
+}
+
 /// A backup, and a message of each type on which it acts in this state, with its sender.
-fn signed_messages(keys: &[KeyRing]) -> (Machine, State<Machine>, Vec<(u64, Message)>) {
+fn signed_messages(keys: &[KeyRing]) -> Backup {
     let machine = machine(&keys[1], 1);
     let order = |sequence, request| {
         let batch = Batch(vec![request]);
@@ -171,13 +177,21 @@ fn signed_messages(keys: &[KeyRing]) -> (Machine, State<Machine>, Vec<(u64, Mess
         (3, Message::ViewChange(change(3, 1))),
         (2, Message::NewView(keys[2].signed(two, new_view))),
     ];
-    (machine, state, messages)
+    Backup {
+        machine,
+        state,
+        messages,
+    }
 }
 
 #[test]
 fn a_signed_message_with_a_flipped_bit_has_no_effect() {
     let keys = key_rings();
-    let (machine, state, messages) = signed_messages(&keys);
+    let Backup {
+        machine,
+        state,
+        messages,
+    } = signed_messages(&keys);
     for (from, message) in messages {
         let (after, outputs) = deliver(&machine, &state, from, &message);
         let has_effect = after != state || !outputs.is_empty();
@@ -213,7 +227,11 @@ fn a_signed_message_with_a_flipped_bit_has_no_effect() {
 #[test]
 fn a_repeated_message_has_no_effect() {
     let keys = key_rings();
-    let (machine, state, messages) = signed_messages(&keys);
+    let Backup {
+        machine,
+        state,
+        messages,
+    } = signed_messages(&keys);
     for (from, message) in messages {
         let (once, _) = deliver(&machine, &state, from, &message);
         let (twice, mut outputs) = deliver(&machine, &once, from, &message);
@@ -230,7 +248,11 @@ fn a_repeated_message_has_no_effect() {
 #[test]
 fn messages_of_earlier_views_are_dropped_before_their_signature_is_verified() {
     let keys = key_rings();
-    let (machine, state, mut messages) = signed_messages(&keys);
+    let Backup {
+        machine,
+        state,
+        mut messages,
+    } = signed_messages(&keys);
     let (from, new_view) = messages.pop().unwrap();
     let (state, _) = deliver(&machine, &state, from, &new_view);
     assert_eq!(state.durable.view, View(2));
