@@ -5,6 +5,18 @@
 //! What is claimed of the protocols, and checked exhaustively in small worlds, is in
 //! `quorate-models`; with the feature `checker`, `prelude` does all of that for a protocol of your
 //! own.
+//!
+//! A machine is a plain value that holds the configuration of one node, and does no I/O:
+//!
+//! ```
+//! use quorate::machine::{NodeId, NodeSet};
+//! use quorate::protocols::storage::gossip::Gossip;
+//!
+//! let members = NodeSet::first(3);
+//! let node = |me| Gossip::new(me, members.into());
+//! let cluster: Vec<Gossip> = members.iter().map(node).collect();
+//! assert_eq!(cluster[2].me, NodeId(2));
+//! ```
 #![cfg_attr(not(feature = "runtime"), no_std)]
 
 pub use quorate_machine as machine;

@@ -1,5 +1,12 @@
 //! The atlas: a static site rendered from the JSON that `quorate_checker::export` writes. This
 //! crate depends on neither the checker nor the protocols.
+//!
+//! Render the pages into the folder that holds the exported JSON:
+//!
+//! ```no_run
+//! let traces = quorate_atlas::render("site".as_ref(), None).expect("the JSON was exported");
+//! println!("site/index.html lists {traces} counterexamples");
+//! ```
 
 use std::path::Path;
 

@@ -5,6 +5,12 @@
 //! process has contributed to it and every earlier batch has arrived. timely has no keepalive, and
 //! panics when a connection ends; `connection.rs` and the heartbeats of `courier.rs` turn both into
 //! errors that name the process. The README of this crate says how to run a search.
+//!
+//! A program that checks models installs the network at the start of `main`:
+//!
+//! ```
+//! quorate_cluster::install();
+//! ```
 
 mod connection;
 mod courier;

@@ -2,6 +2,14 @@
 //! exhaustively.
 //!
 //! [`registry`] lists all protocols. Each has a folder of its own; [`register`] is the simplest.
+//!
+//! List the seeded bugs of one protocol:
+//!
+//! ```
+//! for check in quorate_models::register::protocol().mutants {
+//!     println!("{}: {}", check.name(), check.summary());
+//! }
+//! ```
 #![allow(missing_docs, reason = "the names say it; this crate is not published")]
 
 pub mod backoff;
@@ -45,16 +53,27 @@ use quorate_checker::export;
 /// The folder of the repository.
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
+/// The reason why the JSON of the atlas was not written.
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    /// The checker could not export the registry or a trace.
+    #[error("{reason}")]
+    Registry { reason: String },
+    /// The comparison of resolvers could not be written.
+    #[error("cannot write resolvers.json: {0}")]
+    Resolvers(std::io::Error),
+}
+
 /// Writes the JSON of the atlas: the registry, its stored traces, and the comparison of resolvers.
 ///
 /// # Errors
 ///
 /// Fails if [`export::export`] fails, or if `resolvers.json` cannot be written.
-pub fn export(registry: &[Protocol], out: &Path) -> Result<(), String> {
-    export::export(registry, Some(&Path::new(ROOT).join("tests/traces")), out)?;
+pub fn export(registry: &[Protocol], out: &Path) -> Result<(), ExportError> {
+    export::export(registry, Some(&Path::new(ROOT).join("tests/traces")), out)
+        .map_err(|reason| ExportError::Registry { reason })?;
     let resolvers = export::json(&split_brain::comparison::rows());
-    std::fs::write(out.join("resolvers.json"), resolvers)
-        .map_err(|error| format!("cannot write resolvers.json: {error}"))
+    std::fs::write(out.join("resolvers.json"), resolvers).map_err(ExportError::Resolvers)
 }
 
 /// Every protocol, in the order in which they are best read.

@@ -225,7 +225,10 @@ fn run(command: Command, registry: &[check::Protocol]) -> Result<ExitCode, Strin
         }
         Command::Replay { files, live: false } => {
             for file in files {
-                println!("{}", recordings::replay(&file)?);
+                println!(
+                    "{}",
+                    recordings::replay(&file).map_err(|error| error.to_string())?
+                );
             }
         }
         Command::CheckHistory { files, clock_error } => {
@@ -255,7 +258,7 @@ fn run(command: Command, registry: &[check::Protocol]) -> Result<ExitCode, Strin
 }
 
 fn check_recordings(files: &[PathBuf], clock_error_us: u64) -> Result<ExitCode, String> {
-    let checked = recordings::examine(files, clock_error_us)?;
+    let checked = recordings::examine(files, clock_error_us).map_err(|error| error.to_string())?;
     println!("{}", checked.report);
     if checked.is_vacuous {
         println!("unknown: nothing to check, since no reply could have shown a violation");
@@ -461,7 +464,8 @@ fn replay_trace(registry: &[check::Protocol], trace: &Path) -> Result<(), String
         command
     };
     println!("{mutant}: {}", check.summary());
-    let count = trace_replay::replay(&script, &command, &mut |step| println!("{step}"))?;
+    let count = trace_replay::replay(&script, &command, &mut |step| println!("{step}"))
+        .map_err(|error| error.to_string())?;
     println!("{count} processes did the same, byte by byte: {property} is violated here, too");
     Ok(())
 }

@@ -80,7 +80,8 @@ pub(crate) fn check_store(history: &History) -> Result<Verdict, String> {
             model: Some(Model::KeyValue),
             ..Options::default()
         },
-    )?;
+    )
+    .map_err(|error| error.to_string())?;
     // This is a check of safety. Faults may keep every read from completing, and that is no
     // violation; the callers that need progress check for it themselves.
     if matches!(

@@ -8,6 +8,16 @@
 //! - [`trace_replay`] lets real processes replay a counterexample of the model checker.
 //! - [`recordings`] replays what members recorded, and checks the history of their clients.
 //! - [`program`] builds one program that checks, simulates and serves a protocol of your own.
+//!
+//! Check the recordings of two members whose clocks differ by at most 500 microseconds:
+//!
+//! ```no_run
+//! use quorate_simulator::recordings::{RecordingsError, examine};
+//!
+//! let checked = examine(&["n0.recording".into(), "n1.recording".into()], 500)?;
+//! println!("{}", checked.report);
+//! # Ok::<(), RecordingsError>(())
+//! ```
 #![allow(missing_docs, reason = "the names say it")]
 #![cfg_attr(
     not(feature = "built-in"),

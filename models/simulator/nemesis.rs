@@ -217,7 +217,11 @@ pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
     tally.failed = failed.into_inner();
     let recordings = members.local.recordings.take().unwrap_or_default();
     drop(members);
-    let checked = served.and_then(|()| check_history(&recordings, 0).map(drop));
+    let checked = served.and_then(|()| {
+        check_history(&recordings, 0)
+            .map(drop)
+            .map_err(|error| error.to_string())
+    });
     if let Err(why) = checked {
         let kept = directory.keep();
         return Err(Failure::Violation(format!(

@@ -93,7 +93,7 @@ fn check_history<P: Protocol>(
     let mut values: Vec<(P::Call, _)> = Vec::new();
     for one in history {
         values.push((
-            calls::parse(one.call)?,
+            calls::parse(one.call).map_err(|error| error.to_string())?,
             one.reply.cloned().map(AnyValue::new),
         ));
     }

@@ -9,6 +9,7 @@
 //!   quorum read returned an older value than an earlier quorum operation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -25,12 +26,35 @@ use crate::cluster::{Guarantee, guarantee};
 use crate::history::{ClientHistory, check_store, effect, operation};
 use crate::workload::Workload;
 
+/// The reason why recordings did not pass their check.
+#[derive(Debug, thiserror::Error)]
+pub enum RecordingsError {
+    /// No recording was given.
+    #[error("there are no recordings")]
+    Empty,
+    /// A recording, or the configuration in its header, cannot be read.
+    #[error("{path}: {error}")]
+    Open {
+        path: PathBuf,
+        error: Box<dyn Error + Send + Sync>,
+    },
+    /// The recordings are of different protocols.
+    #[error("{path}: the protocol differs from that of the first")]
+    MixedProtocols { path: PathBuf },
+    /// A recording cannot be replayed, or disagrees with the machine or with another recording.
+    #[error("{path}: {reason}")]
+    Replay { path: PathBuf, reason: String },
+    /// The clients' history violates the protocol's guarantee, or could not be checked.
+    #[error("{reason}")]
+    History { protocol: Protocol, reason: String },
+}
+
 /// Replays a recording, and describes it in a line.
 ///
 /// # Errors
 ///
 /// If an output differs, or the recording cannot be used.
-pub fn replay(path: &Path) -> Result<String, String> {
+pub fn replay(path: &Path) -> Result<String, RecordingsError> {
     let Opened {
         recording,
         settings,
@@ -41,8 +65,8 @@ pub fn replay(path: &Path) -> Result<String, String> {
         settings,
         cluster: &cluster,
     };
-    let replayed =
-        (functions(cluster.protocol, Reader).replay)(replay).map_err(|why| in_file(path, &why))?;
+    let replayed = (functions(cluster.protocol, Reader).replay)(replay)
+        .map_err(|why| replay_failed(path, why))?;
     Ok(format!("{}: {replayed}", path.display()))
 }
 
@@ -60,7 +84,7 @@ pub struct Checked {
 /// # Errors
 ///
 /// As [`examine`].
-pub fn check_history(paths: &[PathBuf], clock_error_us: u64) -> Result<String, String> {
+pub fn check_history(paths: &[PathBuf], clock_error_us: u64) -> Result<String, RecordingsError> {
     examine(paths, clock_error_us).map(|checked| checked.report)
 }
 
@@ -72,7 +96,7 @@ pub fn check_history(paths: &[PathBuf], clock_error_us: u64) -> Result<String, S
 /// # Errors
 ///
 /// If an output differs, a guarantee is violated, or a recording cannot be used.
-pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, String> {
+pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, RecordingsError> {
     let mut report = Vec::new();
     let mut events = Vec::new();
     let mut executed = Executed::default();
@@ -85,7 +109,7 @@ pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, String
             cluster,
         } = open(path)?;
         if protocol.is_some_and(|protocol| protocol != cluster.protocol) {
-            return Err(in_file(path, "the protocol differs from that of the first"));
+            return Err(RecordingsError::MixedProtocols { path: path.clone() });
         }
         protocol = Some(cluster.protocol);
         let collect = Collect {
@@ -97,9 +121,9 @@ pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, String
             executed: &mut executed,
         };
         (functions(cluster.protocol, Reader).collect)(collect)
-            .map_err(|why| in_file(path, &why))?;
+            .map_err(|why| replay_failed(path, why))?;
     }
-    let protocol = protocol.ok_or("there are no recordings")?;
+    let protocol = protocol.ok_or(RecordingsError::Empty)?;
     // A request and a reply at the same time are concurrent.
     events.sort_by_key(|event| (event.at_us, matches!(event.kind, EventKind::Reply(..))));
     if let Some((last, _)) = executed.0.last_key_value() {
@@ -108,16 +132,17 @@ pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, String
             "all members executed the same commands at {count} positions, up to {last}"
         ));
     }
+    let in_history = |reason| RecordingsError::History { protocol, reason };
     let is_unanswered = !events.iter().any(is_answer);
     let clients = if let Some(workload) = Workload::of(protocol) {
         Checked {
-            report: client_history(events).fits(workload)?,
+            report: client_history(events).fits(workload).map_err(in_history)?,
             is_vacuous: is_unanswered,
         }
     } else if functions(protocol, Reader).has_ordered_writes {
-        check_quorum_reads(events)?
+        check_quorum_reads(events).map_err(in_history)?
     } else if guarantee(protocol) == Guarantee::Linearizable {
-        check_linearizable(paths, clock_error_us)?
+        check_linearizable(paths, clock_error_us).map_err(in_history)?
     } else {
         let name = protocol.name();
         Checked {
@@ -148,8 +173,11 @@ fn is_answer(event: &ClientEvent) -> bool {
     )
 }
 
-fn in_file(path: &Path, why: &str) -> String {
-    format!("{}: {why}", path.display())
+fn replay_failed(path: &Path, reason: String) -> RecordingsError {
+    RecordingsError::Replay {
+        path: path.to_owned(),
+        reason,
+    }
 }
 
 /// A recording, with the configuration that its header holds.
@@ -159,8 +187,8 @@ struct Opened {
     cluster: Cluster,
 }
 
-fn open(path: &Path) -> Result<Opened, String> {
-    let open = || -> Result<_, Box<dyn std::error::Error>> {
+fn open(path: &Path) -> Result<Opened, RecordingsError> {
+    let open = || -> Result<_, Box<dyn Error + Send + Sync>> {
         let recording = Recording::open(BufReader::new(File::open(path)?))?;
         let settings = recording::settings(&recording)?;
         let cluster = settings.cluster()?;
@@ -170,7 +198,10 @@ fn open(path: &Path) -> Result<Opened, String> {
             cluster,
         })
     };
-    open().map_err(|error| in_file(path, &error.to_string()))
+    open().map_err(|error| RecordingsError::Open {
+        path: path.to_owned(),
+        error,
+    })
 }
 
 struct Replay<'a> {
@@ -328,7 +359,8 @@ fn event<M: Served>(output: Output<M>) -> Option<M::Event> {
 
 fn check_linearizable(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, String> {
     let history =
-        quorate_check_history::read(paths, clock_error_us.try_into().unwrap_or(usize::MAX))?;
+        quorate_check_history::read(paths, clock_error_us.try_into().unwrap_or(usize::MAX))
+            .map_err(|error| error.to_string())?;
     let verdict = check_store(&history)
         .map_err(|why| why + "\n`cargo check-history --html FILE` draws the recordings")?;
     let calls = history.records.len();

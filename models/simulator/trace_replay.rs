@@ -27,14 +27,29 @@ use serde::{Deserialize, Serialize};
 
 mod process;
 
+pub use process::NodeArguments;
 use process::Part;
-pub use process::{NodeArguments, run_node};
+pub(crate) use process::run_node;
 
 /// The time that a process has for one step. A step normally takes a few milliseconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Makes the command that starts the process of a node. That process has to call [`run_node`].
+/// Makes the command that starts the process of a node: the subcommand `run-node` of a simulator.
 pub type NodeCommand<'a> = dyn Fn(&NodeArguments) -> Command + 'a;
+
+/// The reason why processes did not replay a script.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplayError {
+    /// The folder for the journals cannot be created.
+    #[error("no temporary folder: {0}")]
+    Folder(std::io::Error),
+    /// The controller cannot bind its sockets.
+    #[error("the controller cannot listen: {0}")]
+    Listen(std::io::Error),
+    /// A process did not take the step that `sentence` describes.
+    #[error("{sentence}: {problem}")]
+    Step { sentence: String, problem: String },
+}
 
 /// Replays the script with one process for each node that is not Byzantine, and returns the number
 /// of processes. Reports each step once it is done.
@@ -46,14 +61,15 @@ pub fn replay(
     script: &Script,
     command: &NodeCommand<'_>,
     report: &mut dyn FnMut(&str),
-) -> Result<usize, String> {
-    let folder = tempfile::tempdir().map_err(|error| format!("no temporary folder: {error}"))?;
-    let mut controller = Controller::new(script, folder.path(), command)
-        .map_err(|error| format!("the controller cannot listen: {error}"))?;
+) -> Result<usize, ReplayError> {
+    let folder = tempfile::tempdir().map_err(ReplayError::Folder)?;
+    let mut controller =
+        Controller::new(script, folder.path(), command).map_err(ReplayError::Listen)?;
     for line in &script.lines {
-        controller
-            .run(line)
-            .map_err(|problem| format!("{}: {problem}", line.sentence))?;
+        controller.run(line).map_err(|problem| ReplayError::Step {
+            sentence: line.sentence.clone(),
+            problem,
+        })?;
         let step = line.step.map(|step| format!("{step}."));
         report(&format!(
             "{:>4} {}",

@@ -28,6 +28,20 @@
 //! - The *journal* is a node's write-ahead log, which holds the changes of its durable state.
 //! - A *cut* is a network partition, possibly of a single link or in a single direction. A *deaf*
 //!   node can send but not receive, and a *mute* node can receive but not send.
+//!
+//! The values that protocols are built from are also useful alone, such as vector clocks:
+//!
+//! ```
+//! use quorate_machine::NodeId;
+//! use quorate_protocols::values::clock::Vector;
+//!
+//! let mut sender = Vector::new();
+//! let mut receiver = Vector::new();
+//! sender.tick(NodeId(0)).unwrap();
+//! assert!(!receiver.dominates(&sender));
+//! receiver.receive(NodeId(1), &sender).unwrap();
+//! assert!(receiver.dominates(&sender));
+//! ```
 #![no_std]
 
 extern crate alloc;

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 
+use crate::ParseError;
 use crate::advice::ForOperators;
 use crate::configuration::{ConfigurationError, Member, Protocol, PublicKeyOf, Settings};
 use crate::keys::SecretKey;
@@ -569,11 +570,11 @@ fn named_timeout(text: &str) -> Result<(String, u32), String> {
 /// # Errors
 ///
 /// If it is none, or negative.
-pub fn seconds(text: &str) -> Result<Duration, String> {
+pub fn seconds(text: &str) -> Result<Duration, ParseError> {
     let seconds = text.parse().ok();
     seconds
         .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
-        .ok_or_else(|| "use a number of seconds, such as 5 or 0.5".to_owned())
+        .ok_or(ParseError::Seconds)
 }
 
 /// As [`fail`], with the text of an error.

@@ -44,6 +44,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ParseError;
 use crate::advice::ForOperators;
 use crate::keys::{KeyError, Password, PublicKey, SecretKey};
 pub use crate::registry::Protocol;
@@ -305,7 +306,7 @@ pub enum ConfigurationError {
     },
     /// The protocol does not exist; the text names those that do.
     #[error("{0}")]
-    UnknownProtocol(String),
+    UnknownProtocol(ParseError),
     /// `reads` is neither `atomic` nor `regular`.
     #[error(
         "`reads` is `{0}`: choose `atomic`, or `regular` for reads that may return an \

@@ -2,6 +2,17 @@
 //! operator's procedures and the command line.
 //!
 //! The members run on `quorate-runtime`. `README.md` beside this file has the reading order.
+//!
+//! Settings and the command line choose a protocol by its name:
+//!
+//! ```
+//! use quorate_server::registry::Protocol;
+//!
+//! let raft = Protocol::Raft;
+//! assert_eq!(raft.name(), "raft");
+//! assert!(raft.members().contains(&3));
+//! assert!(Protocol::from_name("rafter").is_err());
+//! ```
 
 #![cfg_attr(
     not(feature = "built-in"),
@@ -30,6 +41,7 @@ pub mod maelstrom;
 pub mod member;
 pub mod metrics;
 pub mod operations;
+mod parse_error;
 mod projection;
 pub mod recording;
 pub mod redis;
@@ -41,6 +53,8 @@ mod signals;
 pub mod timeouts;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use parse_error::ParseError;
 
 /// A random number from the operating system.
 fn random() -> std::io::Result<u64> {

@@ -68,6 +68,7 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread;
 
+use crate::ParseError;
 #[cfg(doc)]
 use crate::inline_disk::NoDisk;
 #[cfg(doc)]
@@ -139,12 +140,14 @@ impl Workload {
     /// # Errors
     ///
     /// If no workload has this name. The message lists the valid names.
-    pub fn from_name(name: &str) -> Result<Self, String> {
+    pub fn from_name(name: &str) -> Result<Self, ParseError> {
         let found = Self::ALL
             .into_iter()
             .find(|workload| workload.name() == name);
-        let names = || Self::ALL.map(Self::name).join(", ");
-        found.ok_or_else(|| format!("unknown workload `{name}`: choose one of {}", names()))
+        found.ok_or_else(|| ParseError::Workload {
+            name: name.to_owned(),
+            known: Self::ALL.map(Self::name).into(),
+        })
     }
 
     /// Maelstrom's name of the workload.

@@ -5,6 +5,7 @@ use std::fmt;
 use std::ops::Bound;
 use std::time::Duration;
 
+use crate::ParseError;
 use crate::changes::{ChangeLog, Readiness};
 use crate::clock_guard::ClockGuard;
 use crate::metrics::{self, Scrape};
@@ -728,7 +729,7 @@ fn page(keyspace: &Keyspace, after: Option<Bytes>) -> Value {
     Value::Array(page)
 }
 
-fn done(outcome: Result<(), String>) -> Value {
+fn done(outcome: Result<(), ParseError>) -> Value {
     match outcome {
         Ok(()) => Value::Simple("OK".into()),
         Err(why) => Value::Error(format!("ERR {why}")),

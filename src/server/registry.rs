@@ -6,6 +6,8 @@ use std::sync::Mutex;
 
 use crate::locked;
 
+use crate::ParseError;
+
 struct Registration {
     name: &'static str,
     members: RangeInclusive<usize>,
@@ -117,12 +119,12 @@ impl Protocol {
     /// # Errors
     ///
     /// If no protocol has this name. The message lists the valid names.
-    pub fn from_name(name: &str) -> Result<Self, String> {
+    pub fn from_name(name: &str) -> Result<Self, ParseError> {
         let built_in = Self::ALL.into_iter().filter(|_| cfg!(feature = "built-in"));
         let all = Self::registered().chain(built_in);
-        (all.clone().find(|protocol| protocol.name() == name)).ok_or_else(|| {
-            let names = all.map(Self::name).collect::<Vec<_>>().join(", ");
-            format!("unknown protocol `{name}`: choose one of {names}")
+        (all.clone().find(|protocol| protocol.name() == name)).ok_or_else(|| ParseError::Protocol {
+            name: name.to_owned(),
+            known: all.map(Self::name).collect(),
         })
     }
 

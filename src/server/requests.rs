@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::ParseError;
 use crate::clock::StepGuard;
 use crate::redis::resp::Value;
 use crate::served::{Answer, Command, Served};
@@ -239,18 +240,13 @@ impl<M: Served> RequestTable<M> {
     /// # Errors
     ///
     /// If the text is not a session. Nothing is changed.
-    pub fn resume(&mut self, connection: u64, text: &str) -> Result<(), String> {
+    pub fn resume(&mut self, connection: u64, text: &str) -> Result<(), ParseError> {
         let session = text.split('-').next().unwrap_or_default();
         let session = hex::decode(session).ok().and_then(|bytes| {
             let (session, rest) = postcard::take_from_bytes::<M::Session>(&bytes).ok()?;
             rest.is_empty().then_some(session)
         });
-        let session = session.ok_or_else(|| {
-            format!(
-                "that is no session of {}: give what SESSION printed",
-                M::NAME
-            )
-        })?;
+        let session = session.ok_or(ParseError::Session { protocol: M::NAME })?;
         self.sessions.insert(connection, session);
         Ok(())
     }
@@ -260,7 +256,11 @@ impl<M: Served> RequestTable<M> {
     /// # Errors
     ///
     /// If the protocol has no such consistency. Nothing is changed.
-    pub fn set_consistency(&mut self, connection: u64, consistency: &str) -> Result<(), String> {
+    pub fn set_consistency(
+        &mut self,
+        connection: u64,
+        consistency: &str,
+    ) -> Result<(), ParseError> {
         M::set_consistency(self.session(connection), consistency)
     }
 

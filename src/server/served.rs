@@ -5,6 +5,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::ParseError;
 use crate::configuration::{Cluster, ConfigurationError, LocalMember, Protocol};
 use crate::keys::KeyRing;
 use crate::timeouts::{self, TimeoutError};
@@ -121,11 +122,10 @@ pub trait Served: Operated {
     /// # Errors
     ///
     /// If there is no such level, or the protocol has only one. Nothing was changed.
-    fn set_consistency(_: &mut Self::Session, _consistency: &str) -> Result<(), String> {
-        Err(std::format!(
-            "{} has only one consistency level",
-            Self::NAME
-        ))
+    fn set_consistency(_: &mut Self::Session, _consistency: &str) -> Result<(), ParseError> {
+        Err(ParseError::FixedConsistency {
+            protocol: Self::NAME,
+        })
     }
 
     /// Translates a command into a call with this `call_id`, for a node in this state.

@@ -220,6 +220,8 @@ fn only_a_call_may_have_a_read_without_a_value() {
         "valid"
     );
     let history = parse(log("0 txn [[:r 1]]").as_bytes()).unwrap();
-    let error = check(&history, &Options::default()).unwrap_err();
+    let error = check(&history, &Options::default())
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("expected a read with its result"), "{error}");
 }

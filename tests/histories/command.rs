@@ -424,7 +424,10 @@ fn damaged_text_never_panics() {
             check(&history, &Options::default()).map(|report| report.html() + &report.to_string())
         }) {
             Ok(_) => accepted += 1,
-            Err(why) => assert!(why.starts_with("line") && why.contains("expected"), "{why}"),
+            Err(error) => {
+                let why = error.to_string();
+                assert!(why.starts_with("line") && why.contains("expected"), "{why}");
+            }
         }
     }
     assert!(accepted > 100, "{accepted}");

@@ -81,7 +81,7 @@ fn compare(text: &str) -> bool {
         (Err(_), Err(_)) => {}
         // Clojure and the specification hold `()` and `[]` to be equal, and the library does not.
         (Err(why), Ok((theirs, rest))) => assert!(
-            !rest.is_empty() || why.contains("twice") && has_equal_keys(&theirs),
+            !rest.is_empty() || why.to_string().contains("twice") && has_equal_keys(&theirs),
             "{text}: {why}"
         ),
         // The library has no patterns and no big integers, and is stricter about names of tags.
@@ -162,7 +162,9 @@ fn a_value_longer_than_any_chunk_is_read_and_bad_bytes_are_found_by_line() {
     let text = format!("{{:type :ok :f :read :value {list}}}\n\n");
     let history = parse(text.as_bytes()).unwrap();
     assert_eq!(history.records[0].to_string(), format!("read -> {list}"));
-    let error = parse(&[text.as_bytes(), b"\xc3"].concat()).unwrap_err();
+    let error = parse(&[text.as_bytes(), b"\xc3"].concat())
+        .unwrap_err()
+        .to_string();
     assert!(
         error.starts_with("line 3: expected text in UTF-8"),
         "{error}"

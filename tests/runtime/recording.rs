@@ -261,7 +261,7 @@ fn a_read_of_an_older_version_is_found() {
     assert_eq!(one.ask(0, "SET k v"), "OK");
     assert_eq!(other.ask(0, "GET k"), "(nothing)");
     let recordings: Vec<PathBuf> = [one.stop_recording(), other.stop_recording()].concat();
-    let violation = check_history(&recordings, 0).unwrap_err();
+    let violation = check_history(&recordings, 0).unwrap_err().to_string();
     let expected = "n0 read k as None, version None, after ";
     assert!(violation.starts_with(expected), "{violation}");
 }

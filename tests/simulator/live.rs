@@ -46,6 +46,8 @@ fn a_process_that_differs_from_the_trace_is_found() {
             .arg(&arguments.data);
         command
     };
-    let problem = replay(&script.unwrap(), &command, &mut |_| ()).unwrap_err();
+    let problem = replay(&script.unwrap(), &command, &mut |_| ())
+        .unwrap_err()
+        .to_string();
     assert!(problem.contains("from the trace"), "{problem}");
 }

@@ -35,7 +35,7 @@ fn read(bytes: &[u8]) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, bytes).unwrap();
     quorate_check_history::read(&[file.path().into()], 10).map_or_else(
-        |why| why,
+        |why| why.to_string(),
         |history| {
             let calls = history.records.iter().map(|call| {
                 format!(

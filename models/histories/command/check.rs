@@ -13,6 +13,7 @@ use quorate_histories::{
     Specification, Store, Verdict,
 };
 
+use crate::error::Error;
 use crate::history::{History, Outcome, Record};
 use crate::models::{self, Meaning};
 use crate::report::{Finding, Report};
@@ -99,7 +100,7 @@ pub struct Options {
     pub limits: Limits,
 }
 
-fn check_options(options: &Options, model: Model) -> Result<(), String> {
+fn check_options(options: &Options, model: Model) -> Result<(), Error> {
     let misfit = if options.initial != Value::Nil
         && !matches!(
             model,
@@ -121,7 +122,10 @@ fn check_options(options: &Options, model: Model) -> Result<(), String> {
     } else {
         return Ok(());
     };
-    Err(format!("{misfit}, and the model is {}", model.name()))
+    Err(Error::InapplicableOption {
+        rule: misfit,
+        model: model.name(),
+    })
 }
 
 /// Checks a history.
@@ -132,7 +136,7 @@ fn check_options(options: &Options, model: Model) -> Result<(), String> {
 /// # Errors
 ///
 /// An operation or an option that the model does not have.
-pub fn check<'a>(history: &'a History, options: &Options) -> Result<Report<'a>, String> {
+pub fn check<'a>(history: &'a History, options: &Options) -> Result<Report<'a>, Error> {
     let started = Instant::now();
     let records = &history.records[..];
     if records.is_empty() {
@@ -161,8 +165,19 @@ pub fn check<'a>(history: &'a History, options: &Options) -> Result<Report<'a>, 
 }
 
 /// Checks a history against one model, and takes the result at face value.
-fn judge<'a>(history: &'a History, model: Model, options: &Options) -> Result<Report<'a>, String> {
+fn judge<'a>(history: &'a History, model: Model, options: &Options) -> Result<Report<'a>, Error> {
     check_options(options, model)?;
+    apply_model(history, model, options).map_err(|reason| Error::ModelMismatch {
+        model: model.name(),
+        reason,
+    })
+}
+
+fn apply_model<'a>(
+    history: &'a History,
+    model: Model,
+    options: &Options,
+) -> Result<Report<'a>, String> {
     let records = &history.records[..];
     let limits = options.limits;
     let initial = &options.initial;

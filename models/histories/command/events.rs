@@ -4,6 +4,7 @@ use std::mem::take;
 
 use foldhash::HashMap;
 
+use crate::error::Error;
 use crate::fields::Fields;
 use crate::history::{History, Outcome, Record};
 use crate::value::{self, Spares, Value};
@@ -312,7 +313,7 @@ impl Events {
         }
     }
 
-    pub(crate) fn finish(mut self) -> Result<History, String> {
+    pub(crate) fn finish(mut self) -> Result<History, Error> {
         self.pack();
         let mut history = self.history;
         if !history.clock.is_sorted() {

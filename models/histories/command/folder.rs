@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::error::Error;
+
 /// The names of a run's history, the best first: the log lines of `history.txt` have no times.
 const HISTORIES: [&str; 4] = [
     "history.edn",
@@ -19,13 +21,9 @@ const BINARY_TESTS: [&str; 2] = ["test.jepsen", "test.fressian"];
 /// # Errors
 ///
 /// A folder without a history, or a test in one of Jepsen's binary formats.
-pub fn history_file(path: &Path) -> Result<PathBuf, String> {
-    let binary = |file: &Path| {
-        format!(
-            "{}: expected history.edn, found only Jepsen's binary format. Write the history as \
-            EDN, for example with (run! prn (:history (jepsen.store/test -1))) in `lein repl`",
-            file.display()
-        )
+pub fn history_file(path: &Path) -> Result<PathBuf, Error> {
+    let binary = |file: &Path| Error::BinaryTest {
+        path: file.to_owned(),
     };
     if !path.is_dir() {
         let is_binary = BINARY_TESTS.iter().any(|name| path.ends_with(name));
@@ -47,9 +45,7 @@ pub fn history_file(path: &Path) -> Result<PathBuf, String> {
             return Err(binary(&test));
         }
     }
-    Err(format!(
-        "{}: expected the folder of a Jepsen run, with history.edn or history.txt; \
-        give recordings as files",
-        path.display()
-    ))
+    Err(Error::NoHistory {
+        folder: path.to_owned(),
+    })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
+use crate::error::Error;
 use crate::value::Value;
 
 /// The end of an operation.
@@ -111,7 +112,7 @@ impl History {
     /// # Errors
     ///
     /// The line of a value that is no such pair.
-    pub fn split_keys(&mut self) -> Result<(), String> {
+    pub fn split_keys(&mut self) -> Result<(), Error> {
         for record in self
             .records
             .iter_mut()
@@ -122,7 +123,7 @@ impl History {
                 value
                     .tuple("[key value]")
                     .cloned()
-                    .map_err(|why| format!("line {line}: {why}"))
+                    .map_err(|reason| Error::Line { line, reason })
             };
             match &record.outcome {
                 // A read that has no line for its call shows its key only in the result.
@@ -138,7 +139,10 @@ impl History {
             {
                 let [key, result] = pair(result, end)?;
                 if key != record.key {
-                    return Err(format!("line {end}: {}", key.is_not("the key of the call")));
+                    return Err(Error::Line {
+                        line: end,
+                        reason: key.is_not("the key of the call"),
+                    });
                 }
                 record.outcome = Outcome::Ok(result);
             }

@@ -1,8 +1,27 @@
 //! The `check-history` command as a library: [`read`] a history, [`check`] it, and print
 //! the [`Report`].
+//!
+//! A read returns a value that was overwritten before the read began:
+//!
+//! ```
+//! use quorate_check_history::{Options, check, parse};
+//! use quorate_histories::Verdict;
+//!
+//! let history = parse(
+//!     b"{:process 0, :type :invoke, :f :write, :value 1}
+//!       {:process 0, :type :ok,     :f :write, :value 1}
+//!       {:process 0, :type :invoke, :f :write, :value 2}
+//!       {:process 0, :type :ok,     :f :write, :value 2}
+//!       {:process 1, :type :invoke, :f :read,  :value nil}
+//!       {:process 1, :type :ok,     :f :read,  :value 1}",
+//! )?;
+//! assert_eq!(check(&history, &Options::default())?.verdict, Verdict::Invalid);
+//! # Ok::<(), quorate_check_history::Error>(())
+//! ```
 
 mod check;
 mod edn;
+mod error;
 mod events;
 mod fields;
 mod folder;
@@ -22,6 +41,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 pub use check::{MODELS, Model, Options, check};
+pub use error::Error;
 pub use folder::history_file;
 pub use history::{History, Outcome, Record};
 pub use report::Report;
@@ -36,28 +56,29 @@ pub use value::{List, Value};
 /// # Errors
 ///
 /// The file that cannot be read, with the line and what was expected there.
-pub fn read(paths: &[PathBuf], clock_error_us: usize) -> Result<History, String> {
+pub fn read(paths: &[PathBuf], clock_error_us: usize) -> Result<History, Error> {
     let mut history = History::default();
     for path in paths {
         let path = history_file(path)?;
-        let mut read = || -> Result<(), Box<dyn std::error::Error>> {
+        let mut read = || -> Result<(), Error> {
             let mut file = open(&path)?;
             let mut start = Vec::new();
             let length = recording::MAGIC.len() as u64;
             file.by_ref().take(length).read_to_end(&mut start)?;
             if start == recording::MAGIC {
-                recording::read(&mut file, clock_error_us, &mut history)?;
+                recording::read(&mut file, clock_error_us, &mut history)
+                    .map_err(|reason| Error::Recording { reason })?;
             } else if paths.len() == 1 {
                 history = text::read(&mut start.as_slice().chain(file))?;
             } else {
-                return Err(
-                    "only recordings are checked together: give other histories one at a time"
-                        .into(),
-                );
+                return Err(Error::NotARecording);
             }
             Ok(())
         };
-        read().map_err(|error| format!("{}: {error}", path.display()))?;
+        read().map_err(|error| Error::InFile {
+            path,
+            error: Box::new(error),
+        })?;
     }
     Ok(history)
 }

@@ -193,7 +193,7 @@ fn run() -> Result<u8, Box<dyn Error>> {
     if page.is_some() && files.iter().any(|file| file.canonicalize().ok() == page) {
         return Err("--html would overwrite the history: give another file".into());
     }
-    let in_file = |why: String| format!("{}: {why}", first.display());
+    let in_file = |why| format!("{}: {why}", first.display());
 
     let watchdog = Watchdog::start(arguments.options.limits, arguments.is_json)?;
     // To free a long history piece by piece takes longer than to exit.

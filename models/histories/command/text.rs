@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use crate::edn::Parser;
+use crate::error::Error;
 use crate::events::Events;
 use crate::fields::Fields;
 use crate::history::History;
@@ -19,7 +20,7 @@ const PACKING_INTERVAL: usize = 1 << 17;
 /// # Errors
 ///
 /// The first malformed line, and what was expected there.
-pub fn parse(mut bytes: &[u8]) -> Result<History, String> {
+pub fn parse(mut bytes: &[u8]) -> Result<History, Error> {
     read(&mut bytes)
 }
 
@@ -28,7 +29,7 @@ pub fn parse(mut bytes: &[u8]) -> Result<History, String> {
 /// # Errors
 ///
 /// The text begins like a string, a keyword or a collection, and is none.
-pub fn parse_value(text: &str) -> Result<Value, String> {
+pub fn parse_value(text: &str) -> Result<Value, Error> {
     let interner = &mut Interner::default();
     if let Ok(value) = json::value(text, interner) {
         return Ok(value);
@@ -40,21 +41,24 @@ pub fn parse_value(text: &str) -> Result<Value, String> {
     let mut parser = Parser::new(text, interner, spares);
     match parser.value(0) {
         Ok(value) if parser.rest().trim().is_empty() => Ok(value),
-        Ok(_) => Err("expected one value in JSON or EDN, found more".into()),
-        Err(why) => Err(format!("expected one value in JSON or EDN: {why}")),
+        Ok(_) => Err(Error::TrailingText),
+        Err(why) => Err(Error::Value {
+            reason: why.to_string(),
+        }),
     }
 }
 
 /// Does the same as [`parse`] on a stream, of which it holds one operation at a time.
-pub(crate) fn read(input: &mut dyn Read) -> Result<History, String> {
+pub(crate) fn read(input: &mut dyn Read) -> Result<History, Error> {
     let mut reader = Reader {
         window: Window::new(input),
         interner: Interner::default(),
         events: Events::default(),
     };
-    reader
-        .read()
-        .map_err(|why| format!("line {}: {why}", reader.window.line))?;
+    reader.read().map_err(|reason| Error::Line {
+        line: reader.window.line,
+        reason,
+    })?;
     reader.events.finish()
 }
 

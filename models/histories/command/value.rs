@@ -51,7 +51,7 @@ impl Value {
     /// # Errors
     ///
     /// The complaint that this value is not the `expected` one, if it is no map.
-    pub fn entries(&self, expected: &str) -> Result<&[(Self, Self)], String> {
+    pub(crate) fn entries(&self, expected: &str) -> Result<&[(Self, Self)], String> {
         if let Self::Map(entries) = self {
             Ok(entries)
         } else {

@@ -496,6 +496,7 @@ fn obligations() -> Vec<Obligation> {
                         .collect()
                 })
             })
+            .map_err(|error| error.to_string())
         }),
     ]
 }

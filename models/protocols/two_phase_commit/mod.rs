@@ -577,6 +577,7 @@ fn obligations() -> Vec<Obligation> {
                     disks.map(|(_, disk)| Stage::of(&disk.branches)).collect()
                 })
             })
+            .map_err(|error| error.to_string())
         }),
     ]
 }

@@ -71,6 +71,17 @@ fn leads(from: &[Stage], to: &[Stage]) -> bool {
         })
 }
 
+/// A difference between a world and the specification.
+#[derive(PartialEq, Eq, Debug, thiserror::Error)]
+pub enum RefinementError {
+    /// The search stopped, as it does at a step that the specification forbids.
+    #[error("{reason}")]
+    Search { reason: String },
+    /// The world reaches only some states of the specification.
+    #[error("only {reached} of {all} states are reached")]
+    Unreached { reached: usize, all: usize },
+}
+
 /// Checks that a world refines the specification. The specification must allow every step of the
 /// world, and the world must reach every state of the specification.
 ///
@@ -79,7 +90,10 @@ fn leads(from: &[Stage], to: &[Stage]) -> bool {
 /// # Errors
 ///
 /// A step that is not allowed, or the number of states reached.
-pub fn refines(world: &AnyWorld, stages: impl Fn(&WorldState) -> Vec<Stage>) -> Result<(), String> {
+pub fn refines(
+    world: &AnyWorld,
+    stages: impl Fn(&WorldState) -> Vec<Stage>,
+) -> Result<(), RefinementError> {
     let mut reached = BTreeSet::new();
     let mut participants = 0;
     visit(world, |last, successors| {
@@ -93,15 +107,16 @@ pub fn refines(world: &AnyWorld, stages: impl Fn(&WorldState) -> Vec<Stage>) -> 
         }
         reached.insert(from);
         Ok(())
-    })?;
+    })
+    .map_err(|reason| RefinementError::Search { reason })?;
     let all = TransactionCommit(participants).states();
     if reached.len() == all {
         Ok(())
     } else {
-        Err(format!(
-            "only {} of {all} states are reached",
-            reached.len()
-        ))
+        Err(RefinementError::Unreached {
+            reached: reached.len(),
+            all,
+        })
     }
 }
 

@@ -186,7 +186,10 @@ impl Machine for Replayed {
 /// # Errors
 ///
 /// If the controller, the socket or the journal fails, or the machine violates its own invariant.
-pub fn run_node(machine: Arc<dyn EncodedMachine>, arguments: &NodeArguments) -> Result<(), String> {
+pub(crate) fn run_node(
+    machine: Arc<dyn EncodedMachine>,
+    arguments: &NodeArguments,
+) -> Result<(), String> {
     let message = |error: std::io::Error| error.to_string();
     let controller = arguments.controller;
     let stream = TcpStream::connect(controller)

@@ -14,6 +14,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Answer, Command, Served, Stored, unsupported};
+use crate::ParseError;
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::clients::cache::{
@@ -33,14 +34,14 @@ enum Freshness {
 }
 
 impl Freshness {
-    fn parse(suffix: &str) -> Result<Self, String> {
+    fn parse(suffix: &str) -> Result<Self, ParseError> {
         match suffix {
             "CURRENT" => Ok(Self::Current),
             "CACHED" => Ok(Self::Cached),
             "STALE" => Ok(Self::Stale),
-            _ => Err(std::format!(
-                "unknown consistency {suffix}: use CURRENT, CACHED or STALE, or leave it out"
-            )),
+            _ => Err(ParseError::Freshness {
+                name: suffix.to_owned(),
+            }),
         }
     }
 
@@ -70,7 +71,7 @@ fn split(key: String) -> Result<(String, Option<Freshness>), Answer> {
         {
             (
                 name,
-                Some(Freshness::parse(suffix).map_err(Answer::Refused)?),
+                Some(Freshness::parse(suffix).map_err(|error| Answer::Refused(error.to_string()))?),
             )
         }
         Some(_) | None => (key.as_str(), None),
@@ -126,7 +127,7 @@ impl Served for Cache {
         }
     }
 
-    fn set_consistency(client: &mut Client, consistency: &str) -> Result<(), String> {
+    fn set_consistency(client: &mut Client, consistency: &str) -> Result<(), ParseError> {
         client.default_need = Freshness::parse(consistency)?;
         Ok(())
     }

@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{Answer, Command, Operated, Served};
+use crate::ParseError;
 use crate::configuration::{Cluster, ConfigurationError, LocalMember};
 use quorate_runtime::Identity;
 
@@ -19,7 +20,7 @@ pub const ELSEWHERE: &str = "by this member, without effect: try again, or at an
 /// # Errors
 ///
 /// If the text is not a valid call. The message says what was expected.
-pub fn parse<C: DeserializeOwned>(text: &str) -> Result<C, String> {
+pub fn parse<C: DeserializeOwned>(text: &str) -> Result<C, ParseError> {
     if let Ok(call) = serde_json::from_str(text) {
         return Ok(call);
     }
@@ -52,7 +53,9 @@ pub fn parse<C: DeserializeOwned>(text: &str) -> Result<C, String> {
             let why = error
                 .rsplit_once(" at line")
                 .map_or(&*error, |(why, _)| why);
-            format!("that is no call ({why}): give the name of a call and its fields, or JSON")
+            ParseError::Call {
+                reason: why.to_owned(),
+            }
         })
 }
 
@@ -127,7 +130,8 @@ impl<P: Protocol> Served for Member<P> {
                 "this is no key-value store: use CALL".into(),
             ));
         };
-        Ok(Numbered(id, parse(&text).map_err(Answer::Refused)?))
+        let call = parse(&text).map_err(|error| Answer::Refused(error.to_string()))?;
+        Ok(Numbered(id, call))
     }
 
     fn call_id(answer: &Self::Event) -> Option<u64> {

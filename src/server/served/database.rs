@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::request_ids::KeyedSession;
 use super::{Answer, Command, Served, Stored, unsupported};
+use crate::ParseError;
 use crate::clock::now;
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
@@ -155,9 +156,8 @@ impl Served for Rebalance {
         }
     }
 
-    fn set_consistency(client: &mut Client, consistency: &str) -> Result<(), String> {
-        let level: Result<Level, _> = consistency.parse();
-        client.level = level.map_err(|unknown| unknown.to_string())?;
+    fn set_consistency(client: &mut Client, consistency: &str) -> Result<(), ParseError> {
+        client.level = consistency.parse()?;
         Ok(())
     }
 

@@ -101,10 +101,10 @@ fn two_thousand_requests_execute_in_one_order_despite_a_byzantine_primary() {
     // A replay needs the member's own key.
     let key = key_file(&members, 1);
     fs::remove_file(&key).unwrap();
-    let error = replay(&recordings[0]).unwrap_err();
+    let error = replay(&recordings[0]).unwrap_err().to_string();
     assert!(error.contains("cannot read the key"), "{error}");
     fs::copy(key_file(&members, 2), &key).unwrap();
-    let error = replay(&recordings[0]).unwrap_err();
+    let error = replay(&recordings[0]).unwrap_err().to_string();
     assert!(error.contains("is not that of n1"), "{error}");
 }
 

@@ -1,0 +1,54 @@
+//! The errors in a text that a user or a client gave.
+
+use quorate_protocols::storage::database::UnknownLevel;
+
+/// The reason why an argument of the command line, or of a client's command, was not understood.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ParseError {
+    /// The text is no duration.
+    #[error("use a number of seconds, such as 5 or 0.5")]
+    Seconds,
+    /// No protocol has this name.
+    #[error("unknown protocol `{name}`: choose one of {}", .known.join(", "))]
+    Protocol {
+        /// The name that was given.
+        name: String,
+        /// The protocols that this program serves.
+        known: Vec<&'static str>,
+    },
+    /// No workload of Maelstrom has this name.
+    #[error("unknown workload `{name}`: choose one of {}", .known.join(", "))]
+    Workload {
+        /// The name that was given.
+        name: String,
+        /// The supported workloads.
+        known: Vec<&'static str>,
+    },
+    /// The text is no encoded session.
+    #[error("that is no session of {protocol}: give what SESSION printed")]
+    Session {
+        /// The name of the served machine.
+        protocol: &'static str,
+    },
+    /// The text is no call of a registered protocol.
+    #[error("that is no call ({reason}): give the name of a call and its fields, or JSON")]
+    Call {
+        /// The message of the JSON parser.
+        reason: String,
+    },
+    /// The protocol offers no choice of consistency.
+    #[error("{protocol} has only one consistency level")]
+    FixedConsistency {
+        /// The name of the served machine.
+        protocol: &'static str,
+    },
+    /// The database has no such consistency level.
+    #[error(transparent)]
+    Level(#[from] UnknownLevel),
+    /// The cache has no such consistency level.
+    #[error("unknown consistency {name}: use CURRENT, CACHED or STALE, or leave it out")]
+    Freshness {
+        /// The name that was given.
+        name: String,
+    },
+}
