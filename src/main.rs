@@ -20,7 +20,7 @@ use quorate_server::cli::{
     self, ClusterArguments, FAILURE, INVALID, MemberArguments, UNAVAILABLE, fail, fail_with, print,
     print_error, report, seconds,
 };
-use quorate_server::configuration::{Cluster, ConfigurationError, Protocol};
+use quorate_server::configuration::{Cluster, ConfigurationError, ServedProtocol};
 use quorate_server::demo::{Demonstration, demo};
 use quorate_server::log::LogOptions;
 use quorate_server::maelstrom::{self, MaelstromError};
@@ -432,7 +432,7 @@ fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> 
     }
 }
 
-fn no_stale_reads(protocol: Protocol) -> ExitCode {
+fn no_stale_reads(protocol: ServedProtocol) -> ExitCode {
     let name = protocol.name();
     fail(
         INVALID,
@@ -445,15 +445,15 @@ fn no_stale_reads(protocol: Protocol) -> ExitCode {
 /// Reads the current value, or an older one if that is not available. `None` if the protocol has no such
 /// reads.
 fn read_stale(
-    protocol: Protocol,
+    protocol: ServedProtocol,
     client: &mut Client<'_>,
     key: &str,
     timeout: Duration,
 ) -> Option<Result<Value, CallError>> {
     match protocol {
         // The cache itself falls back to an older value, and returns its age.
-        Protocol::Cache => Some(client.call(&["GET", &format!("{key}@STALE")], timeout)),
-        Protocol::Database => {
+        ServedProtocol::Cache => Some(client.call(&["GET", &format!("{key}@STALE")], timeout)),
+        ServedProtocol::Database => {
             let current = client.call(&["GET", key], timeout / 2);
             if matches!(current, Ok(_) | Err(CallError::Server(_))) {
                 return Some(current);
@@ -467,17 +467,17 @@ fn read_stale(
             }
             Some(one)
         }
-        Protocol::Register
-        | Protocol::Raft
-        | Protocol::Pbft
-        | Protocol::Store
-        | Protocol::CapCp
-        | Protocol::CapAp
-        | Protocol::Gossip
-        | Protocol::Causal
-        | Protocol::Log
-        | Protocol::Registered(_)
-        | Protocol::Membership => None,
+        ServedProtocol::Register
+        | ServedProtocol::Raft
+        | ServedProtocol::Pbft
+        | ServedProtocol::Store
+        | ServedProtocol::CapCp
+        | ServedProtocol::CapAp
+        | ServedProtocol::Gossip
+        | ServedProtocol::Causal
+        | ServedProtocol::Log
+        | ServedProtocol::Registered(_)
+        | ServedProtocol::Membership => None,
     }
 }
 

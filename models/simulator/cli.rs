@@ -13,7 +13,7 @@ use crate::{nemesis, recordings};
 use clap::{Args, Subcommand};
 use quorate_checker::check;
 use quorate_checker::cli::{program, select};
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
 
@@ -95,8 +95,8 @@ pub enum Command {
 #[derive(Args)]
 pub struct SimulateArguments {
     /// The protocols, as in `quorate serve --protocol` [default: all]
-    #[arg(value_parser = Protocol::from_name)]
-    protocols: Vec<Protocol>,
+    #[arg(value_parser = ServedProtocol::from_name)]
+    protocols: Vec<ServedProtocol>,
     /// The number of seeds [default: 1000; with --members, 3]
     #[arg(long)]
     seeds: Option<u64>,
@@ -120,13 +120,13 @@ pub struct SimulateArguments {
 #[derive(Args)]
 pub struct NemesisArguments {
     /// The protocol, as in `quorate serve --protocol`.
-    #[arg(value_parser = Protocol::from_name, default_value = Protocol::default().name())]
-    protocol: Protocol,
+    #[arg(value_parser = ServedProtocol::from_name, default_value = ServedProtocol::default().name())]
+    protocol: ServedProtocol,
     /// Begin no round after this many minutes.
     #[arg(long, default_value_t = 1.0)]
     minutes: f64,
     /// The number of members.
-    #[arg(long, default_value_t = Protocol::registered().next().map_or(5, Protocol::usual_size),
+    #[arg(long, default_value_t = ServedProtocol::registered().next().map_or(5, ServedProtocol::usual_size),
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
     members: usize,
     /// The number of clients of a built-in protocol. A member accepts up to 64 clients.
@@ -154,8 +154,8 @@ pub struct NemesisArguments {
 #[derive(Args)]
 pub struct CutArguments {
     /// The protocol, as in `quorate serve --protocol`.
-    #[arg(value_parser = Protocol::from_name)]
-    protocol: Protocol,
+    #[arg(value_parser = ServedProtocol::from_name)]
+    protocol: ServedProtocol,
     /// The number of members [default: 3; for pbft 4; for membership 5]
     #[arg(long, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
     members: Option<usize>,
@@ -280,10 +280,10 @@ fn simulate(arguments: SimulateArguments) -> ExitCode {
     let seeds = from..from.saturating_add(seeds.unwrap_or(1_000));
 
     if protocols.is_empty() {
-        protocols.extend(Protocol::registered());
+        protocols.extend(ServedProtocol::registered());
     }
     if protocols.is_empty() {
-        protocols.extend(Protocol::ALL);
+        protocols.extend(ServedProtocol::ALL);
     }
     if mutants {
         print!("{}", cluster::mutant_table(&protocols, &seeds));
@@ -339,9 +339,9 @@ fn run_scenarios(mut scenarios: Vec<cluster::Scenario>, seed: u64, log: bool) ->
 }
 
 /// The program that the members run: the given one, or the one that serves this protocol.
-fn members_program(protocol: Protocol, given: Option<PathBuf>) -> Result<PathBuf, String> {
+fn members_program(protocol: ServedProtocol, given: Option<PathBuf>) -> Result<PathBuf, String> {
     let here = std::env::current_exe().map_err(|error| error.to_string())?;
-    let beside = if Protocol::ALL.contains(&protocol) {
+    let beside = if ServedProtocol::ALL.contains(&protocol) {
         here.with_file_name("quorate")
     } else {
         here

@@ -33,7 +33,7 @@ use fastrand::Rng;
 use quorate_checker::value::fingerprint;
 use quorate_machine::NodeId;
 use quorate_protocols::values::kv::{Operation, Reply};
-use quorate_server::configuration::{Cluster, Member as MemberSettings, Protocol, Settings};
+use quorate_server::configuration::{Cluster, Member as MemberSettings, ServedProtocol, Settings};
 use quorate_server::member::Member;
 use quorate_server::requests::{self, Request};
 use quorate_server::served::{Command, Served, ServedVisitor};
@@ -80,14 +80,14 @@ const KEYS: [&str; 3] = ["a", "b", "c"];
 const COUNTER: &str = "n";
 /// The key that a member is asked to write while it runs alone.
 const ALONE: &str = "alone";
-/// The key that the service of [`Protocol::Membership`] writes.
+/// The key that the service of [`ServedProtocol::Membership`] writes.
 const SERVICE: &str = "service";
 
 /// The parameters of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// The protocol that the members run.
-    pub protocol: Protocol,
+    pub protocol: ServedProtocol,
     /// The seed of every choice.
     pub seed: u64,
     /// A bug to seed into the runtime.
@@ -305,7 +305,7 @@ struct Simulation<M: Served> {
 /// Runs a cluster through a fault phase and a recovery.
 pub fn run(plan: Plan) -> Outcome {
     #[cfg(feature = "built-in")]
-    if Protocol::ALL.contains(&plan.protocol) {
+    if ServedProtocol::ALL.contains(&plan.protocol) {
         return visit_simulated(plan.protocol, Runner)(plan);
     }
     let run = plan.protocol.attachment::<fn(Plan) -> Outcome>();
@@ -315,8 +315,8 @@ pub fn run(plan: Plan) -> Outcome {
 /// Visits the machine that simulated members of a built-in protocol run. Simulated PBFT signs with
 /// hashes instead of real keys.
 #[cfg(feature = "built-in")]
-pub fn visit_simulated<V: ServedVisitor>(protocol: Protocol, visitor: V) -> V::Output {
-    if protocol == Protocol::Pbft {
+pub fn visit_simulated<V: ServedVisitor>(protocol: ServedProtocol, visitor: V) -> V::Output {
+    if protocol == ServedProtocol::Pbft {
         visitor.visit::<quorate_protocols::consensus::pbft::Pbft<keys::HashKeys>>()
     } else {
         quorate_server::served::visit(protocol, visitor)
@@ -337,9 +337,9 @@ impl ServedVisitor for Runner {
 }
 
 /// The number of members of a simulated cluster.
-pub(crate) fn size(protocol: Protocol) -> usize {
+pub(crate) fn size(protocol: ServedProtocol) -> usize {
     // Three candidates for the service, beside the lease authority and the resource.
-    protocol.usual_size() + 2 * usize::from(protocol == Protocol::Membership)
+    protocol.usual_size() + 2 * usize::from(protocol == ServedProtocol::Membership)
 }
 
 fn address(node: usize) -> SocketAddr {
@@ -351,7 +351,7 @@ fn id(node: usize) -> NodeId {
     NodeId(node as u64)
 }
 
-fn settings(protocol: Protocol, size: usize) -> Settings {
+fn settings(protocol: ServedProtocol, size: usize) -> Settings {
     let members = (0..size).map(|node| MemberSettings {
         id: node as u64,
         address: address(node).to_string(),
@@ -670,21 +670,21 @@ pub(crate) enum Guarantee {
     SingleService,
 }
 
-pub(crate) fn guarantee(protocol: Protocol) -> Guarantee {
+pub(crate) fn guarantee(protocol: ServedProtocol) -> Guarantee {
     match protocol {
-        Protocol::Register
-        | Protocol::Raft
-        | Protocol::Pbft
-        | Protocol::Store
-        | Protocol::CapCp
-        | Protocol::Registered(_)
+        ServedProtocol::Register
+        | ServedProtocol::Raft
+        | ServedProtocol::Pbft
+        | ServedProtocol::Store
+        | ServedProtocol::CapCp
+        | ServedProtocol::Registered(_)
         // The database is linearizable only while the clocks are accurate, as they are here.
-        | Protocol::Database => Guarantee::Linearizable,
-        Protocol::CapAp | Protocol::Gossip | Protocol::Causal | Protocol::Cache => {
+        | ServedProtocol::Database => Guarantee::Linearizable,
+        ServedProtocol::CapAp | ServedProtocol::Gossip | ServedProtocol::Causal | ServedProtocol::Cache => {
             Guarantee::Convergent
         }
-        Protocol::Log => Guarantee::ExactlyOnce,
-        Protocol::Membership => Guarantee::SingleService,
+        ServedProtocol::Log => Guarantee::ExactlyOnce,
+        ServedProtocol::Membership => Guarantee::SingleService,
     }
 }
 

@@ -5,21 +5,24 @@ use std::ops::Range;
 
 use quorate_checker::action::Cut;
 use quorate_machine::{NodeId, NodeSet};
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 
 /// The members of a built-in protocol among which any single one may fail.
 ///
 /// The other members are not replicated: the store behind caches, the log, and the lease authority
 /// with its resource.
-pub(crate) fn dispensable(protocol: Protocol, members: usize) -> Range<usize> {
-    let first = usize::from(matches!(protocol, Protocol::Cache | Protocol::Log));
-    let last_two = 2 * usize::from(protocol == Protocol::Membership);
+pub(crate) fn dispensable(protocol: ServedProtocol, members: usize) -> Range<usize> {
+    let first = usize::from(matches!(
+        protocol,
+        ServedProtocol::Cache | ServedProtocol::Log
+    ));
+    let last_two = 2 * usize::from(protocol == ServedProtocol::Membership);
     first..members.saturating_sub(last_two)
 }
 
 /// The fewest members with which a built-in protocol tolerates the loss of one.
-pub(crate) fn members_min(protocol: Protocol) -> usize {
-    if matches!(protocol, Protocol::Pbft | Protocol::Membership) {
+pub(crate) fn members_min(protocol: ServedProtocol) -> usize {
+    if matches!(protocol, ServedProtocol::Pbft | ServedProtocol::Membership) {
         4
     } else {
         3
@@ -58,7 +61,7 @@ pub(crate) fn links(cut: &Cut, members: usize) -> Vec<(usize, usize)> {
 
 /// The members at which clients must be served while a cut lasts, or be referred to one that
 /// serves them.
-pub(crate) fn contacts(protocol: Protocol, members: usize, cut: &Cut) -> Vec<usize> {
+pub(crate) fn contacts(protocol: ServedProtocol, members: usize, cut: &Cut) -> Vec<usize> {
     let dispensable = dispensable(protocol, members);
     let well_connected = cut.well_connected(NodeSet::first(members));
     let is_replicated = dispensable.len() == members;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, value_parser};
 use quorate_protocols::membership::swim::Swim;
 use quorate_protocols::values::group::MEMBERS_MAX;
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 
 pub mod gossip;
 mod network;
@@ -52,7 +52,7 @@ impl Arguments {
     /// of a write or a death.
     pub(crate) fn run(
         &self,
-        protocols: &[Protocol],
+        protocols: &[ServedProtocol],
         members: usize,
         seeds: Range<u64>,
     ) -> Result<bool, String> {
@@ -73,7 +73,7 @@ impl Arguments {
             _ if self.deaths >= Some(members) => {
                 return Err("give fewer --deaths than --members".into());
             }
-            [Protocol::Gossip] if !self.skip => {
+            [ServedProtocol::Gossip] if !self.skip => {
                 println!("{}", gossip::HEADER);
                 let reports = plans(10, 0).map(|plan| gossip::run(plan, seeds.clone()));
                 let reports: Vec<_> = reports.inspect(|report| println!("{report}")).collect();
@@ -83,7 +83,7 @@ impl Arguments {
                         .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
                 }
             }
-            [Protocol::Membership] if self.plot.is_none() => {
+            [ServedProtocol::Membership] if self.plot.is_none() => {
                 println!("{}", swim::HEADER);
                 for report in plans(0, 1).map(|plan| swim::run(plan, seeds.clone(), Swim::new)) {
                     println!("{report}");

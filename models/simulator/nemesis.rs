@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use quorate_machine::NodeId;
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 use quorate_server::local_cluster::LocalCluster;
 use quorate_server::loopback::free_addresses;
 use quorate_server::redis::remote::{Remote, display};
@@ -65,7 +65,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// The protocol that the members run.
-    pub protocol: Protocol,
+    pub protocol: ServedProtocol,
     /// The number of members.
     pub members: usize,
     /// The number of clients.
@@ -180,7 +180,7 @@ pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
     let servers = members.client_addresses.clone();
     let served = thread::scope(|scope| {
         let workload = Workload::of(plan.protocol);
-        let keeps_last = plan.protocol == Protocol::Membership;
+        let keeps_last = plan.protocol == ServedProtocol::Membership;
         let clients = if keeps_last { 0 } else { plan.clients };
         for client in 0..workload.map_or(clients, |it| it.scripts.len()) {
             let (servers, answered, failed, stop) = (&servers, &answered, &failed, &stop);
@@ -255,7 +255,7 @@ fn run_client(
         }
         // In cap-cp, any member that receives a call deposes the leader. So all clients use the
         // same member, and move to the next one every three seconds.
-        let shares = plan.protocol == Protocol::CapCp;
+        let shares = plan.protocol == ServedProtocol::CapCp;
         if shares && turn < began.elapsed().as_secs() / 3 {
             (turn, remote) = (turn + 1, None);
             shared.next();
@@ -274,7 +274,7 @@ fn run_client(
         let reply = remote.as_mut().map(|remote| {
             if let Some(workload) = workload {
                 remote.ask(&["CALL", workload.call(client, replies)])
-            } else if rng.bool() || plan.protocol == Protocol::Log {
+            } else if rng.bool() || plan.protocol == ServedProtocol::Log {
                 remote.ask(&write(plan.protocol, &key, &format!("{client}-{count}")))
             } else {
                 remote.ask(&["GET", &key])
@@ -300,8 +300,8 @@ fn ask(server: SocketAddr, words: &[&str]) -> Value {
 }
 
 /// The command that writes a value. The log has no keys.
-fn write<'a>(protocol: Protocol, key: &'a str, value: &'a str) -> [&'a str; 3] {
-    if protocol == Protocol::Log {
+fn write<'a>(protocol: ServedProtocol, key: &'a str, value: &'a str) -> [&'a str; 3] {
+    if protocol == ServedProtocol::Log {
         ["RPUSH", "log", value]
     } else {
         ["SET", key, value]
@@ -360,7 +360,7 @@ fn key_written_once(number: usize) -> String {
 /// write, and the writes that were acknowledged.
 fn write_once(
     servers: &[SocketAddr],
-    protocol: Protocol,
+    protocol: ServedProtocol,
     stop: &AtomicBool,
 ) -> (usize, Vec<Written>) {
     let mut attempts = 0;
@@ -560,7 +560,7 @@ impl<'a> Members<'a> {
         let wanted = workload.map_or(100, |it| {
             it.scripts.iter().map(|script| script.1.len()).sum()
         });
-        if workload.is_none() && self.plan.protocol != Protocol::Membership {
+        if workload.is_none() && self.plan.protocol != ServedProtocol::Membership {
             self.await_reply(
                 began,
                 &write(self.plan.protocol, "recovered", "yes"),

@@ -52,7 +52,7 @@ pub fn register<M: Served>(
     name: &str,
     members: RangeInclusive<usize>,
     workload: Workload,
-) -> registry::Protocol {
+) -> registry::ServedProtocol {
     let protocol = serve::register::<M>(name, members);
     protocol.attach(cluster::Runner.visit::<M>());
     protocol.attach(recordings::Reader.visit::<M>());
@@ -155,7 +155,7 @@ pub fn main(checks: &[check::Protocol]) -> ExitCode {
     runtime::begin(program);
     #[cfg(feature = "cluster")]
     quorate_cluster::install();
-    let workload = Workload::of(registry::Protocol::default());
+    let workload = Workload::of(registry::ServedProtocol::default());
     let has_no_calls = workload.is_some_and(|it| it.scripts.is_empty());
     let workload = workload.filter(|_| !has_no_calls);
     let call = format!(

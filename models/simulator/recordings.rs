@@ -18,7 +18,7 @@ use quorate_check_history::Outcome;
 use quorate_checker::histories::Verdict;
 use quorate_machine::{CallId, NodeId, Output};
 use quorate_protocols::storage::database::Stamp;
-use quorate_server::configuration::{Cluster, LocalMember, Protocol, Settings};
+use quorate_server::configuration::{Cluster, LocalMember, ServedProtocol, Settings};
 use quorate_server::recording::{self, Entry, Recording};
 use quorate_server::served::{Answer, Command, Served, ServedVisitor, functions};
 
@@ -46,7 +46,10 @@ pub enum RecordingsError {
     Replay { path: PathBuf, reason: String },
     /// The clients' history violates the protocol's guarantee, or could not be checked.
     #[error("{reason}")]
-    History { protocol: Protocol, reason: String },
+    History {
+        protocol: ServedProtocol,
+        reason: String,
+    },
 }
 
 /// Replays a recording, and describes it in a line.
@@ -100,7 +103,7 @@ pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, Record
     let mut report = Vec::new();
     let mut events = Vec::new();
     let mut executed = Executed::default();
-    let mut protocol: Option<Protocol> = None;
+    let mut protocol: Option<ServedProtocol> = None;
     for (boot, path) in paths.iter().enumerate() {
         report.push(replay(path)?);
         let Opened {

@@ -2,7 +2,7 @@
 
 use quorate_checker::histories::Operation;
 use quorate_machine::NodeSet;
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 
 /// The clients of a registered protocol. Calls and replies are JSON.
 pub struct Workload {
@@ -16,7 +16,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    pub(crate) fn of(protocol: Protocol) -> Option<&'static Self> {
+    pub(crate) fn of(protocol: ServedProtocol) -> Option<&'static Self> {
         protocol.attachment()
     }
 
@@ -36,20 +36,20 @@ impl Workload {
 }
 
 /// True if the clients of a built-in protocol can delete keys.
-pub(crate) fn has_deletes(protocol: Protocol) -> bool {
+pub(crate) fn has_deletes(protocol: ServedProtocol) -> bool {
     match protocol {
-        Protocol::Raft
-        | Protocol::Pbft
-        | Protocol::Store
-        | Protocol::CapCp
-        | Protocol::CapAp
-        | Protocol::Gossip
-        | Protocol::Causal
-        | Protocol::Database => true,
-        Protocol::Register
-        | Protocol::Membership
-        | Protocol::Cache
-        | Protocol::Log
-        | Protocol::Registered(_) => false,
+        ServedProtocol::Raft
+        | ServedProtocol::Pbft
+        | ServedProtocol::Store
+        | ServedProtocol::CapCp
+        | ServedProtocol::CapAp
+        | ServedProtocol::Gossip
+        | ServedProtocol::Causal
+        | ServedProtocol::Database => true,
+        ServedProtocol::Register
+        | ServedProtocol::Membership
+        | ServedProtocol::Cache
+        | ServedProtocol::Log
+        | ServedProtocol::Registered(_) => false,
     }
 }

@@ -49,7 +49,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use crate::configuration::{Cluster, Protocol};
+use crate::configuration::{Cluster, ServedProtocol};
 use crate::redis::remote::display;
 use crate::redis::resp::{Value, reply};
 use crate::{locked, random};
@@ -188,20 +188,20 @@ impl Deduplication {
 
 impl Policy {
     /// The policy for a protocol, and for calls with this timeout.
-    pub fn of(protocol: Protocol, timeout: Duration) -> Self {
+    pub fn of(protocol: ServedProtocol, timeout: Duration) -> Self {
         let deduplication = match protocol {
-            Protocol::Raft => Deduplication::PerClient,
-            Protocol::Pbft => Deduplication::PerMember,
-            Protocol::Store | Protocol::CapCp => Deduplication::PerKey,
-            Protocol::Register
-            | Protocol::CapAp
-            | Protocol::Gossip
-            | Protocol::Causal
-            | Protocol::Membership
-            | Protocol::Cache
-            | Protocol::Log
-            | Protocol::Registered(_) => Deduplication::None,
-            Protocol::Database => Deduplication::PerAgreedKey,
+            ServedProtocol::Raft => Deduplication::PerClient,
+            ServedProtocol::Pbft => Deduplication::PerMember,
+            ServedProtocol::Store | ServedProtocol::CapCp => Deduplication::PerKey,
+            ServedProtocol::Register
+            | ServedProtocol::CapAp
+            | ServedProtocol::Gossip
+            | ServedProtocol::Causal
+            | ServedProtocol::Membership
+            | ServedProtocol::Cache
+            | ServedProtocol::Log
+            | ServedProtocol::Registered(_) => Deduplication::None,
+            ServedProtocol::Database => Deduplication::PerAgreedKey,
         };
         let half_ms = u64::try_from(timeout.as_millis() / 2).unwrap_or(u64::MAX);
         // A command that must not be sent twice has one attempt, with all the time.

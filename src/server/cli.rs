@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 
 use crate::ParseError;
 use crate::advice::ForOperators;
-use crate::configuration::{ConfigurationError, Member, Protocol, PublicKeyOf, Settings};
+use crate::configuration::{ConfigurationError, Member, PublicKeyOf, ServedProtocol, Settings};
 use crate::keys::SecretKey;
 use crate::log::LogOptions;
 use crate::operations::backup::{self, Direction};
@@ -94,8 +94,8 @@ pub enum Command {
         /// A new directory for the files
         directory: PathBuf,
         /// The protocol
-        #[arg(long, value_name = "NAME", default_value = Protocol::default().name(), value_parser = Protocol::from_name)]
-        protocol: Protocol,
+        #[arg(long, value_name = "NAME", default_value = ServedProtocol::default().name(), value_parser = ServedProtocol::from_name)]
+        protocol: ServedProtocol,
         /// Number of members, all on this machine [default: 3, or the protocol's minimum]
         #[arg(long, value_name = "COUNT", conflicts_with = "hosts")]
         members: Option<usize>,

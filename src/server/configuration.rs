@@ -47,7 +47,7 @@ use serde::{Deserialize, Serialize};
 use crate::ParseError;
 use crate::advice::ForOperators;
 use crate::keys::{KeyError, Password, PublicKey, SecretKey};
-pub use crate::registry::Protocol;
+pub use crate::registry::ServedProtocol;
 use crate::timeouts::TimeoutError;
 use quorate_machine::{NodeId, NodeSet, QuorumError, Quorums};
 use quorate_protocols::storage::register::Reads;
@@ -88,7 +88,7 @@ const QUOTA_BYTES_MIN: u64 = 1 << 20;
 pub struct Settings {
     /// The cluster's number.
     pub cluster: Option<u64>,
-    /// The name of a [`Protocol`].
+    /// The name of a [`ServedProtocol`].
     pub protocol: Option<String>,
     /// This node's id.
     pub id: Option<u64>,
@@ -169,7 +169,7 @@ pub struct Cluster {
     /// The cluster's number.
     pub id: u64,
     /// The protocol.
-    pub protocol: Protocol,
+    pub protocol: ServedProtocol,
     /// The members' addresses for datagrams, including spares.
     pub members: BTreeMap<NodeId, SocketAddr>,
     /// The members' addresses for Redis clients.
@@ -345,7 +345,7 @@ pub enum ConfigurationError {
     )]
     TooManySpares {
         /// The protocol.
-        protocol: Protocol,
+        protocol: ServedProtocol,
         /// The number of members that are not spares.
         count: usize,
     },
@@ -394,7 +394,7 @@ pub enum ConfigurationError {
     )]
     MemberCount {
         /// The protocol.
-        protocol: Protocol,
+        protocol: ServedProtocol,
         /// The number of members.
         count: usize,
     },
@@ -519,10 +519,10 @@ impl Settings {
             setting: "cluster",
             give: "a number that no other of your clusters has",
         })?;
-        let protocol = Protocol::from_name(
+        let protocol = ServedProtocol::from_name(
             self.protocol
                 .as_deref()
-                .unwrap_or(Protocol::default().name()),
+                .unwrap_or(ServedProtocol::default().name()),
         )
         .map_err(ConfigurationError::UnknownProtocol)?;
         let members = self.members(protocol)?;
@@ -570,7 +570,7 @@ impl Settings {
         })
     }
 
-    fn clock_tolerance_ms(&self, protocol: Protocol) -> Result<u32, ConfigurationError> {
+    fn clock_tolerance_ms(&self, protocol: ServedProtocol) -> Result<u32, ConfigurationError> {
         match self.clock_tolerance_ms {
             None => Ok(CLOCK_TOLERANCE_MS),
             Some(ms) if protocol.has_keyspace() && CLOCK_TOLERANCE_MS_MIN <= ms => Ok(ms),
@@ -578,7 +578,7 @@ impl Settings {
         }
     }
 
-    fn quota_bytes(&self, protocol: Protocol) -> Result<u64, ConfigurationError> {
+    fn quota_bytes(&self, protocol: ServedProtocol) -> Result<u64, ConfigurationError> {
         match self.quota_bytes {
             None => Ok(QUOTA_BYTES_DEFAULT),
             Some(_) if !protocol.has_keyspace() => {
@@ -589,9 +589,9 @@ impl Settings {
         }
     }
 
-    fn lease_drift_ms(&self, protocol: Protocol) -> Result<Option<u32>, ConfigurationError> {
+    fn lease_drift_ms(&self, protocol: ServedProtocol) -> Result<Option<u32>, ConfigurationError> {
         match self.lease_drift_ms {
-            Some(_) if protocol != Protocol::Raft => {
+            Some(_) if protocol != ServedProtocol::Raft => {
                 Err(ConfigurationError::NoLease(protocol.name()))
             }
             drift => Ok(drift),
@@ -600,11 +600,11 @@ impl Settings {
 
     fn added(
         &self,
-        protocol: Protocol,
+        protocol: ServedProtocol,
         members: &BTreeMap<NodeId, SocketAddr>,
     ) -> Result<NodeSet, ConfigurationError> {
         let check = |id: &u64| {
-            if protocol != Protocol::Raft {
+            if protocol != ServedProtocol::Raft {
                 Err(ConfigurationError::Unchangeable(
                     protocol.name(),
                     "list of members",
@@ -620,7 +620,7 @@ impl Settings {
 
     fn spares(
         &self,
-        protocol: Protocol,
+        protocol: ServedProtocol,
         members: &BTreeMap<NodeId, SocketAddr>,
     ) -> Result<NodeSet, ConfigurationError> {
         let spares = self.spares.as_deref().unwrap_or_default();
@@ -630,7 +630,9 @@ impl Settings {
         {
             return Err(ConfigurationError::UnknownSpare(*unknown));
         }
-        if !spares.is_empty() && !matches!(protocol, Protocol::Raft | Protocol::Database) {
+        if !spares.is_empty()
+            && !matches!(protocol, ServedProtocol::Raft | ServedProtocol::Database)
+        {
             return Err(ConfigurationError::NoSpares(protocol.name()));
         }
         Ok(spares.iter().copied().map(NodeId).collect())
@@ -717,7 +719,7 @@ impl Settings {
 
     fn members(
         &self,
-        protocol: Protocol,
+        protocol: ServedProtocol,
     ) -> Result<BTreeMap<NodeId, SocketAddr>, ConfigurationError> {
         let members = self.members.as_deref().unwrap_or_default();
         if members.is_empty() {
@@ -727,7 +729,10 @@ impl Settings {
             });
         }
         let mut addresses: BTreeMap<NodeId, SocketAddr> = BTreeMap::new();
-        let may_be_large = matches!(protocol, Protocol::Gossip | Protocol::Membership);
+        let may_be_large = matches!(
+            protocol,
+            ServedProtocol::Gossip | ServedProtocol::Membership
+        );
         let ids = if may_be_large {
             group::MEMBERS_MAX
         } else {

@@ -6,12 +6,12 @@
 //! Settings and the command line choose a protocol by its name:
 //!
 //! ```
-//! use quorate_server::registry::Protocol;
+//! use quorate_server::registry::ServedProtocol;
 //!
-//! let raft = Protocol::Raft;
+//! let raft = ServedProtocol::Raft;
 //! assert_eq!(raft.name(), "raft");
 //! assert!(raft.members().contains(&3));
-//! assert!(Protocol::from_name("rafter").is_err());
+//! assert!(ServedProtocol::from_name("rafter").is_err());
 //! ```
 
 #![cfg_attr(

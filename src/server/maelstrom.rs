@@ -56,7 +56,7 @@ use self::message::{Code, Failure, Message, Reply, Requester, error_line, line, 
 use self::socket::NodeNames;
 use self::stores::Stored;
 use self::workloads::{Counter, Echo, Elements, Ids};
-use crate::configuration::{Cluster, Protocol};
+use crate::configuration::{Cluster, ServedProtocol};
 use crate::keys::KeyRing;
 use crate::served::Served;
 use quorate_machine::NodeId;
@@ -173,8 +173,8 @@ pub struct Options {
     #[arg(long, value_name = "NAME", value_parser = Workload::from_name)]
     pub workload: Workload,
     /// Protocol of lin-kv (raft, pbft, store or database) and of transactions (raft or pbft)
-    #[arg(long, value_name = "NAME", value_parser = Protocol::from_name, default_value = "raft")]
-    pub protocol: Protocol,
+    #[arg(long, value_name = "NAME", value_parser = ServedProtocol::from_name, default_value = "raft")]
+    pub protocol: ServedProtocol,
     /// Factor of all timeouts: 1 for each 40 ms of Maelstrom's --latency
     #[arg(long, value_name = "NUMBER", default_value = "1")]
     pub timer_factor: std::num::NonZeroU32,
@@ -202,15 +202,15 @@ impl Options {
         Ok(match self.workload {
             Workload::LinKv | Workload::TxnListAppend | Workload::TxnRwRegister => {
                 match (self.protocol, self.workload) {
-                    (Protocol::Raft, _) => self.store(names, Server::machine)?,
-                    (Protocol::Pbft, _) => self.store(names, |cluster, node| Pbft {
+                    (ServedProtocol::Raft, _) => self.store(names, Server::machine)?,
+                    (ServedProtocol::Pbft, _) => self.store(names, |cluster, node| Pbft {
                         keys: KeyRing::predictable(cluster.id, node, cluster.quorums.members()),
                         ..Pbft::machine(cluster, node)
                     })?,
-                    (Protocol::Store, Workload::LinKv) => {
+                    (ServedProtocol::Store, Workload::LinKv) => {
                         self.store(names, store::server::Server::machine)?
                     }
-                    (Protocol::Database, Workload::LinKv) => {
+                    (ServedProtocol::Database, Workload::LinKv) => {
                         self.store(names, Rebalance::machine)?
                     }
                     _ => {

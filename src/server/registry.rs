@@ -18,7 +18,7 @@ static REGISTERED: Mutex<Vec<Registration>> = Mutex::new(Vec::new());
 
 /// The available protocols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Protocol {
+pub enum ServedProtocol {
     /// The quorum register (ABD).
     Register,
     /// Raft.
@@ -52,13 +52,13 @@ pub enum Protocol {
 pub struct Key(usize);
 
 /// The default is the first protocol that was registered, or the quorum register if none was.
-impl Default for Protocol {
+impl Default for ServedProtocol {
     fn default() -> Self {
         Self::registered().next().unwrap_or(Self::Register)
     }
 }
 
-impl Protocol {
+impl ServedProtocol {
     /// The built-in protocols. Serving them needs the feature `built-in`.
     pub const ALL: [Self; 12] = [
         Self::Register,
@@ -188,9 +188,9 @@ impl Protocol {
 
 /// True if each member of this protocol reads and writes its own copy of the data, without waiting
 /// for other members.
-pub fn answers_alone(protocol: Protocol) -> bool {
+pub fn answers_alone(protocol: ServedProtocol) -> bool {
     matches!(
         protocol,
-        Protocol::CapAp | Protocol::Gossip | Protocol::Causal
+        ServedProtocol::CapAp | ServedProtocol::Gossip | ServedProtocol::Causal
     )
 }

@@ -25,7 +25,9 @@ use tokio::sync::Notify;
 use tokio::task::{LocalSet, spawn_local};
 
 use crate::admin::{self, Admin};
-use crate::configuration::{Cluster, ConfigurationError, LocalMember, Network, Protocol, Settings};
+use crate::configuration::{
+    Cluster, ConfigurationError, LocalMember, Network, ServedProtocol, Settings,
+};
 use crate::connections::{Connections, EXTRA_PLACES};
 use crate::keys::SecretKey;
 use crate::member::{Member, Seeds};
@@ -196,8 +198,8 @@ pub fn check(settings: &Settings) -> Result<String, ConfigurationError> {
 
 /// Adds a machine to the protocols that this process serves, for clusters of so many members. Settings and
 /// [`crate::cli`] know it by its name from then on.
-pub fn register<M: Served>(name: &str, members: RangeInclusive<usize>) -> Protocol {
-    let protocol = Protocol::register(name, members);
+pub fn register<M: Served>(name: &str, members: RangeInclusive<usize>) -> ServedProtocol {
+    let protocol = ServedProtocol::register(name, members);
     protocol.attach(Checker.visit::<M>());
     protocol.attach(Server.visit::<M>());
     protocol.attach(Replacer.visit::<M>());

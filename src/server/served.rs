@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::ParseError;
-use crate::configuration::{Cluster, ConfigurationError, LocalMember, Protocol};
+use crate::configuration::{Cluster, ConfigurationError, LocalMember, ServedProtocol};
 use crate::keys::KeyRing;
 use crate::timeouts::{self, TimeoutError};
 use quorate_machine::{CallId, NodeId, State};
@@ -431,14 +431,14 @@ pub trait ServedVisitor {
     fn visit<M: Served>(self) -> Self::Output;
 }
 
-/// The code for the machine of a protocol, as function pointers: the [attached](Protocol::attach) ones, or those
+/// The code for the machine of a protocol, as function pointers: the [attached](ServedProtocol::attach) ones, or those
 /// that the visitor gives for a built-in machine.
 pub fn functions<V: ServedVisitor<Output: Copy + 'static>>(
-    protocol: Protocol,
+    protocol: ServedProtocol,
     visitor: V,
 ) -> V::Output {
     #[cfg(feature = "built-in")]
-    if Protocol::ALL.contains(&protocol) {
+    if ServedProtocol::ALL.contains(&protocol) {
         return visit(protocol, visitor);
     }
     *protocol
@@ -447,20 +447,20 @@ pub fn functions<V: ServedVisitor<Output: Copy + 'static>>(
 }
 
 /// Runs an operation with the machine of a built-in protocol.
-pub fn visit<V: ServedVisitor>(protocol: Protocol, visitor: V) -> V::Output {
+pub fn visit<V: ServedVisitor>(protocol: ServedProtocol, visitor: V) -> V::Output {
     match protocol {
-        Protocol::Register => visitor.visit::<Register>(),
-        Protocol::Raft => visitor.visit::<Server>(),
-        Protocol::Pbft => visitor.visit::<Pbft<KeyRing>>(),
-        Protocol::Store => visitor.visit::<StoreServer>(),
-        Protocol::CapCp | Protocol::CapAp => visitor.visit::<Cap>(),
-        Protocol::Gossip => visitor.visit::<Gossip>(),
-        Protocol::Causal => visitor.visit::<Causal>(),
-        Protocol::Membership => visitor.visit::<Membership>(),
-        Protocol::Database => visitor.visit::<Rebalance>(),
-        Protocol::Cache => visitor.visit::<Cache>(),
-        Protocol::Log => visitor.visit::<Batch>(),
-        Protocol::Registered(_) => panic!("{} is not built in", protocol.name()),
+        ServedProtocol::Register => visitor.visit::<Register>(),
+        ServedProtocol::Raft => visitor.visit::<Server>(),
+        ServedProtocol::Pbft => visitor.visit::<Pbft<KeyRing>>(),
+        ServedProtocol::Store => visitor.visit::<StoreServer>(),
+        ServedProtocol::CapCp | ServedProtocol::CapAp => visitor.visit::<Cap>(),
+        ServedProtocol::Gossip => visitor.visit::<Gossip>(),
+        ServedProtocol::Causal => visitor.visit::<Causal>(),
+        ServedProtocol::Membership => visitor.visit::<Membership>(),
+        ServedProtocol::Database => visitor.visit::<Rebalance>(),
+        ServedProtocol::Cache => visitor.visit::<Cache>(),
+        ServedProtocol::Log => visitor.visit::<Batch>(),
+        ServedProtocol::Registered(_) => panic!("{} is not built in", protocol.name()),
     }
 }
 

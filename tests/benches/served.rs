@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 
 #[expect(dead_code, reason = "other benchmarks need more of it")]
 mod measure;
@@ -20,7 +20,7 @@ const ROUNDS: usize = 3;
 
 /// The time that all members of PBFT have spent on signatures and digests.
 fn crypto_time(members: &Members) -> Duration {
-    if members.cluster.protocol != Protocol::Pbft {
+    if members.cluster.protocol != ServedProtocol::Pbft {
         return Duration::ZERO;
     }
     let micros = (0..members.settings.len()).map(|id| members.info(id, "crypto_micros"));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_server::loopback::free_addresses;
 use quorate_server::metrics::CommandMetrics;
-use quorate_server::registry::Protocol;
+use quorate_server::registry::ServedProtocol;
 use quorate_simulator::recordings::{check_history, replay};
 
 use crate::members::{Finished, Members, eventually, http};
@@ -62,7 +62,7 @@ fn commands_are_counted_with_their_errors_and_durations() {
 #[test]
 fn the_page_of_a_live_member_passes_the_linter_of_prometheus() {
     for protocol in ["raft", "pbft", "store", "database", "membership"] {
-        let count = Protocol::from_name(protocol).unwrap().usual_size();
+        let count = ServedProtocol::from_name(protocol).unwrap().usual_size();
         let mut members = Members::prepare(protocol, count, "--bootstrap");
         let admin = free_addresses(1).unwrap()[0].1;
         members.serve(0, &format!("--admin={admin}"));

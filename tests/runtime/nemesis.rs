@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use quorate_checker::action::Cut;
 use quorate_machine::NodeId;
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 use quorate_simulator::nemesis::{Failure, Plan, cuts, outage, round};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 const PLAN: Plan = Plan {
-    protocol: Protocol::Raft,
+    protocol: ServedProtocol::Raft,
     members: 5,
     clients: 8,
     pause: Duration::from_millis(2),
@@ -30,7 +30,7 @@ fn a_cluster_keeps_its_guarantees_under_faults_and_recovers() {
 #[test]
 fn a_cluster_in_network_namespaces_keeps_its_guarantees_under_faults() {
     let plan = Plan {
-        protocol: Protocol::Register,
+        protocol: ServedProtocol::Register,
         namespaces: true,
         ..PLAN
     };
@@ -43,7 +43,7 @@ fn a_cluster_in_network_namespaces_keeps_its_guarantees_under_faults() {
 
 /// Requires that a new cluster serves within five seconds of this cut, in which n0 stands for
 /// the leader.
-fn serves_despite(protocol: Protocol, members: usize, cut: &Cut) {
+fn serves_despite(protocol: ServedProtocol, members: usize, cut: &Cut) {
     let plan = Plan {
         protocol,
         members,
@@ -55,10 +55,14 @@ fn serves_despite(protocol: Protocol, members: usize, cut: &Cut) {
 
 #[test]
 fn a_store_serves_while_its_leader_is_deaf() {
-    serves_despite(Protocol::Store, 3, &Cut::Deaf(NodeId(0)));
+    serves_despite(ServedProtocol::Store, 3, &Cut::Deaf(NodeId(0)));
 }
 
 #[test]
 fn the_service_moves_from_a_worker_that_does_not_reach_the_lease_authority() {
-    serves_despite(Protocol::Membership, 5, &Cut::Link(NodeId(0), NodeId(3)));
+    serves_despite(
+        ServedProtocol::Membership,
+        5,
+        &Cut::Link(NodeId(0), NodeId(3)),
+    );
 }

@@ -5,7 +5,7 @@ use std::fs;
 
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::server::Server;
-use quorate_server::configuration::{ConfigurationError, Protocol};
+use quorate_server::configuration::{ConfigurationError, ServedProtocol};
 use quorate_server::served::Served as _;
 use quorate_server::timeouts::TimeoutError;
 
@@ -63,7 +63,7 @@ fn the_drift_of_leases_is_compared_with_the_configured_election_timeout() {
 
 #[test]
 fn every_protocol_lists_valid_defaults_under_distinct_names() {
-    for protocol in Protocol::ALL.map(Protocol::name) {
+    for protocol in ServedProtocol::ALL.map(ServedProtocol::name) {
         let Finished {
             status,
             output: list,

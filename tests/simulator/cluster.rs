@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::ValueEnum as _;
 use quorate_machine::NodeId;
 use quorate_protocols::storage::register::Register;
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 use quorate_server::recording::{self, Recording, RecordingError, replay};
 use quorate_server::served::{Served, ServedVisitor, visit};
 use quorate_simulator::cluster::{
@@ -20,7 +20,7 @@ use tempfile::TempDir;
 const SEEDS: u64 = 1_000;
 
 /// Runs many seeds of a protocol: none violates anything, and each kind of fault occurs.
-fn survives_faults(protocol: Protocol) {
+fn survives_faults(protocol: ServedProtocol) {
     let seeds = std::env::var("CLUSTER_SEEDS").ok();
     let seeds = seeds.and_then(|seeds| seeds.parse().ok()).unwrap_or(SEEDS);
     let report = run_seeds(protocol, 0..seeds, None);
@@ -54,7 +54,7 @@ fn survives_faults(protocol: Protocol) {
     ] {
         assert!(report.tally.of(what) > 0, "{name} had no {what}");
     }
-    if let Protocol::Raft | Protocol::Pbft = protocol {
+    if let ServedProtocol::Raft | ServedProtocol::Pbft = protocol {
         assert!(report.tally.of("starts apart") > seeds / 2);
     }
 }
@@ -63,13 +63,13 @@ macro_rules! survive_faults {
     ($($name:ident: $protocol:ident,)*) => {
         $(#[test]
         fn $name() {
-            survives_faults(Protocol::$protocol);
+            survives_faults(ServedProtocol::$protocol);
         })*
 
         /// No protocol is forgotten.
         #[test]
         fn every_protocol_is_simulated() {
-            assert_eq!([$(Protocol::$protocol),*], Protocol::ALL);
+            assert_eq!([$(ServedProtocol::$protocol),*], ServedProtocol::ALL);
         }
     };
 }
@@ -98,7 +98,7 @@ fn every_scenario_ends_in_service() {
     }
 }
 
-fn plan(protocol: Protocol, seed: u64) -> Plan {
+fn plan(protocol: ServedProtocol, seed: u64) -> Plan {
     Plan {
         protocol,
         seed,
@@ -109,7 +109,7 @@ fn plan(protocol: Protocol, seed: u64) -> Plan {
 
 #[test]
 fn a_run_is_a_function_of_its_seed() {
-    for protocol in Protocol::ALL {
+    for protocol in ServedProtocol::ALL {
         let (one, again) = (run(plan(protocol, 5)), run(plan(protocol, 5)));
         assert_eq!(one.digest, again.digest);
         assert_eq!(one.tally, again.tally);
@@ -120,20 +120,20 @@ fn a_run_is_a_function_of_its_seed() {
 }
 
 /// The protocol that catches each mutant, and the number of seeds in which one does.
-fn caught_by(mutant: Mutant) -> (Protocol, u64) {
+fn caught_by(mutant: Mutant) -> (ServedProtocol, u64) {
     match mutant {
-        Mutant::NoFlush => (Protocol::Register, 10),
-        Mutant::SendBeforeFlush | Mutant::BootForgotten => (Protocol::Log, 10),
-        Mutant::ReplyBeforeFlush => (Protocol::Gossip, 50),
-        Mutant::NoJournal => (Protocol::Raft, 10),
-        Mutant::DamageCut => (Protocol::Database, 100),
-        Mutant::FailureIgnored => (Protocol::Causal, 50),
-        Mutant::StaleSnapshot | Mutant::ChecksumUnchecked => (Protocol::Log, 20),
-        Mutant::RenameBeforeFlush => (Protocol::Database, 50),
-        Mutant::ClientIdsReused => (Protocol::Database, 20),
-        Mutant::UnknownReportedAsFailed => (Protocol::CapCp, 10),
-        Mutant::BlindRetry => (Protocol::Raft, 20),
-        Mutant::ReceiverUnchecked => (Protocol::Log, 300),
+        Mutant::NoFlush => (ServedProtocol::Register, 10),
+        Mutant::SendBeforeFlush | Mutant::BootForgotten => (ServedProtocol::Log, 10),
+        Mutant::ReplyBeforeFlush => (ServedProtocol::Gossip, 50),
+        Mutant::NoJournal => (ServedProtocol::Raft, 10),
+        Mutant::DamageCut => (ServedProtocol::Database, 100),
+        Mutant::FailureIgnored => (ServedProtocol::Causal, 50),
+        Mutant::StaleSnapshot | Mutant::ChecksumUnchecked => (ServedProtocol::Log, 20),
+        Mutant::RenameBeforeFlush => (ServedProtocol::Database, 50),
+        Mutant::ClientIdsReused => (ServedProtocol::Database, 20),
+        Mutant::UnknownReportedAsFailed => (ServedProtocol::CapCp, 10),
+        Mutant::BlindRetry => (ServedProtocol::Raft, 20),
+        Mutant::ReceiverUnchecked => (ServedProtocol::Log, 300),
     }
 }
 
@@ -177,7 +177,7 @@ impl ServedVisitor for Replay {
 
 #[test]
 fn recordings_replay() {
-    for protocol in Protocol::ALL {
+    for protocol in ServedProtocol::ALL {
         let (mut boots, mut steps, mut outputs) = (0, 0, 0);
         for seed in 0..20 {
             for recording in run(plan(protocol, seed)).recordings {
@@ -199,7 +199,7 @@ fn the_recordings_of_a_run_lead_to_the_same_verdict() {
     let verdicts = |mutant, seed| {
         let outcome = run(Plan {
             mutant,
-            ..plan(Protocol::Raft, seed)
+            ..plan(ServedProtocol::Raft, seed)
         });
         let directory = TempDir::new().unwrap();
         let files =
@@ -228,12 +228,15 @@ fn the_recordings_of_a_run_lead_to_the_same_verdict() {
 #[test]
 fn a_truncated_recording_replays_to_its_end() {
     // Recordings of first boots, which begin with an empty disk.
-    let recordings = run(plan(Protocol::Raft, 1)).recordings.into_iter().take(3);
+    let recordings = run(plan(ServedProtocol::Raft, 1))
+        .recordings
+        .into_iter()
+        .take(3);
     let whole = recordings.max_by_key(Vec::len).unwrap();
-    let all = visit(Protocol::Raft, Replay(whole.clone())).unwrap();
+    let all = visit(ServedProtocol::Raft, Replay(whole.clone())).unwrap();
     let mut fewer = 0;
     for end in (600..whole.len()).step_by(whole.len() / 50) {
-        let some = visit(Protocol::Raft, Replay(whole[..end].to_vec())).unwrap();
+        let some = visit(ServedProtocol::Raft, Replay(whole[..end].to_vec())).unwrap();
         assert!(some <= all);
         fewer += usize::from(some < all);
     }
@@ -242,16 +245,16 @@ fn a_truncated_recording_replays_to_its_end() {
 
 #[test]
 fn a_damaged_recording_is_refused_and_another_machine_differs() {
-    let recordings = run(plan(Protocol::Register, 1)).recordings;
+    let recordings = run(plan(ServedProtocol::Register, 1)).recordings;
     let whole = recordings.into_iter().max_by_key(Vec::len).unwrap();
     for at in (0..whole.len()).step_by(whole.len() / 100) {
         let mut damaged = whole.clone();
         damaged[at] ^= 1;
-        match visit(Protocol::Register, Replay(damaged)) {
+        match visit(ServedProtocol::Register, Replay(damaged)) {
             Err(RecordingError::Damaged { .. } | RecordingError::NotARecording) => {}
             // A length beyond the end of the file looks like a truncated recording.
             Ok((steps, _)) => {
-                let all = visit(Protocol::Register, Replay(whole.clone())).unwrap();
+                let all = visit(ServedProtocol::Register, Replay(whole.clone())).unwrap();
                 assert!(steps <= all.0, "byte {at}");
             }
             Err(error) => panic!("byte {at}: {error}"),

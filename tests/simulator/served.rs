@@ -17,7 +17,7 @@ use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::{
     cap::Cap, gossip::Gossip, rebalance::Rebalance, register::Register, store,
 };
-use quorate_server::configuration::{Cluster, Member, Protocol, Settings};
+use quorate_server::configuration::{Cluster, Member, ServedProtocol, Settings};
 use quorate_server::served::{Served, ServedVisitor, visit};
 
 /// The fields that name nodes or hold their keys. They are not compared, but for the
@@ -112,7 +112,7 @@ impl ServedVisitor for Build {
 ///
 /// An operator can also give the register other quorums and regular reads. The worlds of `register`
 /// have those under other names.
-fn served(protocol: Protocol) -> Vec<String> {
+fn served(protocol: ServedProtocol) -> Vec<String> {
     let member = |id| Member {
         id,
         address: format!("127.0.0.1:{}", 7000 + id),
@@ -134,7 +134,11 @@ fn served(protocol: Protocol) -> Vec<String> {
         ..default.clone()
     };
     // Gossip has partial views from 65 members on.
-    let count = if protocol == Protocol::Gossip { 65 } else { 5 };
+    let count = if protocol == ServedProtocol::Gossip {
+        65
+    } else {
+        5
+    };
     let large = Settings {
         members: Some((0..count).map(member).collect()),
         ..default.clone()
@@ -170,7 +174,7 @@ fn machine(world: &AnyWorld) -> Option<&dyn Debug> {
 #[test]
 fn served_worlds_differ_from_what_is_served_in_sizes_only() {
     let mut expected: Vec<(&str, String)> = Vec::new();
-    for protocol in Protocol::ALL {
+    for protocol in ServedProtocol::ALL {
         let variants = served(protocol);
         assert!(!variants.is_empty(), "{} has no cluster", protocol.name());
         expected.extend(variants.into_iter().map(|it| (protocol.name(), it)));

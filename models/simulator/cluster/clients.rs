@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::time::Duration;
 
 use quorate_protocols::values::kv::{Operation, Reply};
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 use quorate_server::requests::{self, CALL_TIMEOUT, Request, RequestKind};
 use quorate_server::served::{Answer, Command, Served};
 
@@ -139,11 +139,14 @@ impl<M: Served> Simulation<M> {
     /// protocol allows such a length.
     pub(super) fn set(&mut self, key: &str) -> Command {
         self.values += 1;
-        let is_short = matches!(self.plan.protocol, Protocol::Causal | Protocol::Gossip);
+        let is_short = matches!(
+            self.plan.protocol,
+            ServedProtocol::Causal | ServedProtocol::Gossip
+        );
         let long = if is_short { 200 } else { 600 };
         let padding = "-".repeat([0, 0, long][self.rng.usize(..3)]);
         let (key, value) = (key.to_owned(), format!("v{}{padding}", self.values));
-        if self.plan.protocol == Protocol::Log {
+        if self.plan.protocol == ServedProtocol::Log {
             Command::Append { key, value }
         } else {
             Command::Set { key, value }
@@ -159,37 +162,37 @@ impl<M: Served> Simulation<M> {
             by: 1,
         };
         match self.plan.protocol {
-            Protocol::Register
-            | Protocol::CapAp
-            | Protocol::Gossip
-            | Protocol::Causal
-            | Protocol::Cache => match draw {
+            ServedProtocol::Register
+            | ServedProtocol::CapAp
+            | ServedProtocol::Gossip
+            | ServedProtocol::Causal
+            | ServedProtocol::Cache => match draw {
                 0..5 => self.set(&key),
                 _ => Command::Get { key },
             },
-            Protocol::Registered(_) => {
+            ServedProtocol::Registered(_) => {
                 let workload = self.workload.expect("it was registered with one");
                 Command::Call(workload.call(client, self.clients[client].replies).into())
             }
-            Protocol::Log => self.set(LOG),
-            Protocol::Membership => self.set(SERVICE),
+            ServedProtocol::Log => self.set(LOG),
+            ServedProtocol::Membership => self.set(SERVICE),
             // Increments have a key of their own: they are not ordered with plain writes.
-            Protocol::Database => match draw {
+            ServedProtocol::Database => match draw {
                 0..3 => self.set(&key),
                 3..6 => add,
                 _ => Command::Get { key },
             },
-            Protocol::CapCp => match draw {
+            ServedProtocol::CapCp => match draw {
                 0..4 => self.set(&key),
                 4 => Command::Delete { key },
                 _ => Command::Get { key },
             },
-            Protocol::Store => match draw {
+            ServedProtocol::Store => match draw {
                 0..4 => self.set(&key),
                 4..6 => self.compare_and_swap(client, key),
                 _ => Command::Get { key },
             },
-            Protocol::Raft | Protocol::Pbft => match draw {
+            ServedProtocol::Raft | ServedProtocol::Pbft => match draw {
                 0..3 => self.set(&key),
                 3 => self.compare_and_swap(client, key),
                 4 => Command::Delete { key },
@@ -221,7 +224,7 @@ impl<M: Served> Simulation<M> {
             // Each node is read by a client that stays there, after anti-entropy. In a cache
             // cluster the first member is the backing store, which clients reach through the other
             // members.
-            let first = usize::from(self.plan.protocol == Protocol::Cache);
+            let first = usize::from(self.plan.protocol == ServedProtocol::Cache);
             self.clients[client].node = first + client % (self.nodes.len() - first);
             let next = self.clients[client].script.front();
             let wait = (FAULT_PHASE + ANTI_ENTROPY).saturating_sub(self.now);
@@ -445,9 +448,9 @@ fn log_operation(command: &Command) -> Option<Operation> {
     }
 }
 
-fn can_add(protocol: Protocol) -> bool {
+fn can_add(protocol: ServedProtocol) -> bool {
     matches!(
         protocol,
-        Protocol::Raft | Protocol::Pbft | Protocol::Database
+        ServedProtocol::Raft | ServedProtocol::Pbft | ServedProtocol::Database
     )
 }

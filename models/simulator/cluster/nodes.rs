@@ -13,7 +13,7 @@ use quorate_runtime::journal::{FileName, Journal, JournalError, Problem, Recover
 use quorate_runtime::net::{SecretKey, Transport, is_plain};
 use quorate_runtime::{Io, Stop};
 use quorate_server::clock::with_clock_at;
-use quorate_server::configuration::{Protocol, Settings};
+use quorate_server::configuration::{ServedProtocol, Settings};
 use quorate_server::member::{Member, Seeds};
 use quorate_server::recording::{Recorder, header_settings};
 use quorate_server::served::Served;
@@ -469,7 +469,10 @@ impl<M: Served> Simulation<M> {
     /// diverge. Only the contents of their disks carry over into the rest of the run.
     pub(super) fn drift_apart(&mut self) -> Result<(), Violation> {
         // A member of `store` that is alone gets no pre-votes, and keeps its term.
-        if !matches!(self.plan.protocol, Protocol::Raft | Protocol::Pbft) {
+        if !matches!(
+            self.plan.protocol,
+            ServedProtocol::Raft | ServedProtocol::Pbft
+        ) {
             return Ok(());
         }
         self.phase = Phase::Apart;

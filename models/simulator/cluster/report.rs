@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::ops::Range;
 
 use clap::ValueEnum as _;
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 
 use super::{Mutant, Plan, Tally, Violation, run};
 
@@ -20,7 +20,7 @@ pub struct Report {
 }
 
 /// Runs a protocol's cluster once for each seed.
-pub fn run_seeds(protocol: Protocol, seeds: Range<u64>, mutant: Option<Mutant>) -> Report {
+pub fn run_seeds(protocol: ServedProtocol, seeds: Range<u64>, mutant: Option<Mutant>) -> Report {
     let mut report = Report {
         runs: 0,
         violations: Vec::new(),
@@ -42,7 +42,7 @@ pub fn run_seeds(protocol: Protocol, seeds: Range<u64>, mutant: Option<Mutant>) 
 }
 
 /// The number of seeds that catch each seeded bug, by protocol, as a Markdown table.
-pub fn mutant_table(protocols: &[Protocol], seeds: &Range<u64>) -> String {
+pub fn mutant_table(protocols: &[ServedProtocol], seeds: &Range<u64>) -> String {
     let mut text = "| mutant | seeded bug |".to_owned();
     for protocol in protocols {
         let _ = write!(text, " {} |", protocol.name());

@@ -15,7 +15,7 @@ use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::storage::store::server::Server as Store;
 use quorate_runtime::journal::GROWTH_BYTES_MIN;
-use quorate_server::configuration::{Protocol, Settings};
+use quorate_server::configuration::{ServedProtocol, Settings};
 use quorate_server::requests::{CALL_TIMEOUT, Reply};
 use quorate_server::served::{Answer, Command, Served};
 
@@ -82,13 +82,13 @@ impl Scenario {
             mutant: None,
             log,
         };
-        let raft = |size| cluster(plan(Protocol::Raft), size, &[]);
-        let database = |spares| cluster(plan(Protocol::Database), 3, spares);
-        let membership = || cluster::<Membership>(plan(Protocol::Membership), 5, &[]);
+        let raft = |size| cluster(plan(ServedProtocol::Raft), size, &[]);
+        let database = |spares| cluster(plan(ServedProtocol::Database), 3, spares);
+        let membership = || cluster::<Membership>(plan(ServedProtocol::Membership), 5, &[]);
         match self {
             Self::RemovedLeader => raft(2).run(removed_leader),
             Self::SnapshotUnderLoad => raft(3).run(snapshot_under_load),
-            Self::ViewsApart => cluster(plan(Protocol::Pbft), 4, &[]).run(views_apart),
+            Self::ViewsApart => cluster(plan(ServedProtocol::Pbft), 4, &[]).run(views_apart),
             Self::ClockJump => database(&[]).run(clock_jump),
             Self::ClockAhead => database(&[]).run(clock_ahead),
             Self::DeadSpare => database(&[3]).run(dead_spare),
@@ -96,16 +96,20 @@ impl Scenario {
             Self::ProberLostDisk => membership().run(prober_lost_disk),
             Self::HolderLostDisk => membership().run(|run| lost_disk(run, 0)),
             Self::CacheLostDisk => {
-                cluster::<Cache>(plan(Protocol::Cache), 2, &[]).run(|run| lost_disk(run, 1))
+                cluster::<Cache>(plan(ServedProtocol::Cache), 2, &[]).run(|run| lost_disk(run, 1))
             }
             Self::BatcherLostDisk => {
-                cluster::<Batch>(plan(Protocol::Log), 2, &[]).run(|run| lost_disk(run, 1))
+                cluster::<Batch>(plan(ServedProtocol::Log), 2, &[]).run(|run| lost_disk(run, 1))
             }
-            Self::DeafLeader => cluster::<Store>(plan(Protocol::Store), 3, &[]).run(deaf_leader),
+            Self::DeafLeader => {
+                cluster::<Store>(plan(ServedProtocol::Store), 3, &[]).run(deaf_leader)
+            }
             Self::AuthorityUnreachable => membership().run(authority_unreachable),
             Self::FatalRemoval => raft(3).run(fatal_removal),
             Self::OrphanedIncrement => database(&[]).run(orphaned_increment),
-            Self::DeletesWhileCut => cluster(plan(Protocol::Gossip), 3, &[]).run(deletes_while_cut),
+            Self::DeletesWhileCut => {
+                cluster(plan(ServedProtocol::Gossip), 3, &[]).run(deletes_while_cut)
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_checker::action::Cut;
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 use quorate_server::redis::remote::{Remote, display};
 use quorate_server::redis::resp::Value;
 use tempfile::TempDir;
@@ -72,7 +72,7 @@ pub fn outage(program: &Path, plan: &Plan, cut: usize) -> Result<(Cut, Duration)
 
 impl Plan {
     fn tolerates_cuts(&self) -> bool {
-        Protocol::ALL.contains(&self.protocol) && self.members >= members_min(self.protocol)
+        ServedProtocol::ALL.contains(&self.protocol) && self.members >= members_min(self.protocol)
     }
 }
 

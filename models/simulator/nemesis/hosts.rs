@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_runtime::journal::FileName;
-use quorate_server::configuration::{Protocol, Settings};
+use quorate_server::configuration::{ServedProtocol, Settings};
 use quorate_server::operations::operator::Operator;
 use quorate_server::operations::replace::replace;
 use quorate_server::redis::remote::display;
@@ -97,11 +97,13 @@ impl Members<'_> {
     pub(super) fn replace_disk(&mut self, id: usize, tally: &mut Tally) -> Result<(), String> {
         self.set_network(NetworkFaults::default())?;
         let protocol = self.plan.protocol;
-        let is_rebuilt = Protocol::ALL.contains(&protocol) && visit(protocol, IsRebuilt);
+        let is_rebuilt = ServedProtocol::ALL.contains(&protocol) && visit(protocol, IsRebuilt);
         let is_readmitted = matches!(
             (protocol, id),
-            (Protocol::Raft | Protocol::Pbft, _) | (Protocol::Cache | Protocol::Log, 1..)
-        ) || protocol == Protocol::Membership && id + 2 < self.plan.members;
+            (ServedProtocol::Raft | ServedProtocol::Pbft, _)
+                | (ServedProtocol::Cache | ServedProtocol::Log, 1..)
+        ) || protocol == ServedProtocol::Membership
+            && id + 2 < self.plan.members;
         if !is_readmitted {
             self.local.kill(id);
             fs::remove_dir_all(self.journal(id)).map_err(text)?;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{env, fmt, fs, io, process, thread};
 
-use crate::configuration::Protocol;
+use crate::configuration::ServedProtocol;
 use crate::local_cluster::LocalCluster;
 use crate::loopback::free_addresses;
 use crate::random;
@@ -71,7 +71,7 @@ pub fn demo(show: Demonstration, executable: &Path) -> Result {
     let stop = Arc::new(AtomicBool::new(false));
     stop_on_signals(&stop).map_err(cannot("handle signals"))?;
     let directory = Directory::make().map_err(cannot("create a temporary directory"))?;
-    let cluster = |protocol: Protocol, place: PathBuf| {
+    let cluster = |protocol: ServedProtocol, place: PathBuf| {
         fs::create_dir_all(&place).map_err(cannot("create a directory"))?;
         let id = random().map_err(cannot("generate a random number"))?;
         let addresses = free_addresses(MEMBERS).map_err(cannot("find free addresses"))?;
@@ -84,10 +84,10 @@ pub fn demo(show: Demonstration, executable: &Path) -> Result {
     };
     let root = directory.0.clone();
     let outcome = match show {
-        Demonstration::Raft => raft::show(&mut cluster(Protocol::Raft, root)?),
+        Demonstration::Raft => raft::show(&mut cluster(ServedProtocol::Raft, root)?),
         Demonstration::Cap => cap::show(
-            &mut cluster(Protocol::CapCp, root.join("cp"))?,
-            &mut cluster(Protocol::CapAp, root.join("ap"))?,
+            &mut cluster(ServedProtocol::CapCp, root.join("cp"))?,
+            &mut cluster(ServedProtocol::CapAp, root.join("ap"))?,
         ),
     };
     // An interrupt at the terminal also reaches the members, which then causes other errors.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::machine_node::{MachineWorkload, Started, failure, unexpected};
 use super::message::{Code, Failure, Message, Reply};
 use super::{Options, Workload};
-use crate::configuration::{Cluster, Protocol};
+use crate::configuration::{Cluster, ServedProtocol};
 use crate::served::{Answer, Command, Served, database::SERIAL};
 
 /// A workload, and the function that makes its machine.
@@ -70,7 +70,7 @@ impl<M: Served> MachineWorkload for Stored<M> {
         let Options {
             workload, protocol, ..
         } = self.0;
-        let level = if protocol == Protocol::Database {
+        let level = if protocol == ServedProtocol::Database {
             SERIAL
         } else {
             ""

@@ -34,7 +34,7 @@ use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::group::Group;
 use serde_json::json;
 
-use crate::configuration::Protocol;
+use crate::configuration::ServedProtocol;
 use crate::locked;
 use crate::operations::imported;
 use crate::operations::operator::OperatorError::{self, Invalid, Unavailable};
@@ -208,9 +208,9 @@ fn requests(
         operator.cluster.protocol,
         operator.cluster.quorums.members().majority(),
     );
-    let quorum = if protocol == Protocol::Raft {
+    let quorum = if protocol == ServedProtocol::Raft {
         1
-    } else if protocol == Protocol::Database {
+    } else if protocol == ServedProtocol::Database {
         majority.min(2)
     } else {
         majority
@@ -245,7 +245,7 @@ fn parse(text: &str) -> Result<BTreeMap<Bytes, Stored>, String> {
 /// Returns the key as it must be written in a command. The database would take the end of a key
 /// such as `key@ONE` for a consistency level, so an explicit level is appended.
 fn escaped(operator: &Operator<'_>, key: &[u8]) -> Bytes {
-    let is_database = operator.cluster.protocol == Protocol::Database;
+    let is_database = operator.cluster.protocol == ServedProtocol::Database;
     Bytes::from(&[key, if is_database { b"@QUORUM" } else { b"" }].concat())
 }
 
@@ -255,7 +255,7 @@ fn read(
     needed: Needed,
 ) -> Result<(BTreeMap<Bytes, Stored>, Group), OperatorError> {
     let protocol = operator.cluster.protocol;
-    if protocol == Protocol::Raft {
+    if protocol == ServedProtocol::Raft {
         return operator.retry("reading the leader's state", |it| {
             it.leader()?;
             let entries = list(it, it.preferred)?.into_iter();
@@ -368,11 +368,11 @@ fn list_all(
     let (missing, members) = (members.without(&sources).ids().len(), members.ids());
     let are_enough = if needed == Needed::AnyMember {
         !sources.ids().is_empty()
-    } else if cluster.protocol == Protocol::Database {
+    } else if cluster.protocol == ServedProtocol::Database {
         missing < members.len().min(2) // A quorum write is at two replicas.
-    } else if cluster.protocol == Protocol::Pbft {
+    } else if cluster.protocol == ServedProtocol::Pbft {
         3 * missing < members.len() // f + 1 replicas have executed a write.
-    } else if cluster.protocol == Protocol::Register {
+    } else if cluster.protocol == ServedProtocol::Register {
         cluster
             .quorums
             .can_read(sources.ids().iter().copied().collect())

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use crate::configuration::{ConfigurationError, Member, Protocol, PublicKeyOf, Settings};
+use crate::configuration::{ConfigurationError, Member, PublicKeyOf, ServedProtocol, Settings};
 use crate::keys::{KeyError, Password, SecretKey};
 use crate::random;
 use quorate_machine::NodeId;
@@ -30,7 +30,7 @@ const OPERATORS_PASSWORD: &str = "operators.password";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// The protocol.
-    pub protocol: Protocol,
+    pub protocol: ServedProtocol,
     /// The number of members on this machine. The default is three, or the protocol's minimum if
     /// that is more.
     pub members: Option<usize>,
@@ -333,7 +333,7 @@ pub fn rekey(directory: &Path, id: u64, host: Option<&str>) -> Result<String, In
             .cluster()
             .map_err(InitError::Configuration)?
             .protocol
-            == Protocol::Pbft
+            == ServedProtocol::Pbft
         {
             return Err(InitError::Configuration(ConfigurationError::Unchangeable(
                 "pbft", "keys",
@@ -372,7 +372,7 @@ pub fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
         String::new()
     };
     let first = first.display();
-    let (redis, client) = if let Protocol::Registered(_) = plan.protocol {
+    let (redis, client) = if let ServedProtocol::Registered(_) = plan.protocol {
         ("call YOUR-CALL", "call YOUR-CALL")
     } else {
         ("set colour green", "client get colour")

@@ -2,7 +2,7 @@
 
 use quorate_machine::NodeId;
 
-use crate::configuration::{Cluster, ConfigurationError, Member, Protocol, Settings};
+use crate::configuration::{Cluster, ConfigurationError, Member, ServedProtocol, Settings};
 use crate::served::{Served, ServedVisitor, visit};
 use crate::timeouts;
 
@@ -10,10 +10,12 @@ use crate::timeouts;
 /// settings, they are those of a cluster of the protocol's usual size.
 pub(crate) fn list_timeouts(settings: Settings) -> Result<String, ConfigurationError> {
     let protocol = match &settings.protocol {
-        Some(name) => Protocol::from_name(name).map_err(ConfigurationError::UnknownProtocol)?,
-        None => Protocol::default(),
+        Some(name) => {
+            ServedProtocol::from_name(name).map_err(ConfigurationError::UnknownProtocol)?
+        }
+        None => ServedProtocol::default(),
     };
-    if !Protocol::ALL.contains(&protocol) {
+    if !ServedProtocol::ALL.contains(&protocol) {
         return Ok("# Only the timeouts of built-in protocols can be listed.".into());
     }
     let members = (0..protocol.usual_size() as u64).map(|id| Member {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::group::Group;
 
-use crate::configuration::{Cluster, Protocol};
+use crate::configuration::{Cluster, ServedProtocol};
 use crate::redis::remote::{Remote, RemoteError, display};
 use crate::redis::resp::Value;
 use crate::timeouts::command_timeout;
@@ -134,7 +134,7 @@ impl<'a> Operator<'a> {
     ///
     /// If the protocol is another one, the node rejects a member, or a step fails.
     pub fn join(&mut self, node: NodeId) -> Result<String, OperatorError> {
-        if self.cluster.protocol != Protocol::Raft {
+        if self.cluster.protocol != ServedProtocol::Raft {
             return Err(Invalid(
                 "only raft has voters to join; database has `quorate client members add`".into(),
             ));
@@ -164,7 +164,7 @@ impl<'a> Operator<'a> {
     ///
     /// If the protocol does not tolerate that, if a member is down, or if a step fails.
     pub(crate) fn readmit(&mut self, node: NodeId) -> Result<String, OperatorError> {
-        let is_raft = self.cluster.protocol == Protocol::Raft;
+        let is_raft = self.cluster.protocol == ServedProtocol::Raft;
         self.await_running(node)?;
         let members = if is_raft {
             self.retry("finding the leader", Self::leader)?
@@ -179,7 +179,7 @@ impl<'a> Operator<'a> {
             .ids()
             .iter()
             .try_for_each(|other| self.await_running(*other))?;
-        if self.cluster.protocol == Protocol::Pbft {
+        if self.cluster.protocol == ServedProtocol::Pbft {
             self.check_lost_disks(node, &others)?;
         }
         if is_raft {

@@ -16,7 +16,7 @@ use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::keyspace::Keyspace;
 
 use crate::advice::ForOperators;
-use crate::configuration::{Cluster, LocalMember, Protocol, Settings};
+use crate::configuration::{Cluster, LocalMember, ServedProtocol, Settings};
 use crate::keys::KeyRing;
 use crate::operations::export::{self, Stored};
 use crate::operations::imported;
@@ -43,9 +43,9 @@ struct Salvaged {
 pub fn salvage(settings: &Settings, path: &Path) -> Result<String, OperatorError> {
     let cluster = settings.cluster().map_err(invalid)?;
     let local = settings.local_member(&cluster).map_err(invalid)?;
-    let read = if cluster.protocol == Protocol::Raft {
+    let read = if cluster.protocol == ServedProtocol::Raft {
         of_raft
-    } else if cluster.protocol == Protocol::Pbft {
+    } else if cluster.protocol == ServedProtocol::Pbft {
         of_pbft
     } else {
         return Err(Invalid(format!(

@@ -2,7 +2,7 @@
 
 use super::request_ids::{self, KeyedSession};
 use super::{Answer, Command, Served, Stored, unsupported};
-use crate::configuration::{Cluster, Protocol};
+use crate::configuration::{Cluster, ServedProtocol};
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::cap::{
     Call, Cap, Effect, Event, KEY_BYTES_MAX, Refusal, Role, Setting, Timeouts, VALUE_BYTES_MAX,
@@ -17,7 +17,7 @@ impl Served for Cap {
     type Session = KeyedSession;
 
     fn cluster_parameters(cluster: &Cluster) -> (NodeSet, Setting) {
-        let setting = if cluster.protocol == Protocol::CapAp {
+        let setting = if cluster.protocol == ServedProtocol::CapAp {
             Setting::AP
         } else {
             Setting::CP

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_machine::{Input, NodeId};
 use quorate_runtime::net::{self, Form, Received, SecretKey, Socket, Transport, Wire};
 use quorate_runtime::{Effect, Identity, Node};
-use quorate_server::configuration::{Cluster, Protocol};
+use quorate_server::configuration::{Cluster, ServedProtocol};
 use quorate_server::served::{Command, Served, ServedVisitor, visit};
 use tempfile::TempDir;
 
@@ -25,11 +25,11 @@ const SEPARATOR: &[u8] = b"<next>";
 /// Three cases for each protocol: payloads, which get a valid frame so that they reach the decoder;
 /// whole frames; and handshakes.
 pub(crate) fn cases() -> Vec<Case> {
-    let cases = Protocol::ALL.map(|protocol| visit(protocol, Cases(protocol)));
+    let cases = ServedProtocol::ALL.map(|protocol| visit(protocol, Cases(protocol)));
     cases.into_iter().flatten().collect()
 }
 
-struct Cases(Protocol);
+struct Cases(ServedProtocol);
 
 impl ServedVisitor for Cases {
     type Output = [Case; 3];
