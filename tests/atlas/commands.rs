@@ -17,7 +17,7 @@ impl Drop for Running {
 }
 
 /// The address that `explore` prints for a seeded bug, and the page that a browser shows there.
-fn explore(protocol: &str, mutant: &str) -> Option<(String, String)> {
+fn explore(protocol: &str, mutant: &str) -> (String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
     command.args(["explore", protocol, "--mutant", mutant]);
     command.args(["--address", "127.0.0.1:0"]);
@@ -25,12 +25,13 @@ fn explore(protocol: &str, mutant: &str) -> Option<(String, String)> {
     let mut lines = BufReader::new(explorer.0.stdout.as_mut().unwrap()).lines();
     let line = lines.nth(1).unwrap().unwrap();
     let address = line.split(' ').next().unwrap().to_owned();
-    let page = String::from_utf8(browse(&address)?.stdout).unwrap();
-    Some((address, page))
+    let page = String::from_utf8(browse(&address).stdout).unwrap();
+    (address, page)
 }
 
 #[test]
-fn the_explorer_of_stateright_names_the_world_and_links_to_its_violation() {
+#[ignore = "needs Chromium"]
+fn the_explorer_names_the_world_and_links_to_its_violation_in_a_browser() {
     for (protocol, mutant, property, last_step) in [
         (
             "raft",
@@ -40,9 +41,7 @@ fn the_explorer_of_stateright_names_the_world_and_links_to_its_violation() {
         ),
         ("backoff", "fair-but-not-random", "Eventually ", "n0"),
     ] {
-        let Some((address, page)) = explore(protocol, mutant) else {
-            return;
-        };
+        let (address, page) = explore(protocol, mutant);
         assert!(page.contains(&format!(">{protocol}/{mutant}: ")), "{page}");
         assert!(
             !page.contains("Searching") && !page.contains("Reference"),

@@ -221,8 +221,9 @@ fn any_world_has_an_atlas_which_overwrites_nothing_else() {
     );
 }
 
-/// Needs `chromium` on the path, or a browser in `CHROMIUM`. Without one it checks nothing, and says so.
+/// Needs `chromium` on the path, or a browser in `CHROMIUM`.
 #[test]
+#[ignore = "needs Chromium"]
 fn pages_step_search_and_fit_a_phone_in_a_browser() {
     let pages = "raft/figure-8-counted index bugs resolvers matrix/index raft/index pbft/six-replicas \
         pbft/no-retransmission raft/vote-forgotten split_brain/no-settling backoff/fair-but-not-random";
@@ -240,9 +241,7 @@ fn pages_step_search_and_fit_a_phone_in_a_browser() {
         format!("<script>{}</script>{frames}", include_str!("reader.js")),
     )
     .unwrap();
-    let Some(output) = browse(&page.to_string_lossy()) else {
-        return;
-    };
+    let output = browse(&page.to_string_lossy());
     let log = String::from_utf8(output.stderr).unwrap();
     let console: Vec<_> = log
         .lines()
@@ -255,8 +254,7 @@ fn pages_step_search_and_fit_a_phone_in_a_browser() {
 }
 
 /// Opens a page in a headless browser. Its output is the document, and its errors are the console.
-/// Nothing if there is no browser, and `CHROMIUM` names none.
-fn browse(page: &str) -> Option<Output> {
+fn browse(page: &str) -> Output {
     let profile = tempfile::tempdir().unwrap();
     let named = std::env::var("CHROMIUM");
     let mut browser = Command::new(named.as_deref().unwrap_or("chromium"));
@@ -277,11 +275,8 @@ fn browse(page: &str) -> Option<Output> {
     );
     browser.args((profile.path().metadata().unwrap().uid() == 0).then_some("--no-sandbox"));
     browser.arg(format!("--user-data-dir={}", profile.path().display()));
-    match browser.arg(page).output() {
-        Err(error) if named.is_err() => {
-            eprintln!("the pages are not tested: chromium: {error}");
-            None
-        }
-        output => Some(output.unwrap()),
-    }
+    browser
+        .arg(page)
+        .output()
+        .expect("Chromium is on the path, or CHROMIUM names a browser")
 }

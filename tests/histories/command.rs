@@ -461,8 +461,9 @@ fn the_example_of_the_readme_is_true() {
     assert!(blocks[3].ends_with(&output), "{output}");
 }
 
-/// Needs `chromium` on the path, or a browser in `CHROMIUM`. Without one it checks nothing, and says so.
+/// Needs `chromium` on the path, or a browser in `CHROMIUM`.
 #[test]
+#[ignore = "needs Chromium"]
 fn the_page_of_ten_thousand_operations_works_in_a_browser() {
     let rng = &mut Rng::with_seed(2);
     let mut history = generate::run(&Store::default(), rng, (10_000, 10, 2), |rng, number| {
@@ -485,20 +486,16 @@ fn the_page_of_ten_thousand_operations_works_in_a_browser() {
     let mut browser = Command::new(named.as_deref().unwrap_or("chromium"));
     browser.args("--headless --disable-gpu --no-first-run --disable-background-networking --disable-component-update --window-size=1400,900 --dump-dom".split(' '));
     browser.args((page.metadata().unwrap().uid() == 0).then_some("--no-sandbox"));
-    match browser
+    let output = browser
         .arg(format!("--user-data-dir={}", folder.path().display()))
         .arg(&page)
         .output()
-    {
-        Err(error) if named.is_err() => eprintln!("the page is not tested: chromium: {error}"),
-        output => {
-            let document = String::from_utf8(output.unwrap().stdout).unwrap();
-            let title = document
-                .lines()
-                .find(|line| line.contains("<title>"))
-                .unwrap();
-            println!("{title}");
-            assert!(title.contains("<title>passed"));
-        }
-    }
+        .expect("Chromium is on the path, or CHROMIUM names a browser");
+    let document = String::from_utf8(output.stdout).unwrap();
+    let title = document
+        .lines()
+        .find(|line| line.contains("<title>"))
+        .unwrap();
+    println!("{title}");
+    assert!(title.contains("<title>passed"));
 }

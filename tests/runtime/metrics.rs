@@ -1,7 +1,7 @@
 //! Metrics, health and logs.
 
 use std::env;
-use std::io::{ErrorKind, Write as _};
+use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -12,22 +12,16 @@ use quorate_simulator::recordings::{check_history, replay};
 
 use crate::members::{Finished, Members, eventually, http};
 
-/// Runs Prometheus's linter on a page, if it is installed or the variable `PROMTOOL` names it.
+/// Runs Prometheus's linter on a page. The variable `PROMTOOL` may name the program.
 fn lint(page: &str) {
     let named = env::var("PROMTOOL").ok();
-    let spawned = Command::new(named.as_deref().unwrap_or("promtool"))
+    let mut promtool = Command::new(named.as_deref().unwrap_or("promtool"))
         .args(["check", "metrics"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        .spawn();
-    let mut promtool = match spawned {
-        Err(error) if error.kind() == ErrorKind::NotFound && named.is_none() => {
-            eprintln!("promtool is not installed, so the metrics are not linted");
-            return;
-        }
-        spawned => spawned.expect("PROMTOOL names a program"),
-    };
+        .spawn()
+        .expect("promtool is on the path, or PROMTOOL names it");
     let mut input = promtool.stdin.take().unwrap();
     input.write_all(page.as_bytes()).unwrap();
     drop(input);
@@ -36,14 +30,19 @@ fn lint(page: &str) {
     assert!(output.status.success(), "{findings}\n{page}");
 }
 
-#[test]
-fn commands_are_counted_with_their_errors_and_durations() {
+/// The metrics after three commands, of which two failed.
+fn page_of_commands() -> String {
     let metrics = CommandMetrics::default();
     let shared = metrics.clone();
     shared.observe("get", None, Duration::from_micros(700));
     shared.observe("get", Some("BUSY try again"), Duration::from_secs(9));
     shared.observe("set", Some("a text without a code"), Duration::ZERO);
-    let page = metrics.page(3, 12);
+    metrics.page(3, 12)
+}
+
+#[test]
+fn commands_are_counted_with_their_errors_and_durations() {
+    let page = page_of_commands();
     for line in [
         r#"quorate_commands_total{command="get"} 2"#,
         r#"quorate_command_errors_total{code="BUSY",command="get"} 1"#,
@@ -56,30 +55,45 @@ fn commands_are_counted_with_their_errors_and_durations() {
     ] {
         assert!(page.lines().any(|it| it == line), "no {line} in\n{page}");
     }
-    lint(&page);
+}
+
+const PROTOCOLS: [&str; 5] = ["raft", "pbft", "store", "database", "membership"];
+
+/// The metrics of one member of a new cluster, after a write.
+fn page_of_live_member(protocol: &str) -> String {
+    let count = ServedProtocol::from_name(protocol).unwrap().usual_size();
+    let mut members = Members::prepare(protocol, count, "--bootstrap");
+    let admin = free_addresses(1).unwrap()[0].1;
+    members.serve(0, &format!("--admin={admin}"));
+    for id in 1..count {
+        members.serve(id, "");
+    }
+    eventually("readiness", || {
+        http(admin, "GET /readyz").contains("200 OK")
+    });
+    members.ask(0, "SET colour green");
+    let response = http(admin, "GET /metrics");
+    let (_, page) = response.split_once("\r\n\r\n").unwrap();
+    page.to_owned()
 }
 
 #[test]
-fn the_page_of_a_live_member_passes_the_linter_of_prometheus() {
-    for protocol in ["raft", "pbft", "store", "database", "membership"] {
-        let count = ServedProtocol::from_name(protocol).unwrap().usual_size();
-        let mut members = Members::prepare(protocol, count, "--bootstrap");
-        let admin = free_addresses(1).unwrap()[0].1;
-        members.serve(0, &format!("--admin={admin}"));
-        for id in 1..count {
-            members.serve(id, "");
-        }
-        eventually("readiness", || {
-            http(admin, "GET /readyz").contains("200 OK")
-        });
-        members.ask(0, "SET colour green");
-        let response = http(admin, "GET /metrics");
-        let (_, page) = response.split_once("\r\n\r\n").unwrap();
+fn a_live_member_counts_what_it_sends() {
+    for protocol in PROTOCOLS {
+        let page = page_of_live_member(protocol);
         for name in ["quorate_datagrams_sent_total ", "quorate_sent_bytes_total "] {
             let value = page.lines().find_map(|line| line.strip_prefix(name));
             assert!(value.is_some_and(|it| it != "0"), "no {name} in\n{page}");
         }
-        lint(page);
+    }
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn the_metrics_pass_the_linter_of_prometheus() {
+    lint(&page_of_commands());
+    for protocol in PROTOCOLS {
+        lint(&page_of_live_member(protocol));
     }
 }
 

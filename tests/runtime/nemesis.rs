@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_checker::action::Cut;
 use quorate_machine::NodeId;
 use quorate_server::configuration::ServedProtocol;
-use quorate_simulator::nemesis::{Failure, Plan, cuts, outage, round};
+use quorate_simulator::nemesis::{Plan, cuts, outage, round};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 const PLAN: Plan = Plan {
@@ -26,19 +26,16 @@ fn a_cluster_keeps_its_guarantees_under_faults_and_recovers() {
     assert!(tally.answered > 100 && tally.faults.len() > 3, "{tally}");
 }
 
-/// Needs root, `ip` and `nft`.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn a_cluster_in_network_namespaces_keeps_its_guarantees_under_faults() {
     let plan = Plan {
         protocol: ServedProtocol::Register,
         namespaces: true,
         ..PLAN
     };
-    match round(Path::new(PROGRAM), &plan) {
-        Ok(tally) => assert!(tally.answered > 100, "{tally}"),
-        Err(Failure::Environment(why)) => eprintln!("skipped: {why}"),
-        Err(Failure::Violation(why)) => panic!("{why}"),
-    }
+    let tally = round(Path::new(PROGRAM), &plan).unwrap();
+    assert!(tally.answered > 100, "{tally}");
 }
 
 /// Requires that a new cluster serves within five seconds of this cut, in which n0 stands for
