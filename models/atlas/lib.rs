@@ -16,6 +16,7 @@ use pulldown_cmark::{BrokenLink, Event, Options, Parser, Tag, TagEnd};
 use serde_json::{Value, json};
 
 mod data;
+mod outline;
 mod source;
 mod state;
 mod steps;
@@ -60,7 +61,10 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
     for listed in items(&read(&out.join("list.json"))?) {
         let sources = all_sources.of(text(&listed["name"]));
         let (mut protocol, traces) = load(out, listed, &bugs)?;
-        protocol["documentation"] = sources.documentation().into();
+        if let Some((title, documentation)) = sources.documentation() {
+            protocol["title"] = title.into();
+            protocol["documentation"] = documentation.into();
+        }
         protocol["definitions"] = all_sources.definitions(&sources);
         let folder = text(&protocol["id"]);
         let shared = minijinja::Value::from(Serde(&protocol));

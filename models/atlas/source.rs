@@ -1,15 +1,14 @@
 //! Excerpts of quorate's sources: documentation, definitions of properties, and the code of seeded
 //! bugs.
-//!
-//! The sources are formatted by rustfmt, so their indentation gives their structure.
 
 use std::fs;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use serde_json::{Value, json};
 
-use crate::data::{Result, is_in_name};
+use crate::data::Result;
+use crate::outline::{Definition, Lines, Name, Outline, Qualifier};
 
 /// The enums whose variants are seeded bugs, besides all those of a `mutants.rs`.
 const ENUMS: [&str; 5] = ["Mutant", "Bug", "Rule", "Early", "Encoding"];
@@ -17,13 +16,13 @@ const ENUMS: [&str; 5] = ["Mutant", "Bug", "Rule", "Early", "Encoding"];
 /// The file with the bugs that can be seeded into any machine.
 const SHARED_BUGS: &str = "models/protocols/trials.rs";
 
-#[derive(Clone, Default)]
-pub(crate) struct Sources(Vec<File>);
+#[derive(Default)]
+pub(crate) struct Sources(Vec<Rc<File>>);
 
-#[derive(Clone)]
 struct File {
     path: PathBuf,
     lines: Vec<String>,
+    outline: Outline,
 }
 
 impl Sources {
@@ -34,12 +33,14 @@ impl Sources {
             if path.is_dir() {
                 waiting.extend(fs::read_dir(path)?.flatten().map(|entry| entry.path()));
             } else if path.extension().is_some_and(|kind| kind == "rs") {
-                let lines = fs::read_to_string(&path)?
-                    .lines()
-                    .map(str::to_owned)
-                    .collect();
-                let path = path.strip_prefix(root)?.to_owned();
-                files.push(File { path, lines });
+                let text = fs::read_to_string(&path)?;
+                let outline = Outline::parse(&text)
+                    .map_err(|error| format!("cannot parse {}: {error}", path.display()))?;
+                files.push(Rc::new(File {
+                    path: path.strip_prefix(root)?.to_owned(),
+                    lines: text.lines().map(str::to_owned).collect(),
+                    outline,
+                }));
             }
         }
         files.sort_by(|one, other| one.path.cmp(&other.path));
@@ -49,9 +50,9 @@ impl Sources {
     /// Selects the sources of one protocol: the folder of its model, the file of shared seeded
     /// bugs, and the machine's file, which has the same name as the folder.
     pub(crate) fn of(&self, protocol: &str) -> Self {
-        let entry = format!("name: {protocol:?},");
-        let registers =
-            |file: &&File| file.path.ends_with("mod.rs") && file.find(&entry).next().is_some();
+        let registers = |file: &&Rc<File>| {
+            file.path.ends_with("mod.rs") && file.outline.protocols.iter().any(|it| it == protocol)
+        };
         let Some(folder) = self
             .0
             .iter()
@@ -74,66 +75,49 @@ impl Sources {
         )
     }
 
-    /// The machine's module documentation as Markdown, up to its second heading.
-    pub(crate) fn documentation(&self) -> Option<String> {
-        let file = self
-            .0
-            .iter()
-            .find(|file| file.find("**Guarantees.**").next().is_some())?;
-        let lines = file.lines.iter().map_while(|line| line.strip_prefix("//!"));
-        let text = lines.collect::<Vec<_>>().join("\n").replace("\n ", "\n");
-        text.split("\n#").next().map(str::to_owned)
+    /// The title of the machine's module documentation, and the Markdown up to the next heading.
+    pub(crate) fn documentation(&self) -> Option<(&str, &str)> {
+        let mut pages = self.0.iter().map(|file| &file.outline.documentation);
+        let page = pages.find(|page| page.contains("**Guarantees.**"))?;
+        let (title, text) = page.strip_prefix("# ")?.split_once('\n')?;
+        Some((title, text.split("\n#").next()?))
     }
 
     /// The definitions of a protocol's properties by name, including the properties of other models
     /// that its model uses.
     pub(crate) fn definitions(&self, protocol: &Self) -> Value {
-        let lines = || protocol.0.iter().flat_map(|file| &file.lines);
-        let used: Vec<&str> = lines()
-            .filter_map(|line| words(line.split_once("crate::")?.1).next())
+        let outlines = || protocol.0.iter().map(|file| &file.outline);
+        let used: Vec<&str> = outlines()
+            .flat_map(|outline| &outline.names)
+            .filter(|name| matches!(&name.qualifier, Qualifier::Path(parent) if parent == "crate"))
+            .map(|name| name.text.as_str())
             .collect();
-        let is_used = |file: &&File| {
+        let is_used = |file: &&Rc<File>| {
             used.iter()
                 .any(|model| file.path.starts_with(format!("models/protocols/{model}")))
         };
         // A property is defined by a string constant with a doc comment, or by a row of a table in
         // the module documentation.
-        let rows = lines().filter_map(|line| {
-            line.strip_prefix("//! | ")?
+        let lines = outlines().flat_map(|outline| outline.documentation.lines());
+        let rows = lines.filter_map(|line| {
+            line.strip_prefix("| ")?
                 .strip_suffix(" |")?
                 .split_once(" | ")
         });
         let files = self.0.iter().filter(is_used).chain(&protocol.0);
-        let constants = files.flat_map(|file| file.find(": &str =").map(move |at| (file, at)));
-        let definitions = constants.filter_map(|(file, at)| {
-            let name = file.lines[file.statement(at)]
-                .iter()
-                .find_map(|line| line.split('"').nth(1))?;
-            let above = file.lines[..at].iter().rev();
-            let mut words: Vec<&str> = above
-                .map_while(|line| line.trim().strip_prefix("///"))
-                .collect();
-            words.reverse();
-            Some((name, words.join("\n").trim().to_owned()))
-        });
-        definitions
+        let constants = files.flat_map(|file| &file.outline.constants);
+        constants
+            .map(|constant| (constant.value.as_str(), constant.documentation.clone()))
             .chain(rows.map(|(name, words)| (name, format!("{words}."))))
             .collect()
     }
 
-    /// The checks of seeded bugs that contain this text.
-    fn checks(&self, text: &str) -> impl Iterator<Item = (&File, Range<usize>)> {
-        self.0.iter().flat_map(move |file| {
-            file.find(text).filter_map(move |at| {
-                let mut around = file.outwards(at).map(|at| file.statement(at));
-                Some((file, around.find(|lines| is_check(&file.text(lines)))?))
-            })
-        })
-    }
-
-    /// The check that declares a seeded bug, and the functions in which it differs from the correct
-    /// machine.
-    pub(crate) fn mutant(&self, name: &str) -> Option<Value> {
+    /// The check that declares the seeded bug with this name, and its file.
+    fn check(&self, name: &str) -> Option<(&File, Lines)> {
+        let named = self.0.iter().find_map(|file| {
+            let mut mentions = file.outline.strings.iter().filter(|it| it.value == name);
+            Some((&**file, mentions.find_map(|it| file.check_around(it.line))?))
+        });
         // A check without a name of its own is named after its variant.
         let capital = |word: &str| {
             word.split_at_checked(1)
@@ -142,32 +126,37 @@ impl Sources {
         // The bugs of Raft's server have a prefix, by which the kit knows to leave them out.
         let unprefixed = name.strip_prefix("server-").unwrap_or(name);
         let variant: String = unprefixed.split('-').filter_map(capital).collect();
-        let is_unnamed = |code: &str| {
-            let has_own_name = code.contains(".named(") && !code.contains(".named(&name_of(");
-            !has_own_name && words(code).any(|word| word == variant)
+        named.or_else(|| {
+            self.0.iter().find_map(|file| {
+                let outline = &file.outline;
+                let is_unnamed = |check: &Lines| {
+                    !outline.mentions(check, "named") || outline.mentions(check, "name_of")
+                };
+                let mentions = outline.names.iter().filter(|it| it.text == variant);
+                let mut checks = mentions.filter_map(|it| file.check_around(it.line));
+                Some((&**file, checks.find(is_unnamed)?))
+            })
+        })
+    }
+
+    /// The check that declares a seeded bug, and the functions in which it differs from the correct
+    /// machine.
+    pub(crate) fn mutant(&self, name: &str) -> Option<Value> {
+        let (home, check) = self.check(name)?;
+        let all: Vec<&str> = self.0.iter().flat_map(|file| file.bugs()).collect();
+        let bugs_in = |lines: &Lines| {
+            let names = home.outline.names_in(lines).iter();
+            names
+                .map(|it| it.text.as_str())
+                .filter(|it| all.contains(it))
         };
-        let named = self.checks(&format!("{name:?}")).next();
-        let (home, check) = named.or_else(|| {
-            self.checks(&variant)
-                .find(|(file, lines)| is_unnamed(&file.text(lines)))
-        })?;
-        let all: Vec<&str> = self.0.iter().flat_map(File::bugs).collect();
-        let mut declaration = home.text(&check);
-        if !words(&declaration).any(|word| all.contains(&word)) {
+        let mut own: Vec<&str> = bugs_in(&check).collect();
+        if own.is_empty() {
             // A variable or a function that the check uses may name the bug.
-            let code: String = declaration.split('"').step_by(2).collect();
-            let function = home.outwards(check.start).last()?;
-            let defined = words(&code).filter_map(|word| {
-                let variable = home
-                    .find(&format!("let {word} ="))
-                    .find(|at| (function..check.start).contains(at));
-                variable.or_else(|| home.find(&format!("fn {word}(")).next())
-            });
-            declaration = defined.map(|at| home.text(&home.statement(at))).collect();
+            let used = home.outline.names_in(&check).iter();
+            let definitions = used.filter_map(|name| home.definition(&name.text, check.start));
+            own.extend(definitions.flat_map(|it| bugs_in(&it.lines)));
         }
-        let own: Vec<&str> = words(&declaration)
-            .filter(|word| all.contains(word))
-            .collect();
         // Two enums of a protocol may have variants with the same name.
         let is_at_home = home.bugs().any(|bug| own.contains(&bug));
         let files = self.0.iter().filter(|file| {
@@ -179,145 +168,145 @@ impl Sources {
     }
 }
 
-fn is_check(code: &str) -> bool {
-    let is_listed = code.trim_start().starts_with("seeded(") && code.ends_with("),");
-    is_listed || code.contains("::violates(") || code.contains(" .violates(")
-}
-
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|letter| !is_in_name(letter))
-        .filter(|word| !word.is_empty())
+/// True for a call that may be of a function in the same file.
+fn is_local_call(name: &Name) -> bool {
+    name.is_called
+        && match &name.qualifier {
+            Qualifier::None => true,
+            Qualifier::Path(parent) => parent == "Self",
+            Qualifier::Receiver(receiver) => receiver == "self",
+        }
 }
 
 impl File {
-    fn find(&self, text: &str) -> impl Iterator<Item = usize> {
-        (0..self.lines.len()).filter(move |at| self.lines[*at].contains(text))
-    }
-
-    fn text(&self, lines: &Range<usize>) -> String {
-        self.lines[lines.clone()].join("\n")
-    }
-
     fn indent(&self, at: usize) -> usize {
         self.lines[at]
             .find(|letter| letter != ' ')
             .unwrap_or(usize::MAX)
     }
 
-    /// A line, and the lines that open the blocks around it.
-    fn outwards(&self, at: usize) -> impl Iterator<Item = usize> {
-        let is_formatted = |at: &usize| self.indent(*at).is_multiple_of(4);
-        std::iter::successors(Some(at), move |at| {
-            (0..*at)
-                .rev()
-                .filter(is_formatted)
-                .find(|above| self.indent(*above) < self.indent(*at))
-        })
+    /// The smallest piece of code around a line that declares the check of a seeded bug.
+    fn check_around(&self, line: usize) -> Option<Lines> {
+        let outline = &self.outline;
+        let functions = outline.functions.iter().map(|it| &it.lines);
+        let pieces = outline
+            .elements
+            .iter()
+            .chain(&outline.statements)
+            .chain(functions);
+        let is_check = |lines: &&Lines| {
+            outline.mentions(lines, "violates")
+                || outline.begins_with(lines, "seeded") && outline.elements.contains(lines)
+        };
+        let checks = pieces
+            .filter(|lines| lines.contains(&line))
+            .filter(is_check);
+        // An excerpt has whole lines, so the longest of the pieces that begin on one line counts.
+        checks.max_by_key(|lines| (lines.start, lines.end)).cloned()
     }
 
-    /// The lines of the item, statement or match arm that begins or continues at the indentation of
-    /// this line.
-    fn statement(&self, at: usize) -> Range<usize> {
-        let goes_on = |other: &usize| match self.indent(*other) {
-            indent if indent == self.indent(at) => self.lines[*other]
-                .trim_start()
-                .starts_with([')', ']', '}', '{', '|', '.']),
-            indent => self.indent(at) < indent || !indent.is_multiple_of(4),
-        };
-        let start = (0..=at).rev().find(|above| !goes_on(above)).unwrap_or(0);
-        let rest = (at + 1..self.lines.len()).take_while(goes_on);
-        start
-            ..rest
-                .filter(|at| !self.lines[*at].is_empty())
-                .last()
-                .unwrap_or(at)
-                + 1
+    /// The local variable or the function to which a name refers at this line.
+    fn definition(&self, name: &str, line: usize) -> Option<&Definition> {
+        let functions = &self.outline.functions;
+        let around = functions.iter().find(|it| it.lines.contains(&line))?;
+        let earlier = around.lines.start..line;
+        let variables = self.outline.variables.iter();
+        variables
+            .filter(|it| earlier.contains(&it.lines.start))
+            .chain(functions)
+            .find(|it| it.name == name)
     }
 
     /// The names of seeded bugs: variants of [`ENUMS`], and unit structs that implement `Mutation`.
     fn bugs(&self) -> impl Iterator<Item = &str> {
-        let is_of_bugs = |at: &usize| {
-            self.path.ends_with("mutants.rs")
-                || words(&self.lines[*at]).any(|word| ENUMS.contains(&word))
-        };
-        let variants = self
-            .find("enum ")
-            .filter(is_of_bugs)
-            .flat_map(|at| self.statement(at));
-        let variants =
-            variants.filter(|at| self.indent(*at) == 4 && !self.lines[*at].contains("//"));
-        let types = self
-            .find("impl Mutation<")
-            .filter_map(|at| words(&self.lines[at]).last());
-        (variants.filter_map(|at| words(&self.lines[at]).next()))
-            .chain(types.filter(|name| self.find(&format!("struct {name};")).next().is_some()))
+        let outline = &self.outline;
+        let variants = outline
+            .enums
+            .iter()
+            .filter(|it| self.path.ends_with("mutants.rs") || ENUMS.contains(&it.name.as_str()))
+            .flat_map(|it| &it.variants);
+        let types = outline
+            .impls
+            .iter()
+            .filter(|it| it.trait_name.as_deref() == Some("Mutation"))
+            .map(|it| &it.type_name)
+            .filter(|name| outline.unit_structs.contains(name));
+        variants
+            .chain(types)
+            .map(String::as_str)
             .filter(|name| *name != "Correct")
+    }
+
+    /// The innermost statements and match arms of a function that mention one of these bugs.
+    fn cases(&self, function: &Lines, bugs: &[&str]) -> Vec<Lines> {
+        let is_bug = |name: &&Name| {
+            matches!(name.qualifier, Qualifier::Path(_)) && bugs.contains(&name.text.as_str())
+        };
+        let mentions = self.outline.names_in(function).iter().filter(is_bug);
+        let cases = mentions.filter_map(|name| {
+            let statements = self.outline.statements.iter();
+            statements
+                .filter(|lines| lines.contains(&name.line))
+                .max_by_key(|lines| (lines.start, lines.end))
+        });
+        cases.cloned().collect()
     }
 
     /// Excerpts of the functions that mention one of the `own` bugs, with the branches of other
     /// bugs hidden. The helper functions that the bug's branches call are included.
     fn changes(&self, own: &[&str], all: &[&str]) -> Vec<Value> {
-        let cases = |lines: &Range<usize>, bugs: &[&str]| -> Vec<Range<usize>> {
-            let names = |at: &usize| {
-                self.lines[*at]
-                    .split("::")
-                    .skip(1)
-                    .any(|rest| words(rest).next().is_some_and(|word| bugs.contains(&word)))
+        let outline = &self.outline;
+        let lists_checks = |function: &Definition| {
+            let is_in_signature = |name| {
+                let first = function.lines.start;
+                outline.mentions(&(first..first + 1), name)
             };
-            let is_in_block = |at: &usize| {
-                self.outwards(*at)
-                    .nth(1)
-                    .is_none_or(|above| self.lines[above].ends_with('{'))
-            };
-            let starts = lines
-                .clone()
-                .filter(names)
-                .filter_map(|at| self.outwards(at).find(is_in_block));
-            starts.map(|at| self.statement(at)).collect()
+            is_in_signature("Check")
+                || outline.mentions(&function.lines, "violates")
+                || outline.mentions(&function.lines, "Obligation")
         };
-        let functions: Vec<Range<usize>> = self.find("fn ").map(|at| self.statement(at)).collect();
-        let functions = functions.iter().filter(|lines| {
-            !["violates(", "Obligation::", "-> Vec<Check>"]
-                .iter()
-                .any(|list| self.text(lines).contains(list))
-        });
-        let functions: Vec<_> = functions.map(|lines| (lines, cases(lines, own))).collect();
-        let marked: String = functions
+        let functions: Vec<_> = outline
+            .functions
             .iter()
-            .flat_map(|(_, marked)| marked)
-            .map(|lines| self.text(lines))
+            .filter(|function| !lists_checks(function))
+            .map(|function| (function, self.cases(&function.lines, own)))
             .collect();
-        let excerpts = functions.iter().filter_map(|(lines, own_cases)| {
-            let name = words(&self.lines[lines.start])
-                .skip_while(|word| *word != "fn")
-                .nth(1)?;
-            let block = &self.lines[self.outwards(lines.start).last()?];
-            let is_called = !block.contains(" for ")
-                && [" ", "(", "!", "self.", "Self::"]
-                    .iter()
-                    .any(|before| marked.contains(&format!("{before}{name}(")));
-            let mut others = cases(lines, all);
+        let called: Vec<&String> = functions
+            .iter()
+            .flat_map(|(_, own_cases)| own_cases)
+            .flat_map(|case| outline.names_in(case))
+            .filter(|name| is_local_call(name))
+            .map(|name| &name.text)
+            .collect();
+        let excerpts = functions.iter().filter_map(|(function, own_cases)| {
+            let Definition { name, lines } = function;
+            let block = outline
+                .impls
+                .iter()
+                .find(|it| it.lines.contains(&lines.start));
+            let is_called =
+                block.is_none_or(|it| it.trait_name.is_none()) && called.contains(&name);
+            let is_method_of_bug = block.is_some_and(|it| own.contains(&it.type_name.as_str()));
+            if own_cases.is_empty() {
+                return (is_called || is_method_of_bug)
+                    .then(|| self.excerpt(lines.clone(), &[], &[]));
+            }
+            let mut others = self.cases(lines, all);
+            // A binding or an `else` branch also matters when the other bug is absent.
             others.retain(|other| {
-                !own_cases.is_empty()
-                    && !self.lines[other.start].trim().starts_with("let ")
-                    && !self.text(other).contains("} else")
+                !outline.begins_with(other, "let")
+                    && !outline.mentions(other, "else")
                     && !own_cases.iter().any(|case| other.contains(&case.start))
             });
-            (is_called || !own_cases.is_empty() || words(block).any(|word| own.contains(&word)))
-                .then(|| self.excerpt((*lines).clone(), own_cases, &others))
+            Some(self.excerpt(lines.clone(), own_cases, &others))
         });
         excerpts.collect()
     }
 
     /// An excerpt as JSON: the lines with their numbers, and a null for each run of hidden lines.
-    fn excerpt(
-        &self,
-        lines: Range<usize>,
-        marked: &[Range<usize>],
-        hidden: &[Range<usize>],
-    ) -> Value {
+    fn excerpt(&self, lines: Lines, marked: &[Lines], hidden: &[Lines]) -> Value {
         let indent = self.indent(lines.start);
-        let is_in = |ranges: &[Range<usize>], at| ranges.iter().any(|range| range.contains(&at));
+        let is_in = |ranges: &[Lines], at| ranges.iter().any(|range| range.contains(&at));
         let line = |at: usize| {
             json!([
                 at + 1,
