@@ -195,8 +195,14 @@ impl File {
             .chain(&outline.statements)
             .chain(functions);
         let is_check = |lines: &&Lines| {
-            outline.mentions(lines, "violates")
-                || outline.begins_with(lines, "seeded") && outline.elements.contains(lines)
+            // Ghosts also have a method `violates`, so a method counts only in an element of a list.
+            let is_listed = outline.elements.contains(lines);
+            let declares = |name: &Name| {
+                name.text == "violates"
+                    && (is_listed || matches!(name.qualifier, Qualifier::Path(_)))
+            };
+            outline.names_in(lines).iter().any(declares)
+                || is_listed && outline.begins_with(lines, "seeded")
         };
         let checks = pieces
             .filter(|lines| lines.contains(&line))
