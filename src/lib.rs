@@ -1,4 +1,5 @@
-//! The classic protocols of distributed systems as pure state machines, model-checked, then deployed.
+//! The classic protocols of distributed systems as pure state machines, model-checked, then
+//! deployed.
 //!
 //! This crate joins what runs: [`machine`], the framework; [`protocols`], each a
 //! [`machine::Machine`]; and, with the feature `runtime`, [`runtime`], which deploys them over UDP.

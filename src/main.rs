@@ -1,8 +1,8 @@
 //! The `quorate` command.
 //!
-//! Exit status: 0 success; 1 a key without a value, a member that had to stop, or a failed demonstration; 2
-//! invalid arguments or settings, or an unusable journal, and nothing was started; 3 no quorum or member
-//! answered in time.
+//! Exit status: 0 success; 1 a key without a value, a member that had to stop, or a failed
+//! demonstration; 2 invalid arguments or settings, or an unusable journal, and nothing was started;
+//! 3 no quorum or member answered in time.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -40,7 +40,8 @@ Example, with the settings of any member (or the same flags):
   quorate client put colour green --config n0.toml
   quorate client get colour --config n0.toml
 
-The command uses the members' addresses for Redis clients. redis-cli and Redis libraries work there too:
+The command uses the members' addresses for Redis clients. redis-cli and Redis libraries \
+work there too:
 redis-cli -p 6379 set colour green.
 
 Exit status: 0 success; 1 no value; 2 invalid command; 3 no answer of a quorum in time.";
@@ -50,7 +51,8 @@ Example, with Maelstrom (https://github.com/jepsen-io/maelstrom), which starts t
   path/to/maelstrom test -w lin-kv --bin target/release/quorate --node-count 3 --concurrency 2n \\
       --time-limit 20 --rate 50 --nemesis partition -- maelstrom --workload lin-kv
 
-Messages use standard input and output, the log standard error. With --latency 200, add --timer-factor 5.";
+Messages use standard input and output, the log standard error. With --latency 200, \
+add --timer-factor 5.";
 
 const DEMO_EXAMPLE: &str = "Example:\n  quorate demo raft";
 
@@ -85,8 +87,9 @@ enum Commands {
     },
     /// Take back a member that lost its disk, while all others run
     #[command(
-        after_help = "Example, for raft and pbft:\n  quorate serve --config n1.toml --bootstrap\n  quorate replace 1 --config n1.toml\n\
-        For the other stores, on the member's host:\n  quorate replace 1 --config n1.toml\n  quorate serve --config n1.toml"
+        after_help = "Example, for raft and pbft:\n  quorate serve --config n1.toml --bootstrap\n  \
+            quorate replace 1 --config n1.toml\nFor the other stores, on the member's host:\n  \
+            quorate replace 1 --config n1.toml\n  quorate serve --config n1.toml"
     )]
     Replace {
         /// The member's id
@@ -205,7 +208,8 @@ enum Operation {
     Get {
         /// The key
         key: String,
-        /// If the current value is not available, print an older one and say so; for database and cache
+        /// If the current value is not available, print an older one and say so; for database and
+        /// cache
         #[arg(long)]
         allow_stale: bool,
     },
@@ -437,13 +441,14 @@ fn no_stale_reads(protocol: ServedProtocol) -> ExitCode {
     fail(
         INVALID,
         &format!(
-            "{name} has no stale reads: leave out --allow-stale, which only database and cache support"
+            "{name} has no stale reads: leave out --allow-stale, which only database and cache \
+             support"
         ),
     )
 }
 
-/// Reads the current value, or an older one if that is not available. `None` if the protocol has no such
-/// reads.
+/// Reads the current value, or an older one if that is not available. `None` if the protocol has no
+/// such reads.
 fn read_stale(
     protocol: ServedProtocol,
     client: &mut Client<'_>,

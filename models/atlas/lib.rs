@@ -72,7 +72,13 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
             let id = text(&entry["id"]);
             let run = steps::run(&trace, items(&notes["traces"][id]["steps"]))?;
             let code = sources.mutant(text(&entry["name"]));
-            let context = context! { protocol => shared.clone(), place, trace => Serde(trace), run => Serde(run), code => Serde(code) };
+            let context = context! {
+                protocol => shared.clone(),
+                place,
+                trace => Serde(trace),
+                run => Serde(run),
+                code => Serde(code),
+            };
             page(&format!("{id}.html"), "trace.html", context)?;
             ids.push(id.to_owned());
         }
@@ -151,7 +157,9 @@ fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)>
                 .collect();
             entries.push(json!({
                 "id": id, "name": world["name"], "world": world, "bugs": bugs,
-                "property": trace["property"]["name"], "kind": trace["property"]["kind"], "steps": items(&trace["steps"]).len(),
+                "property": trace["property"]["name"],
+                "kind": trace["property"]["kind"],
+                "steps": items(&trace["steps"]).len(),
             }));
             traces.push(trace);
         }

@@ -195,7 +195,8 @@ impl File {
             .chain(&outline.statements)
             .chain(functions);
         let is_check = |lines: &&Lines| {
-            // Ghosts also have a method `violates`, so a method counts only in an element of a list.
+            // Ghosts also have a method `violates`, so a method counts only in an element of a
+            // list.
             let is_listed = outline.elements.contains(lines);
             let declares = |name: &Name| {
                 name.text == "violates"

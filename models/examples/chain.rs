@@ -1,4 +1,5 @@
-//! Chain replication of one value: put at the head, get at the tail (van Renesse and Schneider, OSDI 2004).
+//! Chain replication of one value: put at the head, get at the tail (van Renesse and Schneider,
+//! OSDI 2004).
 
 use quorate::prelude::*;
 

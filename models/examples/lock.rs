@@ -7,7 +7,8 @@ state! {
     enum Call { Acquire }
     enum Message { Acquire(CallId), Granted(CallId, usize) }
     enum Timer { Retry(CallId), Expire }
-    #[derive(Default)] struct Disk { granted: Vec<CallId>, is_held: bool } // A token is a position here.
+    // A token is a position in `granted`.
+    #[derive(Default)] struct Disk { granted: Vec<CallId>, is_held: bool }
 }
 
 impl Protocol for Lock {

@@ -1,6 +1,8 @@
-//! Viewstamped Replication, checked and served. Its worlds with crashes are in `cargo model check vsr`.
+//! Viewstamped Replication, checked and served. Its worlds with crashes are in
+//! `cargo model check vsr`.
 //!
-//! `simulate-cluster` and `nemesis` report that it stops: they crash a replica while another is down or recovering.
+//! `simulate-cluster` and `nemesis` report that it stops: they crash a replica while another is
+//! down or recovering.
 
 use quorate::prelude::*;
 use quorate::protocols::consensus::vsr::{Timer, Vsr};

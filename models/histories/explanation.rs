@@ -35,10 +35,12 @@ impl Error for Refutation {}
 pub struct Violation {
     /// The longest valid order, and the operation that ends it.
     pub refutation: Refutation,
-    /// Operations that no valid order has all of, even if any of the others are left out. Sorted by return.
+    /// Operations that no valid order has all of, even if any of the others are left out. Sorted by
+    /// return.
     pub conflict: Vec<OperationId>,
-    /// True if no operation can be removed from the conflict. False if that took too long to establish; then
-    /// the order may not be the longest either, nor the unexplained operation the first.
+    /// True if no operation can be removed from the conflict. False if that took too long to
+    /// establish; then the order may not be the longest either, nor the unexplained operation the
+    /// first.
     pub is_minimal: bool,
 }
 
@@ -158,8 +160,9 @@ impl<'a> Explanation<'a> {
         }
     }
 
-    /// Removes ever smaller ranges from the conflict, the earliest first (Zeller & Hildebrandt, *Simplifying
-    /// and isolating failure-inducing input*, TSE 28(2), 2002). The last operation is known to be needed.
+    /// Removes ever smaller ranges from the conflict, the earliest first (Zeller & Hildebrandt,
+    /// *Simplifying and isolating failure-inducing input*, TSE 28(2), 2002). The last operation is
+    /// known to be needed.
     fn shrink(&mut self, stands_without: fn(&mut Self, usize, usize) -> bool) {
         let (is_located, count) = (self.is_minimal, self.conflict.len());
         // Most conflicts are among the last few operations.

@@ -6,8 +6,9 @@ use std::fmt::{self, Debug, Display};
 use std::hash::{Hash, Hasher};
 use std::mem;
 
-/// The id of an operation, chosen by the recorder of the history. In a checked state it must not depend on
-/// the interleaving: use the index of the client and of its call, not a counter that all clients share.
+/// The id of an operation, chosen by the recorder of the history. In a checked state it must not
+/// depend on the interleaving: use the index of the client and of its call, not a counter that all
+/// clients share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct OperationId(pub u32);
@@ -46,15 +47,15 @@ impl<C, R> Event<C, R> {
         (self.id(), matches!(self, Event::Returned(..)))
     }
 
-    /// True if the events may change places when adjacent: two calls or two returns. That does not affect
-    /// which operations precede each other.
+    /// True if the events may change places when adjacent: two calls or two returns. That does not
+    /// affect which operations precede each other.
     fn commutes_with(&self, other: &Self) -> bool {
         mem::discriminant(self) == mem::discriminant(other)
     }
 }
 
-/// An impossible event. The history is left as it was. In a world it reveals a node that replies twice or
-/// without a call.
+/// An impossible event. The history is left as it was. In a world it reveals a node that replies
+/// twice or without a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Misuse {
@@ -78,13 +79,14 @@ impl Display for Misuse {
 
 impl Error for Misuse {}
 
-/// A concurrent history in canonical form: executions with the same operations, replies and precedence have
-/// *equal* histories, so that a checker merges their states.
+/// A concurrent history in canonical form: executions with the same operations, replies and
+/// precedence have *equal* histories, so that a checker merges their states.
 ///
-/// Events are kept in order, except that adjacent calls are sorted by id, and so are adjacent returns. The
-/// form is canonical because the runs follow from the precedence. The run of a call is the rank, by size, of
-/// the set of operations that returned before it; these sets grow from run to run, as a run of returns lies
-/// between. The same holds for returns and the operations called after them.
+/// Events are kept in order, except that adjacent calls are sorted by id, and so are adjacent
+/// returns. The form is canonical because the runs follow from the precedence. The run of a call is
+/// the rank, by size, of the set of operations that returned before it; these sets grow from run to
+/// run, as a run of returns lies between. The same holds for returns and the operations called
+/// after them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct History<C, R> {
@@ -193,8 +195,8 @@ impl<C, R> History<C, R> {
         self.events.is_empty()
     }
 
-    /// Writes one line: `A: put 1 ..; B: get -> 0; .. A -> done`. Two dots mark an operation that overlaps
-    /// others, after its call and before its return.
+    /// Writes one line: `A: put 1 ..; B: get -> 0; .. A -> done`. Two dots mark an operation that
+    /// overlaps others, after its call and before its return.
     fn write(
         &self,
         f: &mut fmt::Formatter<'_>,
@@ -275,7 +277,8 @@ impl<C, R> Clone for Operation<'_, C, R> {
 }
 
 impl<'a, C, R> Operation<'a, C, R> {
-    /// An operation from the time and content of its call, and of its reply unless the outcome is unknown.
+    /// An operation from the time and content of its call, and of its reply unless the outcome is
+    /// unknown.
     pub fn new(id: OperationId, call: (usize, &'a C), reply: Option<(usize, &'a R)>) -> Self {
         let ((called_at, call), (returned_at, reply)) = (call, reply.unzip());
         Self {
@@ -292,8 +295,8 @@ impl<'a, C, R> Operation<'a, C, R> {
         Operation::new(self.id, (self.called_at, call), self.returned_at.zip(reply))
     }
 
-    /// True if this operation returned before the other was called. Neither precedes the other if they
-    /// overlap.
+    /// True if this operation returned before the other was called. Neither precedes the other if
+    /// they overlap.
     pub fn precedes(&self, other: &Self) -> bool {
         self.returned_at.is_some_and(|at| at < other.called_at)
     }

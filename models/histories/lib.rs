@@ -1,15 +1,15 @@
 //! Checks concurrent histories: the calls of clients, their replies, and the order of both.
 //!
-//! - [`check`] and [`linearizable`]: every operation takes effect at one instant between its call and its
-//!   return. Herlihy & Wing, *Linearizability: a correctness condition for concurrent objects*, TOPLAS 12(3),
-//!   1990.
-//! - [`regular`]: the same for every read, taken alone. Shao, Welch, Pierce & Lee, *Multiwriter consistency
-//!   conditions for shared memory registers*, SIAM J. Comput. 40(1), 2011.
+//! - [`check`] and [`linearizable`]: every operation takes effect at one instant between its call
+//!   and its return. Herlihy & Wing, *Linearizability: a correctness condition for concurrent
+//!   objects*, TOPLAS 12(3), 1990.
+//! - [`regular`]: the same for every read, taken alone. Shao, Welch, Pierce & Lee, *Multiwriter
+//!   consistency conditions for shared memory registers*, SIAM J. Comput. 40(1), 2011.
 //! - [`transactions`]: thirteen isolation levels.
 //! - [`workloads`]: the invariants of Jepsen's bank, long-fork and set-full tests.
 //!
-//! An operation of unknown outcome never returns. It may have taken effect at any time since its call, or not
-//! at all. An object is a [`Specification`], or one sequential function:
+//! An operation of unknown outcome never returns. It may have taken effect at any time since its
+//! call, or not at all. An object is a [`Specification`], or one sequential function:
 //!
 //! ```
 //! use quorate_histories::{History, Limits, OperationId, Verdict, check_function};
@@ -31,10 +31,11 @@
 //! # Ok::<(), quorate_histories::Misuse>(())
 //! ```
 //!
-//! Deciding linearizability is NP-complete (Gibbons & Korach, *Testing shared memories*, SIAM J. Comput.
-//! 26(4), 1997), so a check has [`Limits`], and a third verdict. Independent parts of an object, such as the
-//! keys of a store, are searched separately (Horn & Kroening, *Faster linearizability checking via
-//! P-compositionality*, FORTE 2015) and in turns, so that a hard one hides no violation in another.
+//! Deciding linearizability is NP-complete (Gibbons & Korach, *Testing shared memories*, SIAM J.
+//! Comput. 26(4), 1997), so a check has [`Limits`], and a third verdict. Independent parts of an
+//! object, such as the keys of a store, are searched separately (Horn & Kroening, *Faster
+//! linearizability checking via P-compositionality*, FORTE 2015) and in turns, so that a hard one
+//! hides no violation in another.
 
 mod explanation;
 mod function;

@@ -43,7 +43,8 @@ impl Display for Limit {
     }
 }
 
-/// The resources of a check. The default is 1 GiB and no time limit, which makes the result deterministic.
+/// The resources of a check. The default is 1 GiB and no time limit, which makes the result
+/// deterministic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The time by the clock.

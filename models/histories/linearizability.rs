@@ -56,8 +56,8 @@ pub fn check<S: Specification>(
     check_parts(initial, by_key::<S>(operations), limits)
 }
 
-/// Does the same as [`check`] for operations that the caller has partitioned: each list is the history of an
-/// object of its own, such as one of many queues.
+/// Does the same as [`check`] for operations that the caller has partitioned: each list is the
+/// history of an object of its own, such as one of many queues.
 pub fn check_parts<S: Specification>(
     initial: &S,
     parts: Vec<Vec<OperationOf<'_, S>>>,
@@ -80,7 +80,8 @@ pub fn decide<S: Specification>(
     search(&mut erase(initial, &parts), Budget::start(limits), 0)
 }
 
-/// Checks a history without limits. Returns a valid order of all operations that returned and some others.
+/// Checks a history without limits. Returns a valid order of all operations that returned and some
+/// others.
 ///
 /// # Errors
 ///
@@ -92,13 +93,15 @@ pub fn linearizable<S: Specification>(
     order_or_refutation(erase(initial, &by_key::<S>(&history.operations())))
 }
 
-/// Checks that each read that returned, together with all writes but no other read, is linearizable:
-/// MWR-Weak, the weakest regularity condition of Shao et al., and Lamport's if there is one writer. Two reads
-/// may disagree about the order of concurrent writes, and a later read may return the older value (new-old
-/// inversion). Calls that are not [`Specification::only_reads`] count as writes, with their replies.
+/// Checks that each read that returned, together with all writes but no other read, is
+/// linearizable: MWR-Weak, the weakest regularity condition of Shao et al., and Lamport's if there
+/// is one writer. Two reads may disagree about the order of concurrent writes, and a later read may
+/// return the older value (new-old inversion). Calls that are not [`Specification::only_reads`]
+/// count as writes, with their replies.
 ///
-/// A read may not return just any value that was written before or concurrently: with several writers, the
-/// *last* write before a read depends on one order of all writes, not on which of them returned last.
+/// A read may not return just any value that was written before or concurrently: with several
+/// writers, the *last* write before a read depends on one order of all writes, not on which of them
+/// returned last.
 ///
 /// # Errors
 ///
@@ -120,9 +123,10 @@ pub fn regular<S: Specification>(
     Ok(())
 }
 
-/// Runs each search strategy alone and without limits, to test them and the hints of a specification.
-/// Returns, for each part, each strategy's valid order that has all operations that returned except
-/// possibly the `optional` ones, or none if there is none. The first uses no hint but which operations read.
+/// Runs each search strategy alone and without limits, to test them and the hints of a
+/// specification. Returns, for each part, each strategy's valid order that has all operations that
+/// returned except possibly the `optional` ones, or none if there is none. The first uses no hint
+/// but which operations read.
 pub fn verdicts_by_strategy<S: Specification>(
     initial: &S,
     operations: &[OperationOf<'_, S>],
@@ -246,9 +250,9 @@ fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
     }
 }
 
-/// Merges the orders of the valid parts. This is theorem 1 of Herlihy & Wing, made constructive: each
-/// operation takes effect at its call, or right after the previous one of its part if that is later. It has
-/// not returned by then, since the previous one was called before this one returned.
+/// Merges the orders of the valid parts. This is theorem 1 of Herlihy & Wing, made constructive:
+/// each operation takes effect at its call, or right after the previous one of its part if that is
+/// later. It has not returned by then, since the previous one was called before this one returned.
 fn merged(parts: &[Part<'_>]) -> Vec<OperationId> {
     let (mut instants, mut ids) = (Vec::new(), Vec::new());
     for part in parts.iter().filter(|part| part.verdict == Verdict::Valid) {

@@ -1,4 +1,5 @@
-//! One part of an object and its operations, with the types erased, so that the search is compiled once.
+//! One part of an object and its operations, with the types erased, so that the search is compiled
+//! once.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 

@@ -1,5 +1,5 @@
-//! Several searches of one problem, in turns. Each strategy takes exponential time on some history that
-//! another decides at once.
+//! Several searches of one problem, in turns. Each strategy takes exponential time on some history
+//! that another decides at once.
 
 use std::rc::Rc;
 
@@ -12,7 +12,8 @@ use crate::specification::Effect;
 /// A valid order of operations, or none if there is none.
 pub(crate) type Answer = Option<Vec<usize>>;
 
-/// The work that a search gets for nothing with each item of progress, so that an easy one ends in one turn.
+/// The work that a search gets for nothing with each item of progress, so that an easy one ends in
+/// one turn.
 const CREDIT: usize = 16;
 
 /// True for each operation that returned by this time.
@@ -94,8 +95,8 @@ impl Portfolio {
             let Some(search) = self.searches.get(at) else {
                 break;
             };
-            // The first search leads. The plain one keeps up while its memory is small, so that no history
-            // takes much longer than with that one alone.
+            // The first search leads. The plain one keeps up while its memory is small, so that no
+            // history takes much longer than with that one alone.
             let keeps_up =
                 search.strategy == Strategy::ByCall && search.bytes() < budget.memory_bytes / 32;
             let work = if at == 0 || keeps_up { work } else { work / 4 };

@@ -1,12 +1,12 @@
 //! The input of a search: the operations of one part, and the facts that follow without a search.
 //!
-//! The question is whether a valid order contains all *required* operations and any of the others. For a
-//! verdict, those that returned are required; an explanation asks the same of fewer.
+//! The question is whether a valid order contains all *required* operations and any of the others.
+//! For a verdict, those that returned are required; an explanation asks the same of fewer.
 //!
-//! An *observer* is an operation whose reply depends on the state. Its *sources* are the writes that may be
-//! the last before it. An observer without a source refutes the history, the only source of an observer took
-//! effect before it, and a write of unknown outcome that is no source is left out. Where written values are
-//! unique, this leaves no unknown outcome.
+//! An *observer* is an operation whose reply depends on the state. Its *sources* are the writes
+//! that may be the last before it. An observer without a source refutes the history, the only
+//! source of an observer took effect before it, and a write of unknown outcome that is no source is
+//! left out. Where written values are unique, this leaves no unknown outcome.
 
 use std::ops::Range;
 
@@ -25,7 +25,8 @@ pub(crate) struct Item {
     /// The index in the [`Object`].
     pub(crate) operation: usize,
     pub(crate) called: usize,
-    /// The return, or an earlier time that was deduced. An item whose deadline is [`NEVER`] is *pending*.
+    /// The return, or an earlier time that was deduced. An item whose deadline is [`NEVER`] is
+    /// *pending*.
     pub(crate) deadline: usize,
     pub(crate) is_required: bool,
     has_reply: bool,
@@ -419,7 +420,8 @@ impl Writes {
             .latest_barrier
     }
 
-    /// The writes with a deadline that may take effect in this time, and some more. None if they are many.
+    /// The writes with a deadline that may take effect in this time, and some more. None if they
+    /// are many.
     fn between(&self, start: usize, end: usize) -> Option<&[usize]> {
         let first = self.times.partition_point(|time| time.deadline < start);
         let count = self.times[first..].partition_point(|time| time.earliest_call < end);

@@ -1,18 +1,22 @@
 //! The depth-first search for a valid order. It can be paused, and does not recurse.
 //!
-//! Wing & Gong, *Testing and verifying concurrent objects*, JPDC 17, 1993: take any operation that no
-//! remaining one precedes, compare its reply with that of the specification, continue, and backtrack. Lowe,
-//! *Testing for linearizability*, Concurrency and Computation 29(4), 2017: remember the nodes that failed, and
-//! take operations just in time. Whole nodes are compared, so no hash collision can change a verdict.
+//! Wing & Gong, *Testing and verifying concurrent objects*, JPDC 17, 1993: take any operation that
+//! no remaining one precedes, compare its reply with that of the specification, continue, and
+//! backtrack. Lowe, *Testing for linearizability*, Concurrency and Computation 29(4), 2017:
+//! remember the nodes that failed, and take operations just in time. Whole nodes are compared, so
+//! no hash collision can change a verdict.
 //!
-//! Each further rule skips an order only if one that is searched is valid whenever the skipped one is:
+//! Each further rule skips an order only if one that is searched is valid whenever the skipped one
+//! is:
 //!
 //! - A read that the state allows is taken at once, without an alternative.
-//! - Of equal operations, the one that returns first goes first; of pending ones, the one called first.
+//! - Of equal operations, the one that returns first goes first; of pending ones, the one called
+//!   first.
 //! - A pending operation is taken only just before one that depends on it.
 //! - A node fails if the same node failed with more pending operations left.
 //! - A node fails if an observer can see neither its state nor any remaining source.
-//! - States that no observer can see are equal, and writes that none can see are taken there at once.
+//! - States that no observer can see are equal, and writes that none can see are taken there at
+//!   once.
 
 use std::hash::BuildHasher;
 use std::ops::Range;
@@ -41,8 +45,8 @@ pub(crate) enum Strategy {
     /// Tries operations in the order of their calls, pending or not, as Porcupine does. All other
     /// strategies try them in the order of their returns.
     ByCall,
-    /// Takes at most so many pending operations in a row, and does not tell nodes apart by the pending
-    /// operations that are left. Refutes only if neither made a difference.
+    /// Takes at most so many pending operations in a row, and does not tell nodes apart by the
+    /// pending operations that are left. Refutes only if neither made a difference.
     Approximate(usize),
     /// Lets a pending operation take effect any number of times. Can only refute.
     Repeating,
@@ -132,7 +136,8 @@ pub(crate) struct Search {
     pub(crate) has_cut: bool,
     /// True if it has taken different nodes for one.
     has_merged: bool,
-    /// The longest path so far, as items that are not omitted, and the length that the current one shares.
+    /// The longest path so far, as items that are not omitted, and the length that the current one
+    /// shares.
     longest: (Vec<Option<usize>>, usize),
     furthest: usize,
     /// The cost so far, roughly in calls of the specification.
@@ -204,7 +209,8 @@ impl Search {
             .collect()
     }
 
-    /// Searches on for this much work, and `credit` more for each item that it gets further than before.
+    /// Searches on for this much work, and `credit` more for each item that it gets further than
+    /// before.
     pub(crate) fn resume(
         &mut self,
         object: &mut dyn Object,
@@ -475,7 +481,8 @@ impl Search {
         false
     }
 
-    /// True if pending items come after all open ones. That is slower, but keeps more of them for later.
+    /// True if pending items come after all open ones. That is slower, but keeps more of them for
+    /// later.
     fn is_frugal(&self) -> bool {
         matches!(
             self.strategy,
@@ -494,7 +501,8 @@ impl Search {
             )
     }
 
-    /// False if the previous item is pending, and [`NEXT`] is also reached without it, or with it afterwards.
+    /// False if the previous item is pending, and [`NEXT`] is also reached without it, or with it
+    /// afterwards.
     fn needs_previous(&self, object: &mut dyn Object, item: &Item) -> bool {
         let Some(parent) = self.path.last().filter(|_| self.node.run > 0) else {
             return true;
@@ -581,7 +589,8 @@ impl Search {
             {
                 continue;
             }
-            // Looks for a pending item that is left now and was not then, back to where the paths meet.
+            // Looks for a pending item that is left now and was not then, back to where the paths
+            // meet.
             let (mut used, mut has_more) = (failure.used, false);
             while used > 0 && !has_more && !self.has_merged {
                 let (at, parent) = self.uses[used - 1];

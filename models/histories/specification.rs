@@ -10,13 +10,13 @@ pub type OperationOf<'a, S> =
 
 /// A sequential specification: an initial state and a transition function.
 ///
-/// An object may consist of independent parts, each with its own state, such as the keys of a store. A
-/// history is then linearizable if and only if that of each part is (Herlihy & Wing, theorem 1), so no state
-/// of the whole object is needed.
+/// An object may consist of independent parts, each with its own state, such as the keys of a
+/// store. A history is then linearizable if and only if that of each part is (Herlihy & Wing,
+/// theorem 1), so no state of the whole object is needed.
 ///
-/// [`effect`](Self::effect), [`may_lead_to`](Self::may_lead_to) and [`precedences`](Self::precedences) are
-/// optional hints that shorten the search. A false hint gives false verdicts: test them with
-/// [`verdicts_by_strategy`](crate::verdicts_by_strategy).
+/// [`effect`](Self::effect), [`may_lead_to`](Self::may_lead_to) and
+/// [`precedences`](Self::precedences) are optional hints that shorten the search. A false hint
+/// gives false verdicts: test them with [`verdicts_by_strategy`](crate::verdicts_by_strategy).
 pub trait Specification {
     /// A call of a client.
     type Call: Eq + Hash;
@@ -61,8 +61,8 @@ pub trait Specification {
         }
     }
 
-    /// False if neither this state nor any that [`Effect::Updates`] of these kinds make of it allows the
-    /// reply. Without a reply: if the call changes none of those states.
+    /// False if neither this state nor any that [`Effect::Updates`] of these kinds make of it
+    /// allows the reply. Without a reply: if the call changes none of those states.
     fn may_lead_to(
         _part: &Self::Part,
         _kinds: u8,
@@ -72,9 +72,10 @@ pub trait Specification {
         true
     }
 
-    /// Reports facts about all valid orders that contain the `required` operations and any of the others.
-    /// `before(a, b)` says that those with operation `b` have `a` earlier, and `before(b, b)` that if there
-    /// is a valid order, there is one without `b`. The operations are those of one part, sorted by call.
+    /// Reports facts about all valid orders that contain the `required` operations and any of the
+    /// others. `before(a, b)` says that those with operation `b` have `a` earlier, and
+    /// `before(b, b)` that if there is a valid order, there is one without `b`. The operations are
+    /// those of one part, sorted by call.
     fn precedences(
         &self,
         _operations: &[OperationOf<'_, Self>],
@@ -91,7 +92,8 @@ pub enum Effect<P> {
     Reads,
     /// Leaves this state, and every state allows it.
     Overwrites(P),
-    /// Leaves this state, and only some states allow it. Without a reply, it changes nothing in the others.
+    /// Leaves this state, and only some states allow it. Without a reply, it changes nothing in the
+    /// others.
     Replaces(P),
     /// Leaves a state that depends on the previous one.
     Updates {

@@ -120,13 +120,17 @@ pub struct SimulateArguments {
 #[derive(Args)]
 pub struct NemesisArguments {
     /// The protocol, as in `quorate serve --protocol`.
-    #[arg(value_parser = ServedProtocol::from_name, default_value = ServedProtocol::default().name())]
+    #[arg(
+        value_parser = ServedProtocol::from_name,
+        default_value = ServedProtocol::default().name()
+    )]
     protocol: ServedProtocol,
     /// Begin no round after this many minutes.
     #[arg(long, default_value_t = 1.0)]
     minutes: f64,
     /// The number of members.
-    #[arg(long, default_value_t = ServedProtocol::registered().next().map_or(5, ServedProtocol::usual_size),
+    #[arg(long,
+        default_value_t = ServedProtocol::registered().next().map_or(5, ServedProtocol::usual_size),
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
     members: usize,
     /// The number of clients of a built-in protocol. A member accepts up to 64 clients.

@@ -680,7 +680,10 @@ pub(crate) fn guarantee(protocol: ServedProtocol) -> Guarantee {
         | ServedProtocol::Registered(_)
         // The database is linearizable only while the clocks are accurate, as they are here.
         | ServedProtocol::Database => Guarantee::Linearizable,
-        ServedProtocol::CapAp | ServedProtocol::Gossip | ServedProtocol::Causal | ServedProtocol::Cache => {
+        ServedProtocol::CapAp
+        | ServedProtocol::Gossip
+        | ServedProtocol::Causal
+        | ServedProtocol::Cache => {
             Guarantee::Convergent
         }
         ServedProtocol::Log => Guarantee::ExactlyOnce,

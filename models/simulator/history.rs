@@ -285,7 +285,8 @@ impl ClientHistory {
             if !is_repeated && self.calls.iter().any(knew_last) {
                 let node = later.node;
                 return Err(format!(
-                    "{key} has {last:?} in the end, which n{node} knew before it acknowledged {value:?}"
+                    "{key} has {last:?} in the end, which n{node} knew before it acknowledged \
+                     {value:?}"
                 ));
             }
         }
@@ -323,8 +324,8 @@ impl ClientHistory {
             let are_there = replies.iter().all(|length| lengths.contains(length));
             if !are_there || lengths.len() > replies.len() + unknown {
                 return Err(format!(
-                    "{item} is at {positions:?} in the log; its client got the replies {replies:?}, \
-                     and none for {unknown} other attempts"
+                    "{item} is at {positions:?} in the log; its client got the replies \
+                     {replies:?}, and none for {unknown} other attempts"
                 ));
             }
         }

@@ -24,10 +24,21 @@ pub(crate) struct Arguments {
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(2..=MEMBERS_MAX))]
     pub(crate) members: Option<usize>,
     /// The percentages of lost datagrams.
-    #[arg(long, requires = "members", default_value = "0,5,20", value_delimiter = ',', value_parser = value_parser!(u8).range(..100))]
+    #[arg(
+        long,
+        requires = "members",
+        default_value = "0,5,20",
+        value_delimiter = ',',
+        value_parser = value_parser!(u8).range(..100)
+    )]
     loss: Vec<u8>,
     /// The simulated time of each seed in which clients write, or before a member dies.
-    #[arg(long, requires = "members", default_value_t = 10, value_parser = value_parser!(u32).range(1..=4_000_000))]
+    #[arg(
+        long,
+        requires = "members",
+        default_value_t = 10,
+        value_parser = value_parser!(u32).range(1..=4_000_000)
+    )]
     seconds: u32,
     /// Each second: writes of gossip [default: 10], or forced false suspicions of membership
     /// [default: 0]
@@ -93,7 +104,9 @@ impl Arguments {
             }
             _ => {
                 return Err(
-                    "--members takes either gossip or membership, --plot gossip, and --skip membership".into(),
+                    "--members takes either gossip or membership, --plot gossip, and --skip \
+                     membership"
+                        .into(),
                 );
             }
         }

@@ -620,7 +620,8 @@ impl<'a> Members<'a> {
             if began.elapsed() > RECOVERY_MAX {
                 let all = self.all_info();
                 return Err(format!(
-                    "after {RECOVERY_MAX:?} without faults n{id} answers {words:?} with {reply:?}\n{all}"
+                    "after {RECOVERY_MAX:?} without faults n{id} answers {words:?} with {reply:?}\n\
+                     {all}"
                 ));
             }
             waiting.push_back(id);

@@ -230,7 +230,8 @@ impl Replay<'_> {
             recording::replay(&machine, &mut self.recording).map_err(|error| error.to_string())?;
         let (steps, outputs, unsent) = (replayed.steps, replayed.outputs, replayed.unsent);
         Ok(format!(
-            "{node} of {}: {steps} steps gave the {outputs} recorded outputs, and {unsent} that were never sent",
+            "{node} of {}: {steps} steps gave the {outputs} recorded outputs, and {unsent} that \
+             were never sent",
             self.cluster.protocol.name(),
         ))
     }

@@ -13,14 +13,18 @@ use crate::{Durable, Map, NodeId, NodeSet, Seq, Value};
 /// The trait has no methods. Unlike `Value`, it is implemented for each type separately, so that a
 /// type without the nine required derives causes one compiler error instead of nine.
 #[diagnostic::on_unimplemented(
-    message = "declare `{Self}` inside `state! {{ .. }}`, or use a type with an order, such as `u64` or `BTreeMap`",
+    message = "declare `{Self}` inside `state! {{ .. }}`, or use a type with an order, such as \
+        `u64` or `BTreeMap`",
     label = "states and messages are compared, hashed and encoded"
 )]
 pub trait Data: Value {}
 
 macro_rules! data {
     ($($name:ident $(<$($part:ident),+>)?)*) => {
-        $(#[diagnostic::do_not_recommend] impl$(<$($part: Data),+>)? Data for $name$(<$($part),+>)? {})*
+        $(
+            #[diagnostic::do_not_recommend]
+            impl$(<$($part: Data),+>)? Data for $name$(<$($part),+>)? {}
+        )*
     };
     ($(($($part:ident),*))*) => {
         $(#[diagnostic::do_not_recommend] impl<$($part: Data),*> Data for ($($part,)*) {})*
@@ -28,7 +32,8 @@ macro_rules! data {
 }
 
 data! { bool char u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 String NodeId NodeSet }
-data! { Box<T> Option<T> Result<T, E> Vec<T> VecDeque<T> BTreeSet<T> BTreeMap<K, V> Seq<T> Map<K, V> }
+data! { Box<T> Option<T> Result<T, E> }
+data! { Vec<T> VecDeque<T> BTreeSet<T> BTreeMap<K, V> Seq<T> Map<K, V> }
 data! { () (A, B) (A, B, C) (A, B, C, D) }
 
 /// Writes the whole value to the journal whenever any part of it has changed. For state that grows,
@@ -62,14 +67,16 @@ impl<T: Data + Default> Durable for T {
 macro_rules! state {
     () => {};
     (@one $name:ident $item:item $($rest:tt)*) => {
-        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(serde::Serialize, serde::Deserialize)]
         #[serde(crate = "serde")]
         $item
         impl $crate::Data for $name {}
         $crate::state! { $($rest)* }
     };
     ($(#[$meta:meta])* $vis:vis $kind:ident $name:ident < $($rest:tt)*) => {
-        compile_error!("`state!` takes no generic types: write their derives and `impl Data` yourself");
+        compile_error!("`state!` takes no generic types: write their derives and `impl Data` \
+            yourself");
     };
     ($(#[$meta:meta])* $vis:vis $kind:ident $name:ident $($rest:tt)*) => {
         $crate::state! { @one $name $(#[$meta])* $vis $kind $name $($rest)* }

@@ -102,9 +102,8 @@ impl<T> Value for T where
 ///    `new.changes_since(&old)` to `old`, in order, gives `new`.
 /// 2. Applying the changes of `new.changes_since(&Self::default())` to the default value also gives
 ///    `new`. The runtime relies on this law to compact its journal (write-ahead log).
-#[diagnostic::on_unimplemented(
-    message = "declare `{Self}` inside `state! {{ .. }}` with `#[derive(Default)]`, or implement `Durable` for it"
-)]
+#[diagnostic::on_unimplemented(message = "declare `{Self}` inside `state! {{ .. }}` with \
+    `#[derive(Default)]`, or implement `Durable` for it")]
 pub trait Durable: Value + Default {
     /// One change of the state, in the form in which it is written to the journal.
     type Change: Value;
@@ -309,7 +308,8 @@ pub struct Step<M: Machine> {
 ///
 /// `Sealed` is deliberately not `Clone`, since a copy would let a caller take the outputs without
 /// persisting the changes.
-#[must_use = "outputs leave by `persist` alone; dropping them loses messages, which is safe, and replies"]
+#[must_use = "outputs leave by `persist` alone; dropping them loses messages, which is safe, and \
+    replies"]
 #[derive(Debug, PartialEq, Eq)]
 pub struct Sealed<M: Machine> {
     changes: Vec<<M::Durable as Durable>::Change>,

@@ -56,7 +56,8 @@ impl fmt::Display for QuorumError {
             Self::Empty => write!(f, "a quorum of 0 asks nobody: make it at least 1"),
             Self::TooLarge { size, members } => write!(
                 f,
-                "a quorum of {size} can never answer among {members} members: make it at most {members}"
+                "a quorum of {size} can never answer among {members} members: make it at most \
+                 {members}"
             ),
             Self::Disjoint {
                 read,
@@ -64,8 +65,8 @@ impl fmt::Display for QuorumError {
                 members,
             } => write!(
                 f,
-                "a read quorum of {read} and a write quorum of {write} need not meet among {members} \
-                 members: their sum must be at least {}",
+                "a read quorum of {read} and a write quorum of {write} need not meet among \
+                 {members} members: their sum must be at least {}",
                 members + 1
             ),
         }

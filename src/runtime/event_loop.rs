@@ -1,15 +1,16 @@
 //! The event loop of a node, on any socket, disk and clock.
 //!
-//! [`start`](crate::start) runs it on real ones, and the simulator of `quorate-simulator` on simulated ones.
+//! [`start`](crate::start) runs it on real ones, and the simulator of `quorate-simulator` on
+//! simulated ones.
 //!
 //! # The disk before the network
 //!
-//! [`EventLoop::run_batch`] hands each batch to [`Flush`] as a [`Sealed`] value, whose outputs cannot be read
-//! before its changes are persisted. Only [`EventLoop::release`] sends messages, and only those of batches
-//! that [`Flush::finished`] returned as durable.
+//! [`EventLoop::run_batch`] hands each batch to [`Flush`] as a [`Sealed`] value, whose outputs
+//! cannot be read before its changes are persisted. Only [`EventLoop::release`] sends messages, and
+//! only those of batches that [`Flush::finished`] returned as durable.
 //!
-//! So a long write silences a node, and the others would take it for dead. It repeats its last heartbeats
-//! meanwhile, as any network may.
+//! So a long write silences a node, and the others would take it for dead. It repeats its last
+//! heartbeats meanwhile, as any network may.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +23,8 @@ use crate::statistics::{Histogram, type_of};
 use quorate_machine::{Input, Machine, NodeId, Sealed, State};
 use std::io;
 
-/// Datagrams that one batch takes at most: enough to be worth one flush, and few enough not to delay timers.
+/// Datagrams that one batch takes at most: enough to be worth one flush, and few enough not to
+/// delay timers.
 pub const DATAGRAMS_PER_BATCH_MAX: usize = 256;
 
 /// The silence after which a node that waits for its disk repeats a heartbeat.
@@ -30,8 +32,8 @@ const REPEAT: Duration = Duration::from_millis(50);
 /// The age at which a heartbeat is no longer repeated: a node whose disk hangs has to be replaced.
 const REPEAT_MAX: Duration = Duration::from_secs(2);
 
-/// The reason why a node stopped by itself. Everything sent before rests on durable state. After a restart the node goes
-/// on from its disk.
+/// The reason why a node stopped by itself. Everything sent before rests on durable state. After a
+/// restart the node goes on from its disk.
 #[derive(Debug, thiserror::Error)]
 pub enum Stop {
     /// A write or flush of the journal failed.
@@ -83,7 +85,8 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
     ///
     /// # Errors
     ///
-    /// If the changes made by booting cannot be persisted, or the machine violated its own invariant.
+    /// If the changes made by booting cannot be persisted, or the machine violated its own
+    /// invariant.
     pub fn boot(
         machine: M,
         me: NodeId,
@@ -108,9 +111,10 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         Ok(event_loop)
     }
 
-    /// Runs one batch without blocking. Sends the outputs that have become durable; then takes `calls`, the
-    /// datagrams that wait and the timers that are due, each as a step, and submits them to the disk
-    /// together. Returns the events that have become durable, mostly those of earlier batches.
+    /// Runs one batch without blocking. Sends the outputs that have become durable; then takes
+    /// `calls`, the datagrams that wait and the timers that are due, each as a step, and submits
+    /// them to the disk together. Returns the events that have become durable, mostly those of
+    /// earlier batches.
     ///
     /// # Errors
     ///

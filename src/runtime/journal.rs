@@ -1,14 +1,15 @@
 //! The journal: the durable changes of a node, in order.
 //!
-//! A journal consists of a *snapshot*, which holds the state after some commit, and *segments*, which hold
-//! one record for each later commit. A new node has no snapshot. Recovery applies all records to an empty
-//! state.
+//! A journal consists of a *snapshot*, which holds the state after some commit, and *segments*,
+//! which hold one record for each later commit. A new node has no snapshot. Recovery applies all
+//! records to an empty state.
 //!
-//! When the segments have outgrown the snapshot, a new segment begins, and the state before it is written as
-//! the next snapshot. Commits go on in the new segment meanwhile. Once the snapshot is durable, all older
-//! files are removed.
+//! When the segments have outgrown the snapshot, a new segment begins, and the state before it is
+//! written as the next snapshot. Commits go on in the new segment meanwhile. Once the snapshot is
+//! durable, all older files are removed.
 //!
-//! Snapshots and segments have the same format. `snapshot.3` stands for everything before `journal.3`.
+//! Snapshots and segments have the same format. `snapshot.3` stands for everything before
+//! `journal.3`.
 //!
 //! | header, bytes | content |
 //! |---|---|
@@ -29,31 +30,33 @@
 //! | any | the changes, in postcard |
 //! | up to 7 | zeros, to a multiple of 8 |
 //!
-//! Numbers are little-endian. A segment is filled with zeros ahead of its last record, because overwriting a
-//! file flushes several times faster than growing it.
+//! Numbers are little-endian. A segment is filled with zeros ahead of its last record, because
+//! overwriting a file flushes several times faster than growing it.
 //!
 //! # Torn or damaged
 //!
-//! A crash during a write leaves some sectors of the last record written and others not, in any order. That
-//! write was never acknowledged, so the record is cut off. Any other fault may have destroyed acknowledged
-//! changes. The journal is then refused, because the node would come back without state that others rely on.
-//! Faults in a segment before the last are always refused: the next segment begins only after the last record
-//! is acknowledged.
+//! A crash during a write leaves some sectors of the last record written and others not, in any
+//! order. That write was never acknowledged, so the record is cut off. Any other fault may have
+//! destroyed acknowledged changes. The journal is then refused, because the node would come back
+//! without state that others rely on. Faults in a segment before the last are always refused: the
+//! next segment begins only after the last record is acknowledged.
 //!
-//! To tell the two apart, records are *whitened*: each word of 8 bytes is XORed with a number derived from
-//! its offset. A written word is then zero with a probability of 2^-64, so a sector of zeros was never
-//! written. An invalid record is torn if both hold:
+//! To tell the two apart, records are *whitened*: each word of 8 bytes is XORed with a number
+//! derived from its offset. A written word is then zero with a probability of 2^-64, so a sector of
+//! zeros was never written. An invalid record is torn if both hold:
 //!
 //! - One of its sectors is all zeros where the record is invalid.
 //! - No valid record follows, as the next one is written only after this one is acknowledged.
 //!
 //! This relies on disks writing a sector of 512 bytes completely or not at all.
 //!
-//! The zeros are durable before a record overwrites them, and one word of them always remains. So no crash
-//! makes the last segment end within a record or right after one: such a file was cut short, and is refused.
-//! A segment loses its zeros once it has a successor, so the loss of that successor is refused likewise.
+//! The zeros are durable before a record overwrites them, and one word of them always remains. So
+//! no crash makes the last segment end within a record or right after one: such a file was cut
+//! short, and is refused. A segment loses its zeros once it has a successor, so the loss of that
+//! successor is refused likewise.
 //!
-//! Files are written under another name, flushed and renamed, so no snapshot and no header is ever torn.
+//! Files are written under another name, flushed and renamed, so no snapshot and no header is ever
+//! torn.
 //!
 //! # Memory
 //!
@@ -108,8 +111,8 @@ const REPLACE: &str = "put the original back; with less than it acknowledged, th
 
 /// Makes changes durable.
 pub trait Disk<D: Durable> {
-    /// Makes `changes` durable atomically: after a crash either all or none of them are there, and all of
-    /// them once this has returned.
+    /// Makes `changes` durable atomically: after a crash either all or none of them are there, and
+    /// all of them once this has returned.
     ///
     /// # Errors
     ///
@@ -275,7 +278,8 @@ impl fmt::Display for JournalError {
             ),
             Problem::Damaged { offset, how } => write!(
                 f,
-                "the journal {path} is damaged at byte {offset} ({how}) and was left as it is: {REPLACE}"
+                "the journal {path} is damaged at byte {offset} ({how}) and was left as it is: \
+                 {REPLACE}"
             ),
             Problem::Unusable(error) => write!(f, "the journal {path} cannot be used: {error}"),
             Problem::Unwritable(error) => self.is_unwritable(f, error),
@@ -305,14 +309,14 @@ impl JournalError {
         if cfg!(unix) && matches!(error.raw_os_error(), Some(23 | 24)) {
             write!(
                 f,
-                "there is no file descriptor left for the journal {path} ({error}): raise `ulimit -n` \
-                 and start again; nothing that was acknowledged is lost"
+                "there is no file descriptor left for the journal {path} ({error}): raise `ulimit \
+                 -n` and start again; nothing that was acknowledged is lost"
             )
         } else if error.kind() == ErrorKind::FileTooLarge {
             write!(
                 f,
-                "the journal {path} has reached the limit of a file's size ({error}): raise `ulimit -f` \
-                 and start again; nothing that was acknowledged is lost"
+                "the journal {path} has reached the limit of a file's size ({error}): raise \
+                 `ulimit -f` and start again; nothing that was acknowledged is lost"
             )
         } else if [ErrorKind::StorageFull, ErrorKind::QuotaExceeded].contains(&error.kind()) {
             write!(
@@ -346,7 +350,8 @@ impl Journal {
     ///
     /// # Errors
     ///
-    /// If there is none, if it belongs to another node, or if it is damaged. It is then left unchanged.
+    /// If there is none, if it belongs to another node, or if it is damaged. It is then left
+    /// unchanged.
     pub fn open<D: Durable>(
         directory: &Path,
         identity: &Identity,
@@ -400,8 +405,8 @@ struct Found<D> {
     snapshot_bytes: u64,
     /// Length of all segments but the last.
     earlier_bytes: u64,
-    /// In the last segment: the end of its last valid record, the bytes of a torn one after it, and the
-    /// file's length.
+    /// In the last segment: the end of its last valid record, the bytes of a torn one after it, and
+    /// the file's length.
     end: usize,
     torn_bytes: usize,
     length: usize,
@@ -518,11 +523,13 @@ impl<S: Storage> Journal<S> {
         }
     }
 
-    /// Opens the journal in `storage`, and recovers its state. Error messages name its directory as `place`.
+    /// Opens the journal in `storage`, and recovers its state. Error messages name its directory as
+    /// `place`.
     ///
     /// # Errors
     ///
-    /// If there is none, if it belongs to another node, or if it is damaged. It is then left unchanged.
+    /// If there is none, if it belongs to another node, or if it is damaged. It is then left
+    /// unchanged.
     pub fn open_on<D: Durable>(
         mut storage: S,
         place: PathBuf,
@@ -605,8 +612,8 @@ impl<S: Storage> Journal<S> {
         self.growth_bytes = bytes;
     }
 
-    /// Begins a new segment, and returns the snapshot that covers everything before it: `durable`, the state
-    /// after all commits. Commits go on whether or not it is written.
+    /// Begins a new segment, and returns the snapshot that covers everything before it: `durable`,
+    /// the state after all commits. Commits go on whether or not it is written.
     ///
     /// # Errors
     ///
@@ -668,7 +675,8 @@ impl<S: Storage> Journal<S> {
         self.failed_at_bytes = 0;
     }
 
-    /// Notes that the latest snapshot was not written. The next is due when the segments have grown again.
+    /// Notes that the latest snapshot was not written. The next is due when the segments have grown
+    /// again.
     pub fn snapshot_failed(&mut self) {
         self.snapshot_running = false;
         self.failed_at_bytes = self.bytes();
@@ -685,9 +693,9 @@ impl<S: Storage> Journal<S> {
         Ok(())
     }
 
-    /// Writes, and never again after a failure. A failed flush may mark the pages as clean, so that the next
-    /// flush succeeds without writing them (Rebello et al., *Can Applications Recover from fsync Failures?*,
-    /// USENIX ATC 2020).
+    /// Writes, and never again after a failure. A failed flush may mark the pages as clean, so that
+    /// the next flush succeeds without writing them (Rebello et al., *Can Applications Recover from
+    /// fsync Failures?*, USENIX ATC 2020).
     fn guarded(
         &mut self,
         write: impl FnOnce(&mut Self) -> io::Result<()>,
@@ -713,7 +721,8 @@ impl<D: Durable, S: Storage> Snapshot<D, S> {
     ///
     /// # Errors
     ///
-    /// If it may not be durable. The segments still hold everything: see [`Journal::snapshot_failed`].
+    /// If it may not be durable. The segments still hold everything: see
+    /// [`Journal::snapshot_failed`].
     pub fn write(self) -> Result<WrittenSnapshot, JournalError> {
         let Self {
             mut storage,

@@ -49,7 +49,8 @@ Examples:
   quorate init try --protocol raft                    # three members on this machine
   quorate init prod --protocol raft --host 10.0.0.1 --host 10.0.0.2 --host 10.0.0.3
 
-The second also creates a password for clients. Copy the passwords to all hosts, and each key to its host only.";
+The second also creates a password for clients. Copy the passwords to all hosts, and each \
+key to its host only.";
 
 const STATUS_EXAMPLE: &str = "Example:\n  quorate status --config n0.toml";
 
@@ -69,7 +70,8 @@ static PROGRAM: OnceLock<&str> = OnceLock::new();
 /// Prepares the process, whose messages then call it `program`.
 pub fn begin(program: &'static str) {
     PROGRAM.get_or_init(|| program);
-    // With a handler, a write beyond `ulimit -f` fails with an error, and does not end the process silently.
+    // With a handler, a write beyond `ulimit -f` fails with an error, and does not end the process
+    // silently.
     #[cfg(unix)]
     let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default());
 }
@@ -94,7 +96,12 @@ pub enum Command {
         /// A new directory for the files
         directory: PathBuf,
         /// The protocol
-        #[arg(long, value_name = "NAME", default_value = ServedProtocol::default().name(), value_parser = ServedProtocol::from_name)]
+        #[arg(
+            long,
+            value_name = "NAME",
+            default_value = ServedProtocol::default().name(),
+            value_parser = ServedProtocol::from_name
+        )]
         protocol: ServedProtocol,
         /// Number of members, all on this machine [default: 3, or the protocol's minimum]
         #[arg(long, value_name = "COUNT", conflicts_with = "hosts")]
@@ -133,8 +140,8 @@ pub enum Command {
     },
     /// Restore the journal of a member that has none
     ///
-    /// Restore all members or none: a single member with an old journal breaks promises that it made to the
-    /// others.
+    /// Restore all members or none: a single member with an old journal breaks promises that it
+    /// made to the others.
     #[command(after_help = RESTORE_EXAMPLE)]
     Restore {
         #[command(flatten)]
@@ -197,9 +204,14 @@ pub struct ClusterArguments {
     /// The protocol [default: register]
     #[arg(global = true, long, value_name = "NAME")]
     protocol: Option<String>,
-    /// A member's id and address, such as 0=10.0.0.1:7000, optionally with its address for Redis clients,
-    /// such as 0=10.0.0.1:7000,10.0.0.1:6379; repeat for each member
-    #[arg(global = true, long = "member", value_name = "ID=ADDRESS[,CLIENTS]", value_parser = member)]
+    /// A member's id and address, such as 0=10.0.0.1:7000, optionally with its address for Redis
+    /// clients, such as 0=10.0.0.1:7000,10.0.0.1:6379; repeat for each member
+    #[arg(
+        global = true,
+        long = "member",
+        value_name = "ID=ADDRESS[,CLIENTS]",
+        value_parser = member
+    )]
     members: Vec<Member>,
     /// A listed member that joins later; repeat for each; for raft and database
     #[arg(global = true, long = "spare", value_name = "ID")]
@@ -325,7 +337,8 @@ pub struct Serve {
     /// Check the settings and keys, and start nothing
     #[arg(long)]
     check_config: bool,
-    /// Create the journal of a new member. The others reject one that ran before, until `quorate replace`
+    /// Create the journal of a new member. The others reject one that ran before, until
+    /// `quorate replace`
     #[arg(long)]
     bootstrap: bool,
     /// Let clients inject faults, for demonstrations and tests

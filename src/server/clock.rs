@@ -21,7 +21,8 @@ const PROBATION: Duration = Duration::from_secs(60);
 static ERROR_MS: AtomicI64 = AtomicI64::new(0);
 
 std::thread_local! {
-    /// The time of this thread and the error of its clock, in milliseconds, if it runs in a simulation.
+    /// The time of this thread and the error of its clock, in milliseconds, if it runs in a
+    /// simulation.
     static SIMULATED: Cell<Option<(u64, i64)>> = const { Cell::new(None) };
 }
 
@@ -30,8 +31,8 @@ pub(super) fn set_error(ms: i64) {
     ERROR_MS.store(ms, Ordering::Relaxed);
 }
 
-/// Runs `action` with this thread's time stopped at `ms` milliseconds, and its clock `error_ms` ahead of
-/// that; for simulations.
+/// Runs `action` with this thread's time stopped at `ms` milliseconds, and its clock `error_ms`
+/// ahead of that; for simulations.
 pub fn with_clock_at<T>(ms: u64, error_ms: i64, action: impl FnOnce() -> T) -> T {
     let before = SIMULATED.replace(Some((ms, error_ms)));
     let result = action();
@@ -78,7 +79,8 @@ impl StepGuard {
         }
     }
 
-    /// Reads the clock. A probation begins with the first reading after a step. `uptime` is monotonic.
+    /// Reads the clock. A probation begins with the first reading after a step. `uptime` is
+    /// monotonic.
     pub(super) fn sample(&mut self, uptime: Duration) {
         let lead = lead();
         let is_near = |other: i128| (lead - other).abs() <= STEP_MS_MAX;
@@ -96,8 +98,8 @@ impl StepGuard {
         let step = (lead - self.believed) / 1000;
         let left = millis(end.saturating_sub(uptime)).div_ceil(1000);
         Some(format!(
-            "this member's clock has jumped {step} s ahead: set it right, write at another member, or \
-             wait {left} s if it is right now"
+            "this member's clock has jumped {step} s ahead: set it right, write at another member, \
+             or wait {left} s if it is right now"
         ))
     }
 }

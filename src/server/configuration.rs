@@ -36,9 +36,9 @@
 //! retry_ms = 100
 //! ```
 //!
-//! A member with a `clients` address serves Redis clients there: see [`crate::redis::listener`]. Relative
-//! paths are relative to the file's directory. `quorate init` writes such files and the keys: see
-//! [`crate::operations::init`].
+//! A member with a `clients` address serves Redis clients there: see [`crate::redis::listener`].
+//! Relative paths are relative to the file's directory. `quorate init` writes such files and the
+//! keys: see [`crate::operations::init`].
 
 use std::collections::BTreeMap;
 
@@ -69,7 +69,8 @@ pub enum Network {
     Trusted,
 }
 
-/// The address of a host name that has none at the moment. Nothing can be sent there, so its member is down.
+/// The address of a host name that has none at the moment. Nothing can be sent there, so its member
+/// is down.
 pub const UNRESOLVED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// The default of [`Settings::snapshot_entries`].
@@ -102,7 +103,8 @@ pub struct Settings {
     pub members: Option<Vec<Member>>,
     /// The ids of members that do not belong to the initial membership and can join it later.
     pub spares: Option<Vec<u64>>,
-    /// The ids of members of Raft that were listed after the first start. Unlike `spares`, this may change.
+    /// The ids of members of Raft that were listed after the first start. Unlike `spares`, this may
+    /// change.
     pub added: Option<Vec<u64>>,
     /// The number of members that a read needs.
     pub read_quorum: Option<usize>,
@@ -127,10 +129,10 @@ pub struct Settings {
     /// setting into the log, and all members obey the log. A member needs several times as much
     /// memory: see "Capacity" in quorate's book.
     pub quota_bytes: Option<u64>,
-    /// Lets Raft's leader answer reads under a lease, without contacting a quorum. This is the maximum time
-    /// that a clock loses in `election_ms`, in milliseconds. If a clock loses more, or a process is
-    /// paused past its timers, a read may return an older value. Without it, each read contacts a majority
-    /// and does not depend on clocks.
+    /// Lets Raft's leader answer reads under a lease, without contacting a quorum. This is the
+    /// maximum time that a clock loses in `election_ms`, in milliseconds. If a clock loses more, or
+    /// a process is paused past its timers, a read may return an older value. Without it, each read
+    /// contacts a majority and does not depend on clocks.
     pub lease_drift_ms: Option<u32>,
     /// With `raft` and `pbft`, the largest difference between two members' clocks that counts as
     /// agreement, in milliseconds. A member whose clock differs more refuses commands. A key can
@@ -158,7 +160,8 @@ pub struct Member {
     pub id: u64,
     /// The host name or IP address, and the port, where the member receives datagrams.
     pub address: String,
-    /// The host name or IP address, and the port, where the member serves Redis clients, if it does.
+    /// The host name or IP address, and the port, where the member serves Redis clients, if it
+    /// does.
     #[serde(default)]
     pub clients: Option<String>,
 }
@@ -221,7 +224,8 @@ impl Cluster {
         self.members.keys().copied().collect()
     }
 
-    /// True if it has more than 64 members. Their ids are consecutive, and their sessions opened on demand.
+    /// True if it has more than 64 members. Their ids are consecutive, and their sessions opened on
+    /// demand.
     pub fn is_large(&self) -> bool {
         self.members.len() as u64 > MEMBERS_MAX
     }
@@ -406,9 +410,9 @@ pub enum ConfigurationError {
     Key(KeyError),
     /// There are no keys, and `insecure` is not set.
     #[error(
-        "members need keys, and none are configured: create a cluster with `quorate init`, or set `key` \
-         and `public_keys` to keys made by `quorate keygen`; use --insecure only on a network where \
-         anyone who can reach it may act as any member"
+        "members need keys, and none are configured: create a cluster with `quorate init`, or set \
+         `key` and `public_keys` to keys made by `quorate keygen`; use --insecure only on a \
+         network where anyone who can reach it may act as any member"
     )]
     NoKeys,
     /// A member has no public key.
@@ -786,7 +790,8 @@ fn distinct(
     }
 }
 
-/// Parses an address, or resolves a host name: to its lowest address, so that all members take the same.
+/// Parses an address, or resolves a host name: to its lowest address, so that all members take the
+/// same.
 fn address(whose: &str, address: &str) -> Result<SocketAddr, ConfigurationError> {
     let is_named = address.split_once(':').is_some_and(|(host, port)| {
         host.chars()

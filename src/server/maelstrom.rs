@@ -169,11 +169,17 @@ impl Workload {
 /// The options of a node.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Options {
-    /// Workload: lin-kv, txn-list-append, txn-rw-register, broadcast, g-set, pn-counter, g-counter, unique-ids or echo
+    /// Workload: lin-kv, txn-list-append, txn-rw-register, broadcast, g-set, pn-counter, g-counter,
+    /// unique-ids or echo
     #[arg(long, value_name = "NAME", value_parser = Workload::from_name)]
     pub workload: Workload,
     /// Protocol of lin-kv (raft, pbft, store or database) and of transactions (raft or pbft)
-    #[arg(long, value_name = "NAME", value_parser = ServedProtocol::from_name, default_value = "raft")]
+    #[arg(
+        long,
+        value_name = "NAME",
+        value_parser = ServedProtocol::from_name,
+        default_value = "raft"
+    )]
     pub protocol: ServedProtocol,
     /// Factor of all timeouts: 1 for each 40 ms of Maelstrom's --latency
     #[arg(long, value_name = "NUMBER", default_value = "1")]

@@ -39,7 +39,8 @@ pub struct Member<M: Served, F, S> {
     exports: BTreeMap<u64, State<M>>,
     /// The bytes that each connection has yet to fetch.
     fetches: BTreeMap<u64, std::vec::IntoIter<u8>>,
-    /// A step of a replacement, or the start of an export. It waits until the disk has everything, and all other input waits for it.
+    /// A step of a replacement, or the start of an export. It waits until the disk has everything,
+    /// and all other input waits for it.
     barrier: Option<Request>,
     clock_guard: Option<ClockGuard>,
     held: Vec<Held>,
@@ -67,7 +68,8 @@ impl fmt::Display for Exclusion {
         match self {
             Self::Rejected(node) => write!(
                 f,
-                "{node} has less on its disk than it had and takes no part: run `quorate replace {}`",
+                "{node} has less on its disk than it had and takes no part: run `quorate replace \
+                 {}`",
                 node.0
             ),
             Self::Removed(node) => write!(
@@ -134,11 +136,11 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.event_loop.wakes_at().into_iter().chain(probe).min()
     }
 
-    /// Runs one batch without blocking. Takes no requests while too many batches wait for the disk. Returns
-    /// the faults that a client asked to inject, if any.
+    /// Runs one batch without blocking. Takes no requests while too many batches wait for the disk.
+    /// Returns the faults that a client asked to inject, if any.
     ///
-    /// Inputs are recorded at `now` and replies at the later time of `clock`, as clients may send more during
-    /// the batch.
+    /// Inputs are recorded at `now` and replies at the later time of `clock`, as clients may send
+    /// more during the batch.
     ///
     /// # Errors
     ///
@@ -263,8 +265,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         }
     }
 
-    /// Sends the outputs that have become durable, without taking new input. True once no batch waits for the
-    /// disk.
+    /// Sends the outputs that have become durable, without taking new input. True once no batch
+    /// waits for the disk.
     ///
     /// # Errors
     ///
@@ -343,7 +345,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         (!reported?.nodes.contains(me)).then_some(Exclusion::Removed(me))
     }
 
-    /// The reason why a command would not be served now. Without a roster, all members count as reachable.
+    /// The reason why a command would not be served now. Without a roster, all members count as
+    /// reachable.
     fn unreadiness(&self) -> Option<String> {
         let all = || (0..MEMBERS_MAX).map(NodeId).collect::<NodeSet>();
         let reachable = self.roster().map_or_else(all, Roster::reachable);
@@ -473,7 +476,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         })
     }
 
-    /// A page of keys and values. A copy of the state costs little, as its collections are persistent.
+    /// A page of keys and values. A copy of the state costs little, as its collections are
+    /// persistent.
     fn export(&mut self, connection: u64, after: Option<Bytes>) -> Value {
         if after.is_none() {
             self.exports.insert(connection, self.state().clone());

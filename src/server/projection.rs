@@ -1,7 +1,8 @@
 //! A batch as commands on single keys, for recordings: `check-history` judges each key by itself.
 //!
-//! Bytes are escaped. A deadline becomes a deletion that is never answered, and so may take effect at any later
-//! time. Lengths, times, watches and lists of keys are left out. Replays have the batch itself, as an input.
+//! Bytes are escaped. A deadline becomes a deletion that is never answered, and so may take effect
+//! at any later time. Lengths, times, watches and lists of keys are left out. Replays have the
+//! batch itself, as an input.
 
 use quorate_machine::CallId;
 use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry, Outcome, Step};

@@ -58,7 +58,8 @@ pub enum RequestKind {
     FetchRequests,
     /// Fetches the next page, or nothing after the last.
     FetchNext,
-    /// Lists a page of keys: the first of the present state, or the one after this key in that same state.
+    /// Lists a page of keys: the first of the present state, or the one after this key in that same
+    /// state.
     Export(Option<Bytes>),
     /// Injects faults into this node's datagrams.
     Chaos(Chaos),
@@ -136,7 +137,8 @@ impl<M: Served> RequestTable<M> {
         }
     }
 
-    /// Turns a client's command into a call of this machine, in this state. None if it was answered at once.
+    /// Turns a client's command into a call of this machine, in this state. None if it was answered
+    /// at once.
     pub fn begin(
         &mut self,
         (machine, state): (&M, &State<M>),
@@ -183,8 +185,8 @@ impl<M: Served> RequestTable<M> {
         }
     }
 
-    /// The answer that an event of the machine gives, if its call still waits for one. `state` is the state
-    /// now.
+    /// The answer that an event of the machine gives, if its call still waits for one. `state` is
+    /// the state now.
     pub fn on_event(&mut self, event: M::Event, state: &State<M>) -> Option<PendingReply> {
         let call_id = M::call_id(&event)?;
         let waiting = self.waiting.remove(&call_id)?;
@@ -219,8 +221,8 @@ impl<M: Served> RequestTable<M> {
         self.next
     }
 
-    /// The client's session as hexadecimal text, with what this node's state adds to it. If a key is given,
-    /// the next command is about that key.
+    /// The client's session as hexadecimal text, with what this node's state adds to it. If a key
+    /// is given, the next command is about that key.
     pub fn session_token(
         &mut self,
         connection: u64,

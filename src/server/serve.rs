@@ -95,7 +95,8 @@ impl Display for ServeError {
             ),
             Self::Recording(path, error) => write!(
                 f,
-                "cannot create the recording {} ({error}): give --record a file that can be created",
+                "cannot create the recording {} ({error}): give --record a file that can be \
+                 created",
                 path.display()
             ),
             Self::System(error) => write!(f, "cannot start: {error}"),
@@ -196,8 +197,8 @@ pub fn check(settings: &Settings) -> Result<String, ConfigurationError> {
     ))
 }
 
-/// Adds a machine to the protocols that this process serves, for clusters of so many members. Settings and
-/// [`crate::cli`] know it by its name from then on.
+/// Adds a machine to the protocols that this process serves, for clusters of so many members.
+/// Settings and [`crate::cli`] know it by its name from then on.
 pub fn register<M: Served>(name: &str, members: RangeInclusive<usize>) -> ServedProtocol {
     let protocol = ServedProtocol::register(name, members);
     protocol.attach(Checker.visit::<M>());
@@ -252,8 +253,8 @@ impl Serving<'_> {
             Network::Hostile => Some((local.secret(cluster)).map_err(ServeError::Configuration)?),
             Network::Trusted => None,
         };
-        // Bind all addresses before the journal is opened, so that a node started twice by mistake creates
-        // none.
+        // Bind all addresses before the journal is opened, so that a node started twice by mistake
+        // creates none.
         let socket = UdpSocket::bind(local.listen)
             .map_err(|error| ServeError::Listen(local.listen, error))?;
         let ports = Ports::bind(cluster, local, options)?;
@@ -333,7 +334,8 @@ impl Serving<'_> {
     }
 }
 
-/// File descriptors that connections never take: for the journal, the sockets and the standard streams.
+/// File descriptors that connections never take: for the journal, the sockets and the standard
+/// streams.
 const RESERVED_DESCRIPTORS: usize = 48;
 
 /// The TCP ports of a member.

@@ -1,4 +1,5 @@
-//! The runtime's view of each protocol: its settings, and the translation of clients' commands and answers.
+//! The runtime's view of each protocol: its settings, and the translation of clients' commands and
+//! answers.
 //!
 //! Each protocol has one small file that implements [`Served`] for its machine.
 
@@ -52,11 +53,13 @@ pub trait Served: Operated {
     const NAME: &'static str;
     /// The label of datagrams and journals. Raise its version whenever their encoding changes.
     const VERSION: &'static str;
-    /// Raise this instead if only messages change. Journals stay readable; members of two revisions ignore each other.
+    /// Raise this instead if only messages change. Journals stay readable; members of two revisions
+    /// ignore each other.
     const REVISION: u32 = 0;
     /// The settings on which all members must agree, beside the protocol.
     type ClusterParameters: Serialize;
-    /// The state that a client carries from command to command, also to other connections and members.
+    /// The state that a client carries from command to command, also to other connections and
+    /// members.
     type Session: Clone + Serialize + DeserializeOwned;
 
     /// The settings on which all members of this cluster must agree.
@@ -102,18 +105,20 @@ pub trait Served: Operated {
     fn configured(cluster: &Cluster, local: &LocalMember) -> Result<Self, ConfigurationError> {
         Self::machine_with_keys(cluster, local)?.with_timeouts(cluster)
     }
-    /// The count of boots on this node's disk, if other members ignore requests with a lower one than before.
-    /// On a new disk it begins at the time in milliseconds, and so above that of a lost disk.
+    /// The count of boots on this node's disk, if other members ignore requests with a lower one
+    /// than before. On a new disk it begins at the time in milliseconds, and so above that of a
+    /// lost disk.
     fn boots<'a>(&self, _: &'a mut Self::Durable) -> Option<&'a mut u64> {
         None
     }
     /// A new session, for a client with this unique number.
     fn session(unique: u64) -> Self::Session;
-    /// Assigns a request id to the client's next command, so that the client can retry it here or at another
-    /// member. Where request ids are per key, `key` selects the key; without one, the previous key is used.
+    /// Assigns a request id to the client's next command, so that the client can retry it here or
+    /// at another member. Where request ids are per key, `key` selects the key; without one, the
+    /// previous key is used.
     fn assign_request_id(&self, _: &mut Self::Session, _: &State<Self>, _key: Option<&str>) {}
-    /// The assigned id in a form that all protocols share: client, serial number, and the key if it is for
-    /// one, in hexadecimal and joined by `-`.
+    /// The assigned id in a form that all protocols share: client, serial number, and the key if it
+    /// is for one, in hexadecimal and joined by `-`.
     fn next_request(_: &Self::Session) -> Option<String> {
         None
     }
@@ -132,7 +137,8 @@ pub trait Served: Operated {
     ///
     /// # Errors
     ///
-    /// The answer, if no call is needed to give it: mostly because the protocol does not support the command.
+    /// The answer, if no call is needed to give it: mostly because the protocol does not support
+    /// the command.
     fn call(
         &self,
         call_id: CallId,
@@ -144,8 +150,8 @@ pub trait Served: Operated {
     fn call_id(event: &Self::Event) -> Option<u64>;
     /// Translates an event into the client's answer, and updates the client's session.
     fn answer(event: Self::Event, session: &mut Self::Session, state: &State<Self>) -> Answer;
-    /// The position and description of a command that the node executed, where all members execute one order
-    /// of commands. Positions only grow until the node restarts.
+    /// The position and description of a command that the node executed, where all members execute
+    /// one order of commands. Positions only grow until the node restarts.
     fn executed(_: &Self::Event) -> Option<(u64, String)> {
         None
     }
@@ -155,12 +161,13 @@ pub trait Served: Operated {
         false
     }
 
-    /// True if the writes of each key are totally ordered, and quorum reads never return an older write than
-    /// before.
+    /// True if the writes of each key are totally ordered, and quorum reads never return an older
+    /// write than before.
     const ORDERED: bool = false;
     /// True if call ids must differ from those of other members and of earlier boots.
     const UNIQUE_CALL_IDS: bool = false;
-    /// True if writes get their stamps from the clock, so that a step of it matters: see [`crate::clock`].
+    /// True if writes get their stamps from the clock, so that a step of it matters: see
+    /// [`crate::clock`].
     const STAMPS_WRITES: bool = false;
 
     /// The members with which this one compares its clock, if the times of batches enter a log.
@@ -173,7 +180,8 @@ pub trait Served: Operated {
         None
     }
 
-    /// The position, in that order, of the value that an event wrote or read; none if there is no value.
+    /// The position, in that order, of the value that an event wrote or read; none if there is no
+    /// value.
     fn version(_: &Self::Event, _key: &str) -> Option<Stamp> {
         None
     }
@@ -393,8 +401,8 @@ pub enum Answer {
     Aged {
         /// The value.
         value: Option<String>,
-        /// The value was current less than this many milliseconds ago; 0 if it was current when the read
-        /// began.
+        /// The value was current less than this many milliseconds ago; 0 if it was current when the
+        /// read began.
         age_ms: u64,
     },
     /// The key's values: several, if concurrent writes conflict.
@@ -413,8 +421,8 @@ pub enum Answer {
     Unanswered,
     /// The outcome is unknown: the command may have taken effect, may take effect later, or never.
     Unknown,
-    /// The command did not take effect now. An earlier attempt with the same request id may have: the store
-    /// no longer remembers that id.
+    /// The command did not take effect now. An earlier attempt with the same request id may have:
+    /// the store no longer remembers that id.
     Forgotten,
     /// Items of a log.
     Items(Vec<String>),
@@ -431,8 +439,8 @@ pub trait ServedVisitor {
     fn visit<M: Served>(self) -> Self::Output;
 }
 
-/// The code for the machine of a protocol, as function pointers: the [attached](ServedProtocol::attach) ones, or those
-/// that the visitor gives for a built-in machine.
+/// The code for the machine of a protocol, as function pointers: the
+/// [attached](ServedProtocol::attach) ones, or those that the visitor gives for a built-in machine.
 pub fn functions<V: ServedVisitor<Output: Copy + 'static>>(
     protocol: ServedProtocol,
     visitor: V,

@@ -74,7 +74,8 @@ fn a_datagram_decodes_to_its_message() {
     }
 }
 
-/// Nodes of different versions cannot communicate if these bytes change: raise the protocol's version too.
+/// Nodes of different versions cannot communicate if these bytes change: raise the protocol's
+/// version too.
 #[test]
 fn the_encoding_is_stable() {
     let hex = |bytes: &[u8]| -> String { bytes.iter().map(|byte| format!("{byte:02x}")).collect() };

@@ -76,7 +76,8 @@ fn verdict(check: &Check) -> String {
         Ok(Verdict::Exhausted) => "holds".to_owned(),
         Ok(Verdict::Refuted { property }) => format!("violates {property}"),
         Ok(bounded @ Verdict::Bounded { .. }) => format!("no-verdict {bounded}"),
-        // These rules are properties in all but name: every distinct step of every world must keep them.
+        // These rules are properties in all but name: every distinct step of every world must keep
+        // them.
         Err(CheckError::Broken {
             rule: Rule::Journaled,
             ..

@@ -158,8 +158,8 @@ fn baseline(program: &Program, worlds: &[World], file: &Path) -> Result<Baseline
 }
 
 impl Mutant<'_> {
-    /// Searches the worlds that reach the mutation, the quickest first, until one is refuted. In any
-    /// other world the mutant is the correct protocol.
+    /// Searches the worlds that reach the mutation, the quickest first, until one is refuted. In
+    /// any other world the mutant is the correct protocol.
     fn test(&self, program: &Program, worlds: &[World], baseline: &Baseline) -> Result<Fate> {
         let mut reaching = Vec::new();
         for world in worlds {
@@ -171,8 +171,8 @@ impl Mutant<'_> {
         reaching.sort_by_key(|(time, _)| *time);
         let mut remark = None;
         for (time, world) in &reaching {
-            // A mutation may make a world infinite. The checker's watchdog needs ten seconds to tell
-            // an endless step from that, and gets them until one search has had no verdict.
+            // A mutation may make a world infinite. The checker's watchdog needs ten seconds to
+            // tell an endless step from that, and gets them until one search has had no verdict.
             let grace = Duration::from_secs(if remark.is_none() { 14 } else { 1 });
             let time_max = *time * 4 + grace;
             match program.check(world, Some(self.number), time_max)?.verdict {

@@ -1,8 +1,8 @@
 //! One build that contains every mutation, each behind a switch.
 //!
-//! A change of a protocol takes minutes to compile, because the models instantiate its generic code.
-//! So the mutants are not compiled one by one. This is the method of *mutant schemata* (Untch,
-//! Offutt and Harrold, ISSTA 1993).
+//! A change of a protocol takes minutes to compile, because the models instantiate its generic
+//! code. So the mutants are not compiled one by one. This is the method of *mutant schemata*
+//! (Untch, Offutt and Harrold, ISSTA 1993).
 
 use std::collections::BTreeSet;
 use std::fs;

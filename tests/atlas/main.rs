@@ -225,8 +225,9 @@ fn any_world_has_an_atlas_which_overwrites_nothing_else() {
 #[test]
 #[ignore = "needs Chromium"]
 fn pages_step_search_and_fit_a_phone_in_a_browser() {
-    let pages = "raft/figure-8-counted index bugs resolvers matrix/index raft/index pbft/six-replicas \
-        pbft/no-retransmission raft/vote-forgotten split_brain/no-settling backoff/fair-but-not-random";
+    let pages = "raft/figure-8-counted index bugs resolvers matrix/index raft/index \
+        pbft/six-replicas pbft/no-retransmission raft/vote-forgotten split_brain/no-settling \
+        backoff/fair-but-not-random";
     let frame = |page| {
         format!(
             "<iframe width=360 height=700 src='file://{}/{page}.html'></iframe>",

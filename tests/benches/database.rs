@@ -4,9 +4,9 @@
 //! cargo bench -p quorate --bench database     # report the load of the machine with the results
 //! ```
 //!
-//! The first two parts measure time: that of clients of processes on loopback, and that of a function. The
-//! last part counts the messages that two machines exchange, and their encoded bytes without the frames of
-//! datagrams.
+//! The first two parts measure time: that of clients of processes on loopback, and that of a
+//! function. The last part counts the messages that two machines exchange, and their encoded bytes
+//! without the frames of datagrams.
 
 use std::collections::VecDeque;
 use std::hint::black_box;
@@ -149,8 +149,8 @@ fn table(writes: impl Iterator<Item = (usize, u64)>) -> Table {
     }
 }
 
-/// Lets the second replica compare its table with the first until both are equal. Returns the numbers of
-/// comparisons, messages and bytes.
+/// Lets the second replica compare its table with the first until both are equal. Returns the
+/// numbers of comparisons, messages and bytes.
 fn reconcile(machines: &[Database; 2], tables: [Table; 2]) -> [usize; 3] {
     let mut tables = tables.into_iter();
     let mut replicas = [0, 1].map(|at: usize| {

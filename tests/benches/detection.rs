@@ -5,9 +5,9 @@
 //! cargo bench -p quorate --bench detection -- 20  # with 20 trials for each rate of loss
 //! ```
 //!
-//! Five members run the machine of `quorate serve --protocol membership` on loopback. Relays between them
-//! lose some datagrams. In each trial all members run for a while, during which every suspicion is a false
-//! positive. Then one member stops, and the others detect it.
+//! Five members run the machine of `quorate serve --protocol membership` on loopback. Relays
+//! between them lose some datagrams. In each trial all members run for a while, during which every
+//! suspicion is a false positive. Then one member stops, and the others detect it.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -71,7 +71,8 @@ fn main() -> io::Result<()> {
     let machine = machine(NodeId(0));
     let bound = machine.detection_ms_max(MEMBERS - 1);
     println!(
-        "{MEMBERS} members, a period of {} ms, a suspicion of {} periods, {} helpers; {trials} trials each;",
+        "{MEMBERS} members, a period of {} ms, a suspicion of {} periods, {} helpers; {trials} \
+         trials each;",
         machine.period_ms, machine.suspicion_periods, machine.helpers
     );
     println!("without loss every member detects a failure within {bound} ms\n");

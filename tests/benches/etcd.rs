@@ -1,19 +1,21 @@
-//! Three members of Raft, alternately with three of etcd and three of an older quorate, on loopback. Each process
-//! flushes a disk of its own before it answers.
+//! Three members of Raft, alternately with three of etcd and three of an older quorate, on
+//! loopback. Each process flushes a disk of its own before it answers.
 //!
 //! ```sh
-//! cargo bench --bench etcd -- [OLD_PROGRAM [NEW_PROGRAM]]      # with `etcd` on the path: Debian's etcd-server
+//! # With `etcd` on the path: Debian's etcd-server
+//! cargo bench --bench etcd -- [OLD_PROGRAM [NEW_PROGRAM]]
 //! ```
 //!
-//! Each client has a thread and a connection, and waits for each reply or pipeline: by gRPC with etcd, otherwise
-//! by the Redis protocol. Writers ask the leader. Readers spread over all members that answer them.
+//! Each client has a thread and a connection, and waits for each reply or pipeline: by gRPC with
+//! etcd, otherwise by the Redis protocol. Writers ask the leader. Readers spread over all members
+//! that answer them.
 //!
-//! Two more rivals show what the machine allows: a single member of ours, which replicates nothing, and
-//! `redis-server` without a disk, if that is on the path.
+//! Two more rivals show what the machine allows: a single member of ours, which replicates nothing,
+//! and `redis-server` without a disk, if that is on the path.
 //!
-//! Our members encrypt their messages, and etcd's do not. The clients run on the same machine and take time
-//! from the members. Report the load with the results, and keep temporary files on a disk: memory has nothing
-//! to flush.
+//! Our members encrypt their messages, and etcd's do not. The clients run on the same machine and
+//! take time from the members. Report the load with the results, and keep temporary files on a
+//! disk: memory has nothing to flush.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

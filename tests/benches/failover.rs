@@ -1,5 +1,5 @@
-//! The time for which three members of Raft execute no write, after the leader is killed and after a
-//! partition of all members ends.
+//! The time for which three members of Raft execute no write, after the leader is killed and after
+//! a partition of all members ends.
 //!
 //! ```sh
 //! cargo bench -p quorate --bench failover

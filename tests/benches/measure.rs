@@ -22,8 +22,8 @@ pub(crate) struct Latencies {
 }
 
 impl Latencies {
-    /// Measures clients that repeat a request for some time. `client` connects a client, and returns its
-    /// request.
+    /// Measures clients that repeat a request for some time. `client` connects a client, and
+    /// returns its request.
     pub(crate) fn measure<F>(clients: usize, time: Duration, client: impl Fn(usize) -> F) -> Self
     where
         F: FnMut() + Send + 'static,

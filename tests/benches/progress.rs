@@ -1,5 +1,5 @@
-//! The time until real clusters serve again after faults that once stopped them, and until a follower catches up by
-//! a snapshot while clients write. Takes three minutes.
+//! The time until real clusters serve again after faults that once stopped them, and until a
+//! follower catches up by a snapshot while clients write. Takes three minutes.
 //!
 //! ```sh
 //! cargo bench --bench progress

@@ -1,5 +1,6 @@
-//! The cost of many keys: 64 clients write new keys at three members, first with few keys and then with many.
-//! It shows steps that take time in proportion to the state, and snapshots that block clients.
+//! The cost of many keys: 64 clients write new keys at three members, first with few keys and then
+//! with many. It shows steps that take time in proportion to the state, and snapshots that block
+//! clients.
 //!
 //! ```sh
 //! cargo bench -p quorate --bench scale                  # all protocols of the list

@@ -1,5 +1,5 @@
-//! The cost of tolerating Byzantine members: the same requests to four members of PBFT and to three of Raft,
-//! alternately, on loopback.
+//! The cost of tolerating Byzantine members: the same requests to four members of PBFT and to three
+//! of Raft, alternately, on loopback.
 //!
 //! ```sh
 //! cargo bench -p quorate --bench served      # report the load of the machine with the results
@@ -27,7 +27,8 @@ fn crypto_time(members: &Members) -> Duration {
     Duration::from_micros(micros.map(|it| it.parse::<u64>().expect("a number")).sum())
 }
 
-/// Measures clients that read or write, spread over the members. Returns the columns and the throughput.
+/// Measures clients that read or write, spread over the members. Returns the columns and the
+/// throughput.
 fn measure(members: &Members, clients: usize, reads: bool) -> (String, f64) {
     let serving = members.serving();
     let before = crypto_time(members);

@@ -1,13 +1,13 @@
-//! The cost of finding the differences of two replicas, in messages and bytes, compared with sending
-//! everything.
+//! The cost of finding the differences of two replicas, in messages and bytes, compared with
+//! sending everything.
 //!
 //! ```sh
 //! cargo bench -p quorate --bench sync            # a million keys
 //! cargo bench -p quorate --bench sync -- 100000  # fewer
 //! ```
 //!
-//! The results do not depend on time or load: two machines exchange messages, whose encoded bytes are counted
-//! without the frames of datagrams.
+//! The results do not depend on time or load: two machines exchange messages, whose encoded bytes
+//! are counted without the frames of datagrams.
 
 use std::collections::VecDeque;
 use std::env;
@@ -135,7 +135,8 @@ fn count(message: &Message<Sha256Digest>, cost: &mut Cost) {
     cost.bytes += bytes.len();
 }
 
-/// Lets the first replica compare its tree with the second until no message is left. Both are equal then.
+/// Lets the first replica compare its tree with the second until no message is left. Both are equal
+/// then.
 fn reconcile(machines: &[Sync<Sha256>; 2], mut replicas: [Replica; 2]) -> Cost {
     let mut cost = Cost::default();
     let mut out = Outbox::default();

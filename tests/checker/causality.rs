@@ -1,4 +1,5 @@
-//! Causal consistency of histories: published examples, and random histories against the definition.
+//! Causal consistency of histories: published examples, and random histories against the
+//! definition.
 
 use std::collections::BTreeMap;
 
@@ -141,8 +142,9 @@ fn a_put_of_unknown_outcome_may_take_effect_late_or_never() {
     assert!(causal(&without_cause).is_err());
 }
 
-/// The definition as written (Bouajjani et al., table 1): some subset of the puts of unknown outcome, some
-/// total order, and some causal order within it that extends the session order explain every get.
+/// The definition as written (Bouajjani et al., table 1): some subset of the puts of unknown
+/// outcome, some total order, and some causal order within it that extends the session order
+/// explain every get.
 struct Definition {
     operations: Vec<One>,
     /// The session order: pairs of operations, the earlier one first.

@@ -1,5 +1,5 @@
-//! `Seq`, `Map` and `NodeSet` against the collections of `std`, and their canonical hashes, orders and
-//! encodings, on which the checker and the wire rely.
+//! `Seq`, `Map` and `NodeSet` against the collections of `std`, and their canonical hashes, orders
+//! and encodings, on which the checker and the wire rely.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
@@ -48,7 +48,8 @@ fn fed(value: &impl Hash) -> Vec<u8> {
     recorder.0
 }
 
-/// Checks that equality, order, hash and encoding of two values agree, and that hashes are prefix-free.
+/// Checks that equality, order, hash and encoding of two values agree, and that hashes are
+/// prefix-free.
 fn assert_coherent<T: Value>(left: &T, right: &T) {
     let (left_fed, right_fed) = (fed(left), fed(right));
     let bytes = |value| postcard::to_stdvec(value).unwrap();
@@ -72,8 +73,8 @@ fn assert_encoded_as<T: Value, M: Serialize>(value: &T, model: &M) {
     assert_eq!(&serde_json::from_str::<T>(&text).unwrap(), value);
 }
 
-/// Decodes a value or refuses it, without a panic. The encoding of the value has the same bytes, or fewer
-/// where postcard accepts overlong numbers.
+/// Decodes a value or refuses it, without a panic. The encoding of the value has the same bytes, or
+/// fewer where postcard accepts overlong numbers.
 fn decode<T: Value>(bytes: &[u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes::<T>(bytes).ok()?;
     let read = &bytes[..bytes.len() - rest.len()];
@@ -82,7 +83,8 @@ fn decode<T: Value>(bytes: &[u8]) -> Option<T> {
     Some(value)
 }
 
-/// An operation on the current version of a collection, a copy of it, or another version to go on with.
+/// An operation on the current version of a collection, a copy of it, or another version to go on
+/// with.
 #[derive(Clone, Debug)]
 enum Move<Op> {
     Change(Op),
@@ -99,8 +101,8 @@ fn moves<Op: Clone + Debug>(op: impl Strategy<Value = Op>) -> impl Strategy<Valu
     vec(one, 0..40)
 }
 
-/// Applies the moves to collections and to their models. Versions share structure, but a change of one must
-/// not be visible in another.
+/// Applies the moves to collections and to their models. Versions share structure, but a change of
+/// one must not be visible in another.
 fn versions<C: Clone + Default, M: Clone + Default, Op>(
     moves: &[Move<Op>],
     change: impl Fn(&Op, &mut C, &mut M),
@@ -393,7 +395,8 @@ fn assert_map_is(map: &Map<u16, u8>, model: &Model, keys: u16) {
     assert_independent_of_history(map, model, keys);
 }
 
-/// Builds the same content in other orders and with removals, and checks that there is no difference.
+/// Builds the same content in other orders and with removals, and checks that there is no
+/// difference.
 fn assert_independent_of_history(map: &Map<u16, u8>, model: &Model, keys: u16) {
     let entries = || model.iter().map(|(key, value)| (*key, *value));
     let forwards: Map<u16, u8> = entries().collect();
@@ -711,7 +714,8 @@ fn a_length_beyond_the_input_is_refused() {
     refuses::<Map<u64, Map<u64, u64>>>(&[1, 7]);
 }
 
-/// An iterator that fails the test if its length is asked for: code that never asks cannot reserve by it.
+/// An iterator that fails the test if its length is asked for: code that never asks cannot reserve
+/// by it.
 struct NoHint(std::ops::Range<u8>);
 
 impl Iterator for NoHint {

@@ -95,11 +95,16 @@ proptest! {
             return Ok(());
         }
         let world = AnyWorld::from(plan.world());
-        for (exact, stop) in [(false, Stop::Never), (true, Stop::Never), (false, Stop::AtViolation)] {
+        for (exact, stop) in [
+            (false, Stop::Never),
+            (true, Stop::Never),
+            (false, Stop::AtViolation),
+        ] {
             let options = Options { exact, stop, ..Options::default() };
             let workers = Workers { threads, ..Workers::default() };
             let alone = search(&world, options, &mut ignore_progress);
-            let together = search_with(&world, options, &workers, &mut ignore_progress).expect("workers");
+            let together =
+                search_with(&world, options, &workers, &mut ignore_progress).expect("workers");
             prop_assert_eq!(facts(&together), facts(&alone));
         }
     }
@@ -359,7 +364,8 @@ fn the_engine_has_the_counts_of_stateright_and_shortest_examples() {
     assert!(path.len() <= their_path.into_actions().len());
 }
 
-/// The new call of a recovery causes messages without end, which a call at the next contact may or may not stop.
+/// The new call of a recovery causes messages without end, which a call at the next contact may or
+/// may not stop.
 #[test]
 fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
     let plan = Plan {
@@ -372,7 +378,8 @@ fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
     assert_eq!(Counts::from(&outcome), count(plan.world()));
 }
 
-/// Two restarts send different messages, and the arrivals after them leave the same node. Few random worlds have that.
+/// Two restarts send different messages, and the arrivals after them leave the same node. Few
+/// random worlds have that.
 #[test]
 fn recoveries_differ_by_what_a_restart_sends() {
     let plan = Plan {

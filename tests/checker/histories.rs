@@ -1,5 +1,5 @@
-//! Linearizability and regularity: known histories, and random ones against stateright and against every
-//! order.
+//! Linearizability and regularity: known histories, and random ones against stateright and against
+//! every order.
 
 #![expect(
     clippy::trivially_copy_pass_by_ref,
@@ -337,8 +337,8 @@ fn turns<C: Debug, R: Debug>(
     proptest::collection::vec(turn, 0..=length)
 }
 
-/// The events of these turns, each with the number of a thread. A client that abandons a call goes on as
-/// another thread.
+/// The events of these turns, each with the number of a thread. A client that abandons a call goes
+/// on as another thread.
 fn played<C: Clone, R: Clone>(
     turns: &[Turn<C, R>],
     operations: u32,
@@ -527,8 +527,9 @@ impl Specification for WholeStore {
     }
 }
 
-/// Regularity of a register, whose writes are blind: each read returns the initial value, and no write
-/// precedes it; or the value of a write that it does not precede, with no write between the two.
+/// Regularity of a register, whose writes are blind: each read returns the initial value, and no
+/// write precedes it; or the value of a write that it does not precede, with no write between the
+/// two.
 fn every_read_found_a_last_write(history: &RegisterHistory) -> bool {
     let operations = history.operations();
     let writes = || {
@@ -579,8 +580,8 @@ fn explains<S: Specification>(
     left.iter().all(|operation| operation.reply.is_none())
 }
 
-/// The verdict of the checker, after a check of its proof: an order that explains the history, or an
-/// operation that no order explains.
+/// The verdict of the checker, after a check of its proof: an order that explains the history, or
+/// an operation that no order explains.
 fn verdict<S: Specification>(
     initial: &S,
     history: &History<S::Call, S::Reply>,
@@ -603,7 +604,11 @@ fn verdict<S: Specification>(
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4_000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 4_000,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn registers_agree_with_stateright(turns in register_turns()) {
@@ -639,7 +644,9 @@ proptest! {
     }
 
     #[test]
-    fn regular_means_that_every_read_returns_a_write_that_may_be_the_last(turns in register_turns()) {
+    fn regular_means_that_every_read_returns_a_write_that_may_be_the_last(
+        turns in register_turns(),
+    ) {
         let history = recorded(played(&turns, 8, register_fits));
         prop_assert_eq!(is_regular(&history), every_read_found_a_last_write(&history));
         prop_assert!(is_regular(&history) || !is_linearizable(&history));
@@ -700,8 +707,8 @@ enum Client {
 
 type LongHistory = Vec<Event<RegisterCall<u32>, RegisterReply<u32>>>;
 
-/// A history of `length` calls, each of which takes effect at one moment before it returns. About `lost`
-/// percent get no reply, and of these about half take effect.
+/// A history of `length` calls, each of which takes effect at one moment before it returns. About
+/// `lost` percent get no reply, and of these about half take effect.
 fn made(seed: u64, clients: u64, length: u32, lost: u64) -> LongHistory {
     let mut random = SplitMix(seed);
     let mut register = 0;
@@ -753,7 +760,11 @@ fn corrupted(mut events: LongHistory) -> Option<(LongHistory, OperationId)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 64,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn linearizable_histories_are_accepted_and_one_invented_value_is_refused(
@@ -799,7 +810,8 @@ fn the_search_does_not_recurse() {
 
 #[test]
 fn pending_writes_do_not_multiply_the_search() {
-    // Forty pending writes, of two values or of forty, then reads of each, and a read of another value.
+    // Forty pending writes, of two values or of forty, then reads of each, and a read of another
+    // value.
     for values in [2, 40] {
         let pending = (0..40).map(|id| put(OperationId(id), 1 + id % values));
         let read = |id, found| [get(OperationId(id)), value(OperationId(id), found)];

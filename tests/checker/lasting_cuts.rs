@@ -15,7 +15,13 @@ state! {
     struct Poll { quorum: usize, is_restless: bool }
     enum Message { Ask(CallId), Echo(CallId), Heartbeat }
     #[derive(Default)]
-    struct Memory { call: Option<CallId>, echoes: NodeSet, heard: NodeSet, epoch: u8, has_ticked: bool }
+    struct Memory {
+        call: Option<CallId>,
+        echoes: NodeSet,
+        heard: NodeSet,
+        epoch: u8,
+        has_ticked: bool,
+    }
 }
 
 impl Protocol for Poll {

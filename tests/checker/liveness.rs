@@ -1,5 +1,5 @@
-//! `eventually`: the engine's search for fair runs that miss a goal, against another algorithm on random
-//! worlds.
+//! `eventually`: the engine's search for fair runs that miss a goal, against another algorithm on
+//! random worlds.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
@@ -109,7 +109,8 @@ fn random_world(seed: u64, crashes: u32, cuts: u32) -> RandomWorld {
         .eventually("nothing", |_| false)
 }
 
-/// The weak fairness constraint that an action satisfies. Nothing if the adversary need never take it.
+/// The weak fairness constraint that an action satisfies. Nothing if the adversary need never take
+/// it.
 fn constraint(action: &Action) -> Option<String> {
     match action {
         Action::Call { client, .. } => Some(format!("call of {client}")),
@@ -121,11 +122,12 @@ fn constraint(action: &Action) -> Option<String> {
     }
 }
 
-/// The transitions from a state: the constraint that each satisfies, and the number of the next state.
+/// The transitions from a state: the constraint that each satisfies, and the number of the next
+/// state.
 type Edges = Vec<(Option<String>, usize)>;
 
-/// All states of a world, compared by full equality, and the transitions from each. Nothing if there are more
-/// than 3,000.
+/// All states of a world, compared by full equality, and the transitions from each. Nothing if
+/// there are more than 3,000.
 fn graph(world: &RandomWorld) -> Option<(Vec<WorldState>, Vec<Edges>)> {
     let mut states = vec![world.initial()];
     let mut numbers = HashMap::from([(states[0].clone(), 0)]);
@@ -150,8 +152,8 @@ fn graph(world: &RandomWorld) -> Option<(Vec<WorldState>, Vec<Edges>)> {
     Some((states, edges))
 }
 
-/// The states of `left` from which a fair run stays in `left` for ever: Emerson and Lei's greatest fixed
-/// point. A run may end in a state if no constraint is enabled there.
+/// The states of `left` from which a fair run stays in `left` for ever: Emerson and Lei's greatest
+/// fixed point. A run may end in a state if no constraint is enabled there.
 fn fair_states(edges: &[Edges], mut left: BTreeSet<usize>) -> BTreeSet<usize> {
     let all = edges.iter().flatten();
     let constraints: BTreeSet<&String> = all.filter_map(|(own, _)| own.as_ref()).collect();
@@ -196,7 +198,8 @@ fn repeated(steps: &[(WorldState, Option<Action>)]) -> &[(WorldState, Option<Act
     &steps[start.unwrap_or(steps.len() - 1)..]
 }
 
-/// The constraints that are enabled all the way, and never satisfied: none if the run is weakly fair.
+/// The constraints that are enabled all the way, and never satisfied: none if the run is weakly
+/// fair.
 fn neglected(world: &RandomWorld, repeated: &[(WorldState, Option<Action>)]) -> BTreeSet<String> {
     let enabled = repeated.iter().map(|(state, _)| {
         let mut enabled = BTreeSet::new();
@@ -254,8 +257,8 @@ proptest! {
     }
 }
 
-/// The random worlds of the test above are no special case: goals hold, or a cycle or a final state misses
-/// them.
+/// The random worlds of the test above are no special case: goals hold, or a cycle or a final state
+/// misses them.
 #[test]
 fn random_worlds_satisfy_goals_and_violate_them_by_cycles_and_by_final_states() {
     let (mut satisfied, mut cycles, mut ends) = (0, 0, 0);
@@ -282,7 +285,8 @@ fn random_worlds_satisfy_goals_and_violate_them_by_cycles_and_by_final_states() 
     );
 }
 
-/// One of two people who meet in a corridor and step aside for each other: the usual example of a livelock.
+/// One of two people who meet in a corridor and step aside for each other: the usual example of a
+/// livelock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Walker {
     me: u64,

@@ -1,4 +1,5 @@
-//! The checker against brute force, stateright and published counts; and the collections of its states.
+//! The checker against brute force, stateright and published counts; and the collections of its
+//! states.
 #![allow(missing_docs, reason = "the names say it; this crate is not published")]
 
 mod causality;

@@ -59,8 +59,8 @@ impl Sample for u8 {
     }
 }
 
-/// A protocol that is correct if its types are. A call stores a number on the disk `D`, and sends it
-/// to the others as `M`, which keep it in their memory `V`.
+/// A protocol that is correct if its types are. A call stores a number on the disk `D`, and sends
+/// it to the others as `M`, which keep it in their memory `V`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 struct Copier<D, M, V>(PhantomData<(D, M, V)>);
@@ -119,7 +119,9 @@ macro_rules! sample {
 state! {
     #[derive(Default)] struct Skipped { term: u8, #[serde(skip)] vote: u8 }
     #[derive(Default)] struct Flattened { #[serde(flatten)] inner: Skipped }
-    #[derive(Default)] struct Sparse { #[serde(skip_serializing_if = "Option::is_none")] value: Option<u8> }
+    #[derive(Default)] struct Sparse {
+        #[serde(skip_serializing_if = "Option::is_none")] value: Option<u8>,
+    }
 }
 
 sample!(Skipped, vote => Self { term: 0, vote });
@@ -292,7 +294,18 @@ fn a_ghost_whose_comparisons_ignore_a_field_is_noticed() {
 state! {
     /// A broadcast with one mistake: a call is announced to all nodes, which note that in memory.
     #[derive(Copy)]
-    enum Mistake { None, HashSet, GlobalCounter, OnlyAtN0, Loop, Recursion, EndlessOutput, PanickingDelay, HugeDelay, PanickingTimer }
+    enum Mistake {
+        None,
+        HashSet,
+        GlobalCounter,
+        OnlyAtN0,
+        Loop,
+        Recursion,
+        EndlessOutput,
+        PanickingDelay,
+        HugeDelay,
+        PanickingTimer,
+    }
 }
 
 impl Protocol for Mistake {

@@ -10,7 +10,17 @@ use quorate_checker::world::{AnyWorld, Disk};
 state! {
     /// A node asks n0, every 100 ms, which is ready 2 s after its start.
     #[derive(Copy)]
-    enum Echo { Correct, RepliesTwice, RepliesElsewhere, Refuses, RefusesAtN1, RefusesAtFirst, AsksOnce, CountsRetries, KeepsRequests }
+    enum Echo {
+        Correct,
+        RepliesTwice,
+        RepliesElsewhere,
+        Refuses,
+        RefusesAtN1,
+        RefusesAtFirst,
+        AsksOnce,
+        CountsRetries,
+        KeepsRequests,
+    }
     #[derive(Default)]
     struct Memory { is_ready: bool, waiting: Option<CallId>, retries: u64, requests: Vec<CallId> }
     enum Timer { Ready, Retry }
@@ -89,7 +99,8 @@ fn world(echo: Echo) -> WorldOf<Echo> {
         .crashes(0..2, 1)
 }
 
-/// Checks a world. Where it holds or has a trace, the definition of recoveries must agree with the engine.
+/// Checks a world. Where it holds or has a trace, the definition of recoveries must agree with the
+/// engine.
 fn check(world: impl Into<AnyWorld>) -> Result<Report, String> {
     let world: AnyWorld = world.into();
     let check = Check::unpinned(move || world.clone());

@@ -32,7 +32,8 @@ pub(crate) struct Memory {
 impl quorate_machine::Data for Stored {}
 
 impl RandomMachine {
-    /// A number below `below`. The label is part of the hash: another label is another world for every seed.
+    /// A number below `below`. The label is part of the hash: another label is another world for
+    /// every seed.
     fn draw(&self, label: &str, state: &State<Self>, input: u64, below: u64) -> u64 {
         fingerprint(&(self.seed, self.me, label, state, input)) % below
     }
@@ -274,7 +275,8 @@ impl Plan {
         world
     }
 
-    /// The world with properties of the environment alone, and every message kept: what fused steps allow.
+    /// The world with properties of the environment alone, and every message kept: what fused steps
+    /// allow.
     pub(crate) fn observed(&self) -> World<RandomMachine, Digest> {
         let plan = Self {
             drops_obsolete: false,

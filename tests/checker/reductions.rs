@@ -92,7 +92,8 @@ fn the_audit_refutes_what_brute_force_refutes() {
             obsolete::obligations(world),
             check_dropped(&world(), usize::MAX),
         );
-        // The audit is stricter in one case: it objects to a lost forgery even if that has no effect.
+        // The audit is stricter in one case: it objects to a lost forgery even if that has no
+        // effect.
         let is_strict = (audit.as_ref()).is_err_and(|it| it.contains("cannot be forged"));
         assert!(
             is_strict || oracle.is_ok() == audit.is_ok(),
@@ -261,8 +262,8 @@ fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
     assert!(audit(100, late).unwrap_err().contains("has an effect"));
 }
 
-/// The number of states in a network that is a multiset and may lose any message: that of stateright's
-/// actors, and of most models.
+/// The number of states in a network that is a multiset and may lose any message: that of
+/// stateright's actors, and of most models.
 fn states_with_a_lossy_multiset(world: &AnyWorld) -> usize {
     /// A state without messages, and its messages, sorted.
     type Whole = (WorldState, Vec<Shared<AnyEnvelope>>);

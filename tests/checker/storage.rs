@@ -12,11 +12,15 @@ use quorate_checker::value::fingerprint;
 proptest! {
     #[test]
     fn a_table_is_a_set_of_72_bits(
-        batches in vec(vec((0..3_u128, prop_oneof![1_u64.., 1..40_u64, u64::MAX - 40..]), 0..400), 0..10),
+        batches in vec(
+            vec((0..3_u128, prop_oneof![1_u64.., 1..40_u64, u64::MAX - 40..]), 0..400),
+            0..10,
+        ),
     ) {
         let (table, mut model) = (Table::default(), BTreeSet::new());
         for batch in batches {
-            let keys: Vec<u128> = batch.iter().map(|(high, low)| high << 70 | u128::from(*low)).collect();
+            let keys: Vec<u128> =
+                batch.iter().map(|(high, low)| high << 70 | u128::from(*low)).collect();
             let new: Vec<usize> = (0..keys.len()).filter(|at| model.insert(keys[*at])).collect();
             prop_assert_eq!(table.insert(&keys), new);
         }
@@ -26,7 +30,8 @@ proptest! {
     fn states_come_back_from_memory_and_disk_in_order(
         vectors in vec(vec(any::<u32>(), 0..9), 0..300), shift in 0..32_u32, room in 0..2_000_usize,
     ) {
-        let vectors: Vec<Vec<u32>> = vectors.iter().map(|all| all.iter().map(|n| n >> shift).collect()).collect();
+        let vectors: Vec<Vec<u32>> =
+            vectors.iter().map(|all| all.iter().map(|n| n >> shift).collect()).collect();
         let (mut level, mut back) = (Level::new(room), Vec::new());
         vectors.iter().for_each(|vector| level.push(vector));
         level.seal();

@@ -71,8 +71,10 @@ proptest! {
     fn a_violation_has_the_trace_of_the_search_of_every_state(plan in plan()) {
         if let Some(world) = small(&plan).map(AnyWorld::without_progress) {
             for stop in [Stop::AtViolation, Stop::Never] {
-                let all = search(&world, Options { stop, ..Options::default() }, &mut ignore_progress);
-                let subsumed = search(&world, Options { stop, ..subsuming() }, &mut ignore_progress);
+                let all =
+                    search(&world, Options { stop, ..Options::default() }, &mut ignore_progress);
+                let subsumed =
+                    search(&world, Options { stop, ..subsuming() }, &mut ignore_progress);
                 prop_assert_eq!(subsumed.trace, all.trace);
             }
         }

@@ -18,8 +18,8 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_models::reference_models::two_phase;
 use serde::{Deserialize, Serialize};
 
-/// A machine whose behaviour is a hash of its seed, its input and the numbers of nodes that it knows, never
-/// of their ids: unless it is biased, nodes are symmetric.
+/// A machine whose behaviour is a hash of its seed, its input and the numbers of nodes that it
+/// knows, never of their ids: unless it is biased, nodes are symmetric.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Unbiased {
     seed: u64,
@@ -342,7 +342,8 @@ fn a_ghost_that_does_not_permute_its_nodes_is_refuted() {
 
 #[test]
 fn two_phase_commit_has_as_many_states_as_classes_of_resource_managers() {
-    // 6,656 is also the count with sorted tuples, a canonical form that exists where no node names another.
+    // 6,656 is also the count with sorted tuples, a canonical form that exists where no node names
+    // another.
     for (resources, reduced) in [(3, 80), (5, 314), (12, 6_656)] {
         let world = two_phase(resources).symmetric(NodeSet::first(resources));
         let outcome = search(&world, Options::default(), &mut ignore_progress);
@@ -402,7 +403,8 @@ impl Forgetful {
     }
 }
 
-/// Two such states have the same pairs of parts, up to symmetry, and only all parts together tell them apart.
+/// Two such states have the same pairs of parts, up to symmetry, and only all parts together tell
+/// them apart.
 #[test]
 fn a_ring_of_messages_differs_from_one_in_the_other_direction() {
     let all = NodeSet::first(3);

@@ -1,4 +1,5 @@
-//! Worlds: published state counts, and every kind of fault, failure and property on a small machine.
+//! Worlds: published state counts, and every kind of fault, failure and property on a small
+//! machine.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -66,7 +67,8 @@ fn brute_force_and_stateright_count_the_same_with_one_thread_and_with_two() {
     }
 }
 
-/// The fingerprint of the initial state. If it changes, so does every fingerprint that was ever written down.
+/// The fingerprint of the initial state. If it changes, so does every fingerprint that was ever
+/// written down.
 const INITIAL: u64 = 489_867_365_178_503_886;
 
 #[test]
@@ -141,7 +143,8 @@ fn no_message_crosses_a_cut_until_it_heals() {
     assert!(delivers(&healed.expect("the cut can heal")));
 }
 
-/// Counts to 3 on its disk, and sends each count to node 1, which stores the largest that it received.
+/// Counts to 3 on its disk, and sends each count to node 1, which stores the largest that it
+/// received.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Counter {
     panics_at: u8,
@@ -309,7 +312,8 @@ fn a_trace_is_a_shortest_one_and_the_same_in_every_run() {
         });
         let outcome = search(&world, Options::default(), &mut ignore_progress);
         let path = outcome.trace.expect("a resource manager may commit");
-        // Three prepare, the manager receives three messages and decides, one receives the decision.
+        // Three prepare, the manager receives three messages and decides, one receives the
+        // decision.
         assert_eq!(path.len(), 8);
         page("two-phase", &world, property, &path, Source::Search)
     };

@@ -16,15 +16,18 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("clock", "Clocks are values: nothing in them waits."),
     (
         "detector",
-        "The cluster is one synchronous machine, and a node is rightly suspected while its link is down.",
+        "The cluster is one synchronous machine, and a node is rightly suspected while its link is \
+         down.",
     ),
     (
         "split_brain",
-        "The cluster is one synchronous machine, which asks *a side goes on* under cuts of its own.",
+        "The cluster is one synchronous machine, which asks *a side goes on* under cuts of its \
+         own.",
     ),
     (
         "singleton",
-        "Neither the lease authority nor the resource has a substitute, so neither is deaf, mute or cut off.",
+        "Neither the lease authority nor the resource has a substitute, so neither is deaf, mute \
+         or cut off.",
     ),
     (
         "batch",

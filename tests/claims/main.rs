@@ -1,13 +1,15 @@
 //! Every claim of the registry as a test of its own: `cargo test raft`, `cargo test raft::crash`.
 //!
 //! - A world must be exhausted with every property kept, in exactly the expected number of states.
-//! - A mutant must violate its property in exactly the expected number of steps, and the trace must be the file in
-//!   `traces/`. With `BLESS=1` in the environment the file is written instead; read it before you commit it.
-//! - The reductions that the worlds use must discharge their obligations, and pass an audit in each world. Small worlds are
-//!   counted again by brute force.
+//! - A mutant must violate its property in exactly the expected number of steps, and the trace must
+//!   be the file in `traces/`. With `BLESS=1` in the environment the file is written instead; read
+//!   it before you commit it.
+//! - The reductions that the worlds use must discharge their obligations, and pass an audit in each
+//!   world. Small worlds are counted again by brute force.
 //! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
 //! - The search by subsumption must agree with the search of every state: see [`subsumption`].
-//! - Each pair of features of served Raft must share a world, and random walks must pass: see [`served`].
+//! - Each pair of features of served Raft must share a world, and random walks must pass: see
+//!   [`served`].
 //! - A world must recover, also after one more failure, or the book must say why not.
 //! - The tables of the documents must be those of the registry; `BLESS=1` writes them, too.
 //!

@@ -1,9 +1,10 @@
 //! `cargo test stateright`: stateright's own search verifies the safety properties.
 //!
-//! - Each small world is searched by stateright with all its `always` and `sometimes` properties. The
-//!   verdict, the states and the transitions must equal those of quorate's engine.
-//! - Each seeded bug that violates an `always` property, deep or not, is found by stateright's search
-//!   if that is quick. Otherwise stateright replays the kept trace, and evaluates the property.
+//! - Each small world is searched by stateright with all its `always` and `sometimes` properties.
+//!   The verdict, the states and the transitions must equal those of quorate's engine.
+//! - Each seeded bug that violates an `always` property, deep or not, is found by stateright's
+//!   search if that is quick. Otherwise stateright replays the kept trace, and evaluates the
+//!   property.
 
 use std::fs;
 use std::sync::Arc;

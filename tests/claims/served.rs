@@ -25,7 +25,8 @@ pub(super) fn trials() -> Vec<Trial> {
 }
 
 /// The table of the default worlds in which each pair of features comes into play. A feature does
-/// so in a world that has its `sometimes` property, which the check of that world requires to happen.
+/// so in a world that has its `sometimes` property, which the check of that world requires to
+/// happen.
 fn pairs() -> Result<String, Failed> {
     let checks = raft::protocol().worlds.into_iter();
     let worlds: Vec<AnyWorld> = checks

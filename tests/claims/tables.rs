@@ -51,8 +51,8 @@ impl Figures {
 /// The README's list of protocols.
 pub(super) fn summary(registry: &[Protocol]) -> String {
     let mut text = String::from(
-        "| protocol | | worlds | worlds searched by subsumption | worlds that stateright verifies | seeded bugs \
-         | bugs that stateright confirms |\n|---|---|---:|---:|---:|---:|---:|\n",
+        "| protocol | | worlds | worlds searched by subsumption | worlds that stateright verifies \
+         | seeded bugs | bugs that stateright confirms |\n|---|---|---:|---:|---:|---:|---:|\n",
     );
     let protocols = || registry.iter().filter(|it| !it.worlds.is_empty());
     for protocol in protocols() {
@@ -177,11 +177,11 @@ fn worlds(protocol: &Protocol) -> String {
     if let Some(file) = files.iter().find(|file| root().join(file).exists()) {
         text += &format!("\nThe properties are defined in [{file}](../../../{file}).\n");
     }
-    text += "\n## Worlds\n\n`cargo test` exhausts these with quorate's own engine, unless a world is \
-        deep: it visits every state, or the maximal states of a \
-        [search by subsumption](../../../models/book/concepts/reductions.md#subsumption). \
-        `cargo test stateright` verifies the safety properties of the marked ones again.\n\n\
-        | world | bounds | properties | searched | stateright |\n|---|---|---:|---:|---|\n";
+    text += "\n## Worlds\n\n`cargo test` exhausts these with quorate's own engine, unless a world \
+        is deep: it visits every state, or the maximal states of a [search by \
+        subsumption](../../../models/book/concepts/reductions.md#subsumption). `cargo test \
+        stateright` verifies the safety properties of the marked ones again.\n\n| world | bounds | \
+        properties | searched | stateright |\n|---|---|---:|---:|---|\n";
     for check in &protocol.worlds {
         if let Expected::Holds(size) = check.expected {
             let size = match check.depth {

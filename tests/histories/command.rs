@@ -41,20 +41,44 @@ pub(crate) fn run(content: impl AsRef<[u8]>, options: &str) -> Finished {
 
 /// A write of 1, and then a read of `?`, in each format.
 const FORMATS: [&str; 6] = [
-    "{:type :invoke, :f :write, :value 1, :process 0}\r\n{:type :ok, :f :write, :value 1, :process 0}
-     {:type :invoke, :f :read, :value nil, :process 1}\n{:type :ok, :f :read, :value ?, :process 1}",
-    r#"[#jepsen.history.Op{:type :invoke :f :write :value [:x 1] :process 0 :time 5} ; a comment
-        {:type :info :f :start :process :nemesis :time 6 :value [:isolated {"n1" #{"n2"}} -2.5E-3 1/3]}
-        {:type :ok :f :write :value [:x 1] :process 0 :time 7 :note "\b\f\u00e9 \\b" :big 123456789012345678901N :sum 1.5M
-         :at #inst "2020-01-01T00:00:00Z" :node #object[a.B$C 0x1f "n1"] :data #:a{:b ##NaN :c #'a/b :d #"\d+\"}" :e 18446744073709551615}}
-        {:type :invoke :f :read :value [:x nil] :process 1 :time 8} {:type :ok :f :read :value [:x ?] :process 1 :time 9}]"#,
-    r#"[{"type": "invoke", "f": "write", "value": 1, "process": 0}, {"type": "ok", "f": "write", "process": 0},
-        {"type": "invoke", "f": "read", "process": 0}, {"type": "ok", "f": "read", "value": ?, "process": 0}]"#,
-    r#"{"process": "é", "f": "get", "key": "x", "result": ?, "start": 1700000000000000003, "end": 1700000000000000004}
-       {"process": "b", "f": "put", "key": "x", "value": 1, "start": 1700000000000000001, "end": 1700000000000000002}"#,
+    "{:type :invoke, :f :write, :value 1, :process 0}\r\n\
+     {:type :ok, :f :write, :value 1, :process 0}
+     {:type :invoke, :f :read, :value nil, :process 1}\n\
+     {:type :ok, :f :read, :value ?, :process 1}",
+    concat!(
+        "[#jepsen.history.Op{:type :invoke :f :write :value [:x 1] :process 0 :time 5} ",
+        "; a comment",
+        "\n",
+        "        {:type :info :f :start :process :nemesis :time 6 ",
+        r#":value [:isolated {"n1" #{"n2"}} -2.5E-3 1/3]}"#,
+        "\n",
+        "        {:type :ok :f :write :value [:x 1] :process 0 :time 7 ",
+        r#":note "\b\f\u00e9 \\b" :big 123456789012345678901N :sum 1.5M"#,
+        "\n",
+        r#"         :at #inst "2020-01-01T00:00:00Z" :node #object[a.B$C 0x1f "n1"] "#,
+        r#":data #:a{:b ##NaN :c #'a/b :d #"\d+\"}" :e 18446744073709551615}}"#,
+        "\n",
+        "        {:type :invoke :f :read :value [:x nil] :process 1 :time 8} ",
+        "{:type :ok :f :read :value [:x ?] :process 1 :time 9}]"
+    ),
+    concat!(
+        r#"[{"type": "invoke", "f": "write", "value": 1, "process": 0}, "#,
+        r#"{"type": "ok", "f": "write", "process": 0},"#,
+        "\n",
+        r#"        {"type": "invoke", "f": "read", "process": 0}, "#,
+        r#"{"type": "ok", "f": "read", "value": ?, "process": 0}]"#
+    ),
+    concat!(
+        r#"{"process": "é", "f": "get", "key": "x", "result": ?, "#,
+        r#""start": 1700000000000000003, "end": 1700000000000000004}"#,
+        "\n",
+        r#"       {"process": "b", "f": "put", "key": "x", "value": 1, "#,
+        r#""start": 1700000000000000001, "end": 1700000000000000002}"#
+    ),
     "INFO  jepsen.util - 0\t:invoke\t:write\t1\nINFO  jepsen.util - 0\t:info\t:write\t:timed-out
      INFO  jepsen.util - 1  :invoke :read   nil\nINFO  jepsen.util - 1  :ok     :read   ?\n",
-    "0 :invoke :txn [[:append :x 1]]\n0 :ok :txn [[:append :x 1]]\n1 :invoke :txn [[:r :x nil]]\n1 :ok :txn [[:r :x [?]]]",
+    "0 :invoke :txn [[:append :x 1]]\n0 :ok :txn [[:append :x 1]]\n\
+     1 :invoke :txn [[:r :x nil]]\n1 :ok :txn [[:r :x [?]]]",
 ];
 
 #[test]
@@ -115,7 +139,8 @@ fn every_model_accepts_the_right_result_and_refuses_a_wrong_one() {
         (
             "kv",
             "",
-            "0 put 1; 0 append 2; 0 increment 3>15; 0 add 1; 0 get nil>16; 0 delete nil; 0 get nil>?",
+            "0 put 1; 0 append 2; 0 increment 3>15; 0 add 1; 0 get nil>16; 0 delete nil; \
+             0 get nil>?",
             "\"\"",
             "16",
         ),
@@ -328,7 +353,8 @@ pub(crate) fn expect(text: &str, options: &str, status: i32, part: &str) {
 fn only_the_value_of_an_event_is_taken_for_an_echo_and_with_a_note() {
     let events = |field| {
         format!(
-            "{{:process 0 :type :invoke :f :append :value 1}} {{:process 0 :type :ok :f :append :{field} 1}}"
+            "{{:process 0 :type :invoke :f :append :value 1}} {{:process 0 :type :ok :f :append \
+             :{field} 1}}"
         )
     };
     let whole = "{:process 0 :f :append :value 1 :result 1 :start 0 :end 1}";
@@ -484,7 +510,11 @@ fn the_page_of_ten_thousand_operations_works_in_a_browser() {
     .unwrap();
     let named = std::env::var("CHROMIUM");
     let mut browser = Command::new(named.as_deref().unwrap_or("chromium"));
-    browser.args("--headless --disable-gpu --no-first-run --disable-background-networking --disable-component-update --window-size=1400,900 --dump-dom".split(' '));
+    browser.args(
+        "--headless --disable-gpu --no-first-run --disable-background-networking \
+         --disable-component-update --window-size=1400,900 --dump-dom"
+            .split(' '),
+    );
     browser.args((page.metadata().unwrap().uid() == 0).then_some("--no-sandbox"));
     let output = browser
         .arg(format!("--user-data-dir={}", folder.path().display()))

@@ -30,8 +30,9 @@ pub(crate) fn borrowed<C, R>(history: &[Owned<C, R>]) -> Vec<Operation<'_, C, R>
 /// The numbers of operations and of clients, and the percentage of unknown outcomes.
 pub(crate) type Shape = (usize, usize, usize);
 
-/// Runs clients that are nearly always busy. Of the calls of unknown outcome, a third take effect in time, a
-/// third after their client has given up, and a third never. `call` gets the number of the operation.
+/// Runs clients that are nearly always busy. Of the calls of unknown outcome, a third take effect
+/// in time, a third after their client has given up, and a third never. `call` gets the number of
+/// the operation.
 pub(crate) fn generate<C, R>(
     rng: &mut Rng,
     (length, clients, unknown): Shape,
@@ -65,7 +66,8 @@ pub(crate) fn generate<C, R>(
     history
 }
 
-/// Gives an operation in the second half the reply that an equal call got earlier: a stale read, mostly.
+/// Gives an operation in the second half the reply that an equal call got earlier: a stale read,
+/// mostly.
 pub(crate) fn make_stale<C: Eq, R: Clone + Eq>(rng: &mut Rng, history: &mut [Owned<C, R>]) {
     for _ in 0..1000 {
         let at = rng.usize(history.len() / 2..history.len());
@@ -149,8 +151,8 @@ pub(crate) fn written(accesses: &[Access]) -> impl Iterator<Item = usize> {
     })
 }
 
-/// The history of a database that reads old snapshots where its level allows. So many keys are in use at a
-/// time, and a new one replaces the oldest every 30 transactions, as in Elle's tests.
+/// The history of a database that reads old snapshots where its level allows. So many keys are in
+/// use at a time, and a new one replaces the oldest every 30 transactions, as in Elle's tests.
 pub(crate) fn transactions(
     rng: &mut Rng,
     shape: Shape,
@@ -204,8 +206,10 @@ pub(crate) fn transactions(
             execute(&mut next, accesses),
         );
         for (at, access) in current.into_iter().enumerate() {
-            if matches!(access, Access::Read(key, _) if written(&accesses[..at]).any(|own| own == key))
-            {
+            if matches!(
+                access,
+                Access::Read(key, _) if written(&accesses[..at]).any(|own| own == key)
+            ) {
                 seen[at] = access;
             }
         }
@@ -258,7 +262,13 @@ pub(crate) fn edn(history: &[Owned<(usize, StoreCall), StoreReply>]) -> String {
         };
         for (time, kind, value) in [(*called, "invoke", argument), end] {
             let value = value.map_or("nil".into(), |value| format!("{value:?}"));
-            events.push((time, format!("{{:type :{kind}, :f :{function}, :key {key}, :value {value}, :process {client}, :time {time}}}\n")));
+            events.push((
+                time,
+                format!(
+                    "{{:type :{kind}, :f :{function}, :key {key}, :value {value}, :process \
+                     {client}, :time {time}}}\n"
+                ),
+            ));
         }
     }
     events.sort_by_key(|event| event.0);

@@ -1,4 +1,5 @@
-//! Histories on which a plain search explodes. The limit is memory, so no test depends on the machine's speed.
+//! Histories on which a plain search explodes. The limit is memory, so no test depends on the
+//! machine's speed.
 
 use std::time::Duration;
 

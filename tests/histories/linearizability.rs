@@ -1,5 +1,5 @@
-//! Every specification, strategy and explanation against a brute-force oracle: 118,000 small histories. The
-//! oracle has sequential objects of its own.
+//! Every specification, strategy and explanation against a brute-force oracle: 118,000 small
+//! histories. The oracle has sequential objects of its own.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
@@ -97,8 +97,8 @@ fn disturb<C, R: Clone>(rng: &mut Rng, history: &mut [Owned<C, R>]) {
     }
 }
 
-/// `call` gets a value that is unique in half of the histories. `apply` gives the fullest reply; `vague` gives
-/// another that is possible then.
+/// `call` gets a value that is unique in half of the histories. `apply` gives the fullest reply;
+/// `vague` gives another that is possible then.
 fn compare<S: Specification<Call: Debug, Reply: Clone + Debug>, P: Clone + Default>(
     specification: &S,
     call: impl Fn(&mut Rng, u8) -> S::Call,

@@ -102,8 +102,8 @@ impl<D: FnMut(&Timer, Range<Duration>) -> Duration> Simulation<D> {
     }
 }
 
-/// Two clients always wait as long as possible: 20, 40 … 1,280 ms. Their requests overlap in every slot of an
-/// hour, and neither is served, without any lost message or crash.
+/// Two clients always wait as long as possible: 20, 40 … 1,280 ms. Their requests overlap in every
+/// slot of an hour, and neither is served, without any lost message or crash.
 #[test]
 fn a_wait_doubles_32_times_and_never_overflows() {
     let bound = |slot_ms, doublings| {

@@ -1,5 +1,5 @@
-//! Convergent values: the laws of their joins, and all short runs of two replicas against an oracle. Mutants
-//! violate each.
+//! Convergent values: the laws of their joins, and all short runs of two replicas against an
+//! oracle. Mutants violate each.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -335,8 +335,8 @@ fn moves<T: Type>() -> Vec<Move> {
     moves
 }
 
-/// The shortest run of two replicas that leads to a wrong value, of at most `steps` moves; and the number of
-/// runs tried.
+/// The shortest run of two replicas that leads to a wrong value, of at most `steps` moves; and the
+/// number of runs tried.
 fn shortest<T: Type>(steps: usize) -> (Option<Vec<Move>>, usize) {
     let mut runs = vec![(Run::<T>::new(2), Vec::new())];
     let mut tried = 0;

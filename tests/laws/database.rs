@@ -60,7 +60,10 @@ proptest! {
     fn the_laws_of_every_machine_hold(
         me in 0..4_u64,
         replicas in 1..4_usize,
-        conflicts in prop_oneof![2 => Just(Conflicts::LastWriterWins), 1 => Just(Conflicts::Siblings)],
+        conflicts in prop_oneof![
+            2 => Just(Conflicts::LastWriterWins),
+            1 => Just(Conflicts::Siblings),
+        ],
         quorum_mode in prop_oneof![Just(QuorumMode::Strict), Just(QuorumMode::Sloppy)],
         read_repair in prop_oneof![Just(ReadRepair::Blocking), Just(ReadRepair::Off)],
         hints in 0..3_u32,

@@ -203,7 +203,10 @@ proptest! {
     }
 
     #[test]
-    fn arrivals_are_bounded_and_never_panic(intervals in vec(any::<u32>(), 0..200), guess in any::<u32>()) {
+    fn arrivals_are_bounded_and_never_panic(
+        intervals in vec(any::<u32>(), 0..200),
+        guess in any::<u32>(),
+    ) {
         let mut arrivals = Arrivals::guess(guess);
         for interval in intervals {
             arrivals.record(interval);

@@ -1,4 +1,5 @@
-//! Gossip: the laws of every machine, refusals, trees, the cost of repairs, and random schedules beyond the worlds.
+//! Gossip: the laws of every machine, refusals, trees, the cost of repairs, and random schedules
+//! beyond the worlds.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -262,8 +263,9 @@ fn an_exchange_costs_the_difference_whatever_the_clocks_did() {
     assert_eq!(exchange(Vec::new()).0, 1);
 }
 
-/// Runs six nodes with four keys through writes, deletes, restarts, and messages in any order, and then without
-/// faults. All must end with the values that no write superseded, and without tombstones.
+/// Runs six nodes with four keys through writes, deletes, restarts, and messages in any order, and
+/// then without faults. All must end with the values that no write superseded, and without
+/// tombstones.
 fn converges(conflicts: Conflicts, moves: Vec<(u8, usize, usize)>) {
     let (mut cluster, mut writes) = (Cluster::new(&machine(6, conflicts), 6), Vec::new());
     for (kind, at, choice) in moves {

@@ -53,8 +53,9 @@ macro_rules! pick {
     };
 }
 
-/// A strategy for one of several constructors, with optional weights. Their arguments are strategies; a field
-/// without one takes the function of its name, and `from(strategy)` stands for any other strategy.
+/// A strategy for one of several constructors, with optional weights. Their arguments are
+/// strategies; a field without one takes the function of its name, and `from(strategy)` stands for
+/// any other strategy.
 macro_rules! any_of {
     (@case from($strategy:expr)) => { $strategy };
     (@case $($path:ident)::+) => { Just($($path)::+) };
@@ -63,10 +64,14 @@ macro_rules! any_of {
         ($one, $two).prop_map(|(one, two)| $($path)::+(one, two))
     };
     (@case $($path:ident)::+ { $($field:ident $(: $strategy:expr)?),+ $(,)? }) => {
-        ($(any_of!(@first $($strategy,)? $field()),)+).prop_map(|($($field,)+)| $($path)::+ { $($field),+ })
+        ($(any_of!(@first $($strategy,)? $field()),)+)
+            .prop_map(|($($field,)+)| $($path)::+ { $($field),+ })
     };
     (@first $first:expr $(, $default:expr)?) => { $first };
-    ($($($weight:literal =>)? $($path:ident)::+ $(($($items:tt)*))? $({ $($fields:tt)* })?),+ $(,)?) => {
+    (
+        $($($weight:literal =>)? $($path:ident)::+ $(($($items:tt)*))? $({ $($fields:tt)* })?),+
+        $(,)?
+    ) => {
         proptest::strategy::Union::new_weighted(vec![$((
             any_of!(@first $($weight,)? 1),
             any_of!(@case $($path)::+ $(($($items)*))? $({ $($fields)* })?).boxed(),

@@ -1,4 +1,5 @@
-//! The bounds of the keyspace, and its encoding. `tests/clients` compares its commands with those of Redis.
+//! The bounds of the keyspace, and its encoding. `tests/clients` compares its commands with those
+//! of Redis.
 
 use std::collections::BTreeMap;
 

@@ -27,7 +27,8 @@ fn request() -> impl Strategy<Value = Request> {
     prop_oneof![
         3 => (operation(), 0..4_u64).prop_map(|(operation, late)| Request::New { operation, late }),
         2 => (0..3_usize).prop_map(|back| Request::Again { back }),
-        1 => (0..3_usize, operation()).prop_map(|(back, operation)| Request::Other { back, operation }),
+        1 => (0..3_usize, operation())
+            .prop_map(|(back, operation)| Request::Other { back, operation }),
     ]
 }
 
@@ -50,8 +51,9 @@ fn earlier(oracle: &Oracle, client: u64, back: usize) -> Option<usize> {
 }
 
 proptest! {
-    /// A command takes effect at most once, and a retry gets the first reply. The last command of a client is
-    /// known until `clients_max` others have followed. A command with a new id is never refused.
+    /// A command takes effect at most once, and a retry gets the first reply. The last command of a
+    /// client is known until `clients_max` others have followed. A command with a new id is never
+    /// refused.
     #[test]
     fn records_agree_with_an_oracle_that_forgets_nothing(
         clients_max in 1..4_usize,
@@ -66,7 +68,11 @@ proptest! {
                     let own = oracle.0.iter().filter(|it| it.request_id.client == client);
                     let since = (now - 1_u64).saturating_sub(late);
                     let request_id = RequestId { client, serial: own.count() as u64, since };
-                    oracle.0.push(Command { request_id, operation: operation.clone(), reply: None });
+                    oracle.0.push(Command {
+                        request_id,
+                        operation: operation.clone(),
+                        reply: None,
+                    });
                     (oracle.0.len() - 1, operation, late == 0)
                 }
                 Request::Again { back } => match earlier(&oracle, client, back) {
@@ -79,7 +85,8 @@ proptest! {
                 },
             };
             let Command { request_id, operation: named, reply: done } = &oracle.0[at];
-            let is_remembered = last_done.iter().rev().take(clients_max).any(|other| *other == client);
+            let is_remembered =
+                last_done.iter().rev().take(clients_max).any(|other| *other == client);
             let is_last = oracle.0.iter().filter(|Command { request_id: other, reply: done, .. }| {
                 other.client == client && done.is_some() && request_id.serial < other.serial
             }).count() == 0;
@@ -139,7 +146,8 @@ proptest! {
     }
 }
 
-/// No client made an id of the future. If the store accepted one, its command could take effect twice.
+/// No client made an id of the future. If the store accepted one, its command could take effect
+/// twice.
 #[test]
 fn an_id_of_the_future_is_refused() {
     let records: Records<u64> = Records::default();

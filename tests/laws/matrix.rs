@@ -60,8 +60,8 @@ fn quorums_are_linearizable_and_available_without_a_cut() {
     }
 }
 
-/// Gifford's R + W > N is enough for *read your writes*. *Linearizable* needs majorities on both sides: with
-/// R = N and W = 1, a later write may get an earlier tag.
+/// Gifford's R + W > N is enough for *read your writes*. *Linearizable* needs majorities on both
+/// sides: with R = N and W = 1, a later write may get an earlier tag.
 #[test]
 fn overlapping_quorums_are_not_enough_to_be_linearizable() {
     let size = |level| match level {

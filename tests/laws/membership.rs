@@ -188,9 +188,9 @@ fn a_restart_begins_a_new_incarnation_and_a_new_run_of_the_lease() {
 #[test]
 fn a_crash_is_detected_within_the_documented_time() {
     let machine = machine(0);
-    // A probe begins within 1.2 periods, waits 0.4 for the answer and 0.6 for one through others. At the
-    // worst local health, 1, the first number of each sum is doubled. Two others take three probes; a
-    // suspicion takes four to five periods.
+    // A probe begins within 1.2 periods, waits 0.4 for the answer and 0.6 for one through others.
+    // At the worst local health, 1, the first number of each sum is doubled. Two others take three
+    // probes; a suspicion takes four to five periods.
     let turn = 2 * 120 + (2 * 20 + 20) + (2 * 40 + 20);
     assert_eq!(machine.swim.detection_ms_max(2), 3 * turn + 5 * 100);
     for timer in [

@@ -1,5 +1,5 @@
-//! Merkle trees as values, against the definitions of RFC 9162, the tests of Certificate Transparency and
-//! `ct_merkle`.
+//! Merkle trees as values, against the definitions of RFC 9162, the tests of Certificate
+//! Transparency and `ct_merkle`.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,8 @@ fn head(entries: &[impl AsRef<[u8]>]) -> Head<Term> {
     }
 }
 
-/// The roots of all lists of at most four letters: all digests in the proofs of lists of at most seven.
+/// The roots of all lists of at most four letters: all digests in the proofs of lists of at most
+/// seven.
 fn subterms() -> Vec<Term> {
     let lists = lists(&LETTERS, 4);
     lists.iter().map(|list| head(list).root).collect()

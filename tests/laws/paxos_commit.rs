@@ -158,7 +158,8 @@ proptest! {
 
     #[test]
     fn the_order_of_votes_does_not_matter(votes in vec((0..6_u64, any::<bool>()), 0..8)) {
-        let votes: Map<NodeId, bool> = votes.into_iter().map(|(id, yes)| (NodeId(id), yes)).collect();
+        let votes: Map<NodeId, bool> =
+            votes.into_iter().map(|(id, yes)| (NodeId(id), yes)).collect();
         let vote = |(id, yes): (&NodeId, &bool)| {
             Values::vote(*id, if *yes { Vote::Yes } else { Vote::No })
         };

@@ -329,7 +329,8 @@ fn view_change(by: u64, view: u64, prepared: &[(u64, Digest)]) -> (NodeId, Signe
     (NodeId(by), signed(by, change))
 }
 
-// The next two tests are about mutants that only three views refute: `oldest-certificate-wins` and `one-view-carried`.
+// The next two tests are about mutants that only three views refute: `oldest-certificate-wins` and
+// `one-view-carried`.
 
 #[test]
 fn of_two_certificates_the_one_of_the_later_view_wins() {
@@ -674,7 +675,8 @@ fn inputs() -> impl Strategy<Value = Move<Pbft<Symbolic>>> {
             request_id: RequestId::new(call_id % 3, call_id),
             operation: Operation::Get { key: "x".into() },
         }))),
-        1 => (0_u32..3).prop_map(|failed_views| Move::Input(Input::Timer(Timer::Suspect { failed_views }))),
+        1 => (0_u32..3)
+            .prop_map(|failed_views| Move::Input(Input::Timer(Timer::Suspect { failed_views }))),
         1 => prop::sample::select(vec![Timer::Resend, Timer::Retry])
             .prop_map(|timer| Move::Input(Input::Timer(timer))),
         1 => Just(Move::Restart),

@@ -1,5 +1,5 @@
-//! Ring changes: the laws of every machine, each set of rules left out, steps, streams and cells that
-//! are handed over.
+//! Ring changes: the laws of every machine, each set of rules left out, steps, streams and cells
+//! that are handed over.
 
 use quorate_machine::{Input, NodeId, NodeSet, Output, boot, step};
 use quorate_models::rebalance::ablation::{Ablation, Effect, Rule, effect, effects};
@@ -47,7 +47,8 @@ fn every_rule_is_needed() {
     assert_eq!(violated, expected);
 }
 
-/// With two replicas a quorum is all of them: a test of ring changes with two replicas shows nothing.
+/// With two replicas a quorum is all of them: a test of ring changes with two replicas shows
+/// nothing.
 #[test]
 fn two_replicas_need_no_rule() {
     let violated: Vec<Effect> = (effects(2).filter(|effect| effect.violated.is_some())).collect();
@@ -449,8 +450,8 @@ fn a_node_hands_over_the_cells_it_no_longer_replicates_and_then_drops_them() {
     assert!(rounds > 3, "not all at once: {rounds}");
 }
 
-/// Under either rule, an acknowledged write intersects each quorum that may read it, before the change and
-/// after it.
+/// Under either rule, an acknowledged write intersects each quorum that may read it, before the
+/// change and after it.
 #[test]
 fn acknowledgements_are_a_quorum_of_both_rings_under_either_rule() {
     let set = |bits: u64| {

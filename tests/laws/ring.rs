@@ -1,6 +1,6 @@
-//! Placement on the ring, against a specification that is written in another way: in every small ring, and in
-//! random large ones. Each property is violated by a mutant of the specification, and the smallest
-//! counterexample is pinned.
+//! Placement on the ring, against a specification that is written in another way: in every small
+//! ring, and in random large ones. Each property is violated by a mutant of the specification, and
+//! the smallest counterexample is pinned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -12,8 +12,8 @@ use quorate_protocols::values::ring::{
     Epoch, Member, Move, Rack, Ring, RingError, Token, TokenRange, moves,
 };
 
-/// Eight tokens, with both ends of the real token space. Only the order of tokens matters, so these make
-/// every ring of at most eight tokens.
+/// Eight tokens, with both ends of the real token space. Only the order of tokens matters, so these
+/// make every ring of at most eight tokens.
 const SPACE: [i64; 8] = [i64::MIN, i64::MIN + 1, -2, -1, 0, 1, i64::MAX - 1, i64::MAX];
 
 /// The description of a ring, with its members in the order in which they join.
@@ -134,8 +134,8 @@ fn walk(owners: &BTreeMap<i64, NodeId>, mutant: Option<Mutant>, token: i64) -> V
     after.iter().chain(before).map(|(_, node)| **node).collect()
 }
 
-/// The replicas of a walk: the first node of each rack, and as many others as are needed, in the order of the
-/// walk.
+/// The replicas of a walk: the first node of each rack, and as many others as are needed, in the
+/// order of the walk.
 fn choose(
     layout: &Layout,
     mutant: Option<Mutant>,
@@ -281,7 +281,8 @@ fn ranges_are_the_replicas(placement: &Placement, layout: &Layout) -> Result<(),
     Ok(())
 }
 
-/// All partitions of `count` elements into at most `blocks_max` blocks, as the block of each element.
+/// All partitions of `count` elements into at most `blocks_max` blocks, as the block of each
+/// element.
 fn partitions(count: usize, blocks_max: usize) -> Vec<Vec<usize>> {
     let mut found = vec![Vec::new()];
     for _ in 0..count {
@@ -294,7 +295,8 @@ fn partitions(count: usize, blocks_max: usize) -> Vec<Vec<usize>> {
     found
 }
 
-/// Every ring of at most four nodes on the space, small ones first, up to permutations of nodes and racks.
+/// Every ring of at most four nodes on the space, small ones first, up to permutations of nodes and
+/// racks.
 static SMALL: LazyLock<Vec<Layout>> = LazyLock::new(|| {
     let mut layouts = Vec::new();
     for taken in 0..256_u32 {
@@ -412,7 +414,8 @@ fn every_mutant_violates_a_property() {
         (
             replicas_are_rf_distinct_nodes,
             Mutant::NotDeduplicated,
-            "RF 2; n0 of rack 0 at t0 and t1, n1 of rack 0 at t2: the key t0 has the replicas [n0, n0]",
+            "RF 2; n0 of rack 0 at t0 and t1, n1 of rack 0 at t2: the key t0 has the replicas [n0, \
+             n0]",
         ),
         (
             replicas_are_rf_distinct_nodes,
@@ -427,17 +430,20 @@ fn every_mutant_violates_a_property() {
         (
             only_the_joiners_keys_move,
             Mutant::HashModN,
-            "RF 1; n0 of rack 0 at t0, n1 of rack 0 at t1, n2 of rack 0 at t2: when n0 joins, the key t1 moves from {n2} to {n1}",
+            "RF 1; n0 of rack 0 at t0, n1 of rack 0 at t1, n2 of rack 0 at t2: when n0 joins, the \
+             key t1 moves from {n2} to {n1}",
         ),
         (
             replicas_are_of_many_racks,
             Mutant::RacksIgnored,
-            "RF 2; n0 of rack 0 at t0, n1 of rack 0 at t1, n2 of rack 1 at t2: the key t0 has its replicas on one rack of 2, [n0, n1]",
+            "RF 2; n0 of rack 0 at t0, n1 of rack 0 at t1, n2 of rack 1 at t2: the key t0 has its \
+             replicas on one rack of 2, [n0, n1]",
         ),
         (
             ranges_are_the_replicas,
             Mutant::StrictlyAfter,
-            "RF 1; n0 of rack 0 at t0, n1 of rack 0 at t1: the key t0 is on [n1]; n0 keeps what is after t1 and up to t0",
+            "RF 1; n0 of rack 0 at t0, n1 of rack 0 at t1: the key t0 is on [n1]; n0 keeps what is \
+             after t1 and up to t0",
         ),
     ];
     for (property, mutant, expected) in cases {
@@ -457,13 +463,15 @@ fn every_mutant_of_a_clash_violates_a_property() {
         the_order_of_joining_does_not_matter,
         Mutant::Overwritten,
         &CLASHING,
-        "RF 1; n0 of rack 0 at t0, n1 of rack 1 at t0: the key t0 is on [n1]; had they joined in the other order, on [n0]",
+        "RF 1; n0 of rack 0 at t0, n1 of rack 1 at t0: the key t0 is on [n1]; had they joined in \
+         the other order, on [n0]",
     );
     is_violated(
         the_order_of_joining_does_not_matter,
         Mutant::Probed,
         &CLASHING,
-        "RF 1; n0 of rack 0 at t0, n1 of rack 1 at t0: the key t0 is on [n0]; had they joined in the other order, on [n1]",
+        "RF 1; n0 of rack 0 at t0, n1 of rack 1 at t0: the key t0 is on [n0]; had they joined in \
+         the other order, on [n1]",
     );
 }
 
@@ -580,8 +588,8 @@ fn an_invalid_ring_is_an_error_that_says_what_to_do() {
     assert_eq!(left(1), Some(few(2, 1)));
 }
 
-/// Vectors of the tests of Scylla's Rust driver, and of Cassandra's Python and Ruby drivers. Those with bytes
-/// above 127 in the tail differ from Appleby's Murmur3.
+/// Vectors of the tests of Scylla's Rust driver, and of Cassandra's Python and Ruby drivers. Those
+/// with bytes above 127 in the tail differ from Appleby's Murmur3.
 #[test]
 fn tokens_are_those_of_cassandra() {
     let ascending = |first: u8| (first..first + 16).collect::<Vec<u8>>();
@@ -665,7 +673,10 @@ fn shares_are_close_to_the_mean_with_many_virtual_nodes() {
 #[test]
 fn a_ring_is_encoded_as_its_members_and_an_invalid_one_is_not_decoded() {
     let read = |text: &str| serde_json::from_str::<Ring>(text).map_err(|error| error.to_string());
-    let text = r#"{"epoch":7,"factor":1,"members":{"0":{"rack":0,"tokens":[5]},"1":{"rack":2,"tokens":[-1,9]}}}"#;
+    let text = concat!(
+        r#"{"epoch":7,"factor":1,"#,
+        r#""members":{"0":{"rack":0,"tokens":[5]},"1":{"rack":2,"tokens":[-1,9]}}}"#
+    );
     let ring = read(text).expect("a ring");
     assert_eq!(ring.epoch(), Epoch(7));
     assert_eq!(ring.rack(NodeId(1)), Some(Rack(2)));
@@ -703,14 +714,19 @@ proptest! {
     }
 
     #[test]
-    fn only_the_joiners_keys_move_in_any_ring(layout in layout(), keys in vec(any::<[u8; 8]>(), 1..40)) {
+    fn only_the_joiners_keys_move_in_any_ring(
+        layout in layout(),
+        keys in vec(any::<[u8; 8]>(), 1..40),
+    ) {
         let keys: Vec<i64> = keys.iter().map(|key| Token::of(key).0).collect();
         let ring = layout.ring();
         for (joiner, member) in &layout.members {
             let Ok(less) = ring.left(*joiner) else {
                 continue;
             };
-            prop_assert!(less.joined(*joiner, member).expect("a former member").tokens().eq(ring.tokens()));
+            prop_assert!(
+                less.joined(*joiner, member).expect("a former member").tokens().eq(ring.tokens())
+            );
             moves_are_the_difference(&less, &ring, &keys);
             for one in moves(&less, &ring) {
                 prop_assert!(one.gains().iter().eq([*joiner]), "{one:?}");

@@ -40,7 +40,8 @@ fn a_breaker_opens_cools_probes_and_closes() {
     assert!(!breaker.cooled());
 }
 
-/// An event of a breaker: the admission of an attempt, its end by its index, or the end of the cool-down.
+/// An event of a breaker: the admission of an attempt, its end by its index, or the end of the
+/// cool-down.
 #[derive(Clone, Copy, Debug)]
 enum BreakerEvent {
     Admit,
@@ -130,7 +131,9 @@ proptest! {
 
     #[test]
     fn retries_never_exceed_what_was_paid(
-        all in vec(any::<bool>(), 0..200), earned_percent in 0_u32..150, saved_percent_max in 0_u32..500,
+        all in vec(any::<bool>(), 0..200),
+        earned_percent in 0_u32..150,
+        saved_percent_max in 0_u32..500,
     ) {
         let limits = RetryLimits {
             attempts_max: 3, earned_percent, saved_percent_max, granted_percent: 0, wait_ms: 50,

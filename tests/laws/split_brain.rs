@@ -1,4 +1,5 @@
-//! Split-brain prevention: the resolvers on all views of up to five members, and the laws of the machine.
+//! Split-brain prevention: the resolvers on all views of up to five members, and the laws of the
+//! machine.
 
 use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, State, Step, boot};
 use quorate_models::split_brain::TIMING;
@@ -111,8 +112,8 @@ fn at_most_one_side_may_ask_first_for_a_lease() {
     }
 }
 
-/// The least number of members of which two sides go on: in all partitions, in those while one member joins
-/// or leaves, and in all graphs.
+/// The least number of members of which two sides go on: in all partitions, in those while one
+/// member joins or leaves, and in all graphs.
 fn violated_from(rule: Rule<'_>) -> [Option<usize>; 3] {
     [
         least(6, rule, |count, rules| views::partitions(count, 0, rules)),

@@ -65,8 +65,8 @@ struct Sent {
     message: Message,
 }
 
-/// A cluster in which every message arrives, in the order of sending, unless the sender or the receiver is
-/// down.
+/// A cluster in which every message arrives, in the order of sending, unless the sender or the
+/// receiver is down.
 struct Members {
     machines: Vec<Store>,
     states: Vec<State<Store>>,

@@ -1,4 +1,5 @@
-//! SWIM: the laws of every machine, the order of states, round-robin probes, and the bounds of its messages.
+//! SWIM: the laws of every machine, the order of states, round-robin probes, and the bounds of its
+//! messages.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -100,8 +101,8 @@ fn at(status: Status, incarnation: u64) -> MemberState {
     MemberState::new(status, incarnation)
 }
 
-/// §4.2, as in memberlist: a state is overridden by one of a later incarnation, or by a worse one of the
-/// same.
+/// §4.2, as in memberlist: a state is overridden by one of a later incarnation, or by a worse one
+/// of the same.
 #[test]
 fn the_greater_of_two_states_wins_in_either_order() {
     let statuses = [Status::Alive, Status::Suspect, Status::Dead, Status::Left];
@@ -193,7 +194,8 @@ fn a_request_is_relayed_once_and_so_is_its_answer() {
     assert_eq!(receivers(member.receive(2, ack)), [0_u64; 0]);
 }
 
-/// §4.1: the number of updates on a message is bounded, and so is the number of messages with an update.
+/// §4.1: the number of updates on a message is bounded, and so is the number of messages with an
+/// update.
 #[test]
 fn an_update_is_sent_on_three_pings_and_no_more() {
     let machine = Swim {
@@ -258,9 +260,10 @@ fn a_probe_is_renumbered_beyond_what_a_helper_knows() {
         let mut member = Member::new(machine(0, 3));
         member.fire(probe(1)).fire(Timer::Direct { health: 0 });
         let sent = member.receive(2, Message::Outdated { latest }).sent();
-        assert!(
-            matches!(sent[..], [(NodeId(2), Message::PingRequest { number, .. })] if number == latest + 1)
-        );
+        assert!(matches!(
+            sent[..],
+            [(NodeId(2), Message::PingRequest { number, .. })] if number == latest + 1
+        ));
         assert_eq!(member.receive(2, Message::Outdated { latest }).sent(), []);
     }
 }

@@ -14,7 +14,8 @@ use quorate_protocols::values::merkle::{Hasher, Sha256};
 
 use crate::prelude::*;
 
-/// A symbolic hash function with positions of four bits, so that many keys share one and trees are deep.
+/// A symbolic hash function with positions of four bits, so that many keys share one and trees are
+/// deep.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Crowded;
 
@@ -90,7 +91,11 @@ proptest! {
     }
 
     #[test]
-    fn a_difference_is_exactly_the_keys_that_differ(shape in shapes(), one in maps(), other in maps()) {
+    fn a_difference_is_exactly_the_keys_that_differ(
+        shape in shapes(),
+        one in maps(),
+        other in maps(),
+    ) {
         let found = tree(shape, &one).difference(&Crowded, shape, &tree(shape, &other));
         let mut keys = found.keys;
         keys.sort();

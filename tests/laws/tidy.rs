@@ -202,6 +202,19 @@ fn doc(line: &str) -> Option<&str> {
     line.strip_prefix("///").or(line.strip_prefix("//!"))
 }
 
+/// rustfmt leaves comments, strings and macros as they are, and silently skips any expression that
+/// holds a line which it cannot fit.
+#[test]
+fn lines_fit_in_100_columns() {
+    assert_no_line("wrap the line; a `\\` continues a string", |lines, at| {
+        let line = lines[at];
+        let is_table_row = doc(line).is_some_and(|text| text.trim_start().starts_with('|'));
+        let has_url = line.contains("http://") || line.contains("https://");
+        let is_link = has_url && line.trim_start().starts_with("//");
+        line.chars().count() > 100 && !is_table_row && !is_link
+    });
+}
+
 #[test]
 fn doc_comments_begin_with_a_noun_or_a_verb() {
     let headless = ["What", "Who", "Whom", "Whose", "How", "It", "That"];

@@ -1,4 +1,5 @@
-//! The reference models of atomic commit: they have the states that TLC counts, and refine the specification.
+//! The reference models of atomic commit: they have the states that TLC counts, and refine the
+//! specification.
 
 use quorate_checker::engine::{Options, ignore_progress, search};
 use quorate_checker::world::AnyWorld;

@@ -63,7 +63,16 @@ proptest! {
     fn vsr_obeys_the_laws(
         id in 0..3_u64,
         count in 1..6_usize,
-        moves in vec(any_move([4, 40, 4], Just(get().into()), node(), message(), prop_oneof![Just(Timer::Resend), Just(Timer::Timeout)]), 0..80),
+        moves in vec(
+            any_move(
+                [4, 40, 4],
+                Just(get().into()),
+                node(),
+                message(),
+                prop_oneof![Just(Timer::Resend), Just(Timer::Timeout)],
+            ),
+            0..80,
+        ),
     ) {
         laws::check(&member(id, count), moves);
     }

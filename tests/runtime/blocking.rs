@@ -23,7 +23,8 @@ impl<M: Machine, D: Disk<M::Durable>> BlockingNode<M, D> {
     ///
     /// # Errors
     ///
-    /// If the changes made by booting cannot be persisted, or the machine violated its own invariant.
+    /// If the changes made by booting cannot be persisted, or the machine violated its own
+    /// invariant.
     pub(crate) fn boot(
         machine: M,
         me: NodeId,
@@ -49,9 +50,9 @@ impl<M: Machine, D: Disk<M::Durable>> BlockingNode<M, D> {
         ))
     }
 
-    /// Runs one batch: `calls`, waiting datagrams and due timers, each a step; then one flush if anything
-    /// durable changed; then their outputs. With nothing to do it first waits for a datagram, a timer, a
-    /// signal or the time `longest`.
+    /// Runs one batch: `calls`, waiting datagrams and due timers, each a step; then one flush if
+    /// anything durable changed; then their outputs. With nothing to do it first waits for a
+    /// datagram, a timer, a signal or the time `longest`.
     ///
     /// # Errors
     ///

@@ -1,4 +1,5 @@
-//! The `quorate` command: errors in arguments, settings, keys and journals, and a new cluster's life.
+//! The `quorate` command: errors in arguments, settings, keys and journals, and a new cluster's
+//! life.
 
 use std::fs;
 use std::net::{SocketAddr, UdpSocket};
@@ -30,7 +31,8 @@ fn assert_refused(command: &mut Command, expected: &str) {
 }
 
 /// Settings, and the errors that they cause.
-const INVALID_SETTINGS: &str = r#"
+const INVALID_SETTINGS: &str = concat!(
+    r#"
 cluster =
 => node.toml, line 1: 
 
@@ -52,7 +54,8 @@ id = 0
 => `cluster` is not set: give a number
 
 cluster = 1
-=> `members` is not set: give each member's id and address, in the configuration file or with --member
+=> `members` is not set: give each member's id and address, in the configuration file "#,
+    r#"or with --member
 
 cluster = 1
 members = []
@@ -162,7 +165,8 @@ id = 1
 address = "127.0.0.1:2"
 clients = "127.0.0.1:3"
 => n0 and n1 both have the address 127.0.0.1:3
-"#;
+"#
+);
 
 const THREE_MEMBERS: &str = r#"cluster = 1
 members = [
@@ -249,7 +253,8 @@ impl Single {
         Self { members, journal }
     }
 
-    /// `quorate serve` with these options, and without input, which stops the member once it is ready.
+    /// `quorate serve` with these options, and without input, which stops the member once it is
+    /// ready.
     fn serve(&self, options: &str) -> Command {
         let mut command = quorate("serve --until-input-ends --config");
         command.arg(&self.members.settings[0]);

@@ -99,8 +99,8 @@ impl<M: Served> Cluster<M> {
     }
 }
 
-/// Requires that a counter on the disk reaches its last value, and then does not wrap. Returns true if a
-/// write is acknowledged even then.
+/// Requires that a counter on the disk reaches its last value, and then does not wrap. Returns true
+/// if a write is acknowledged even then.
 fn ends<M: Served>(protocol: &str, counter: fn(&mut M::Durable) -> &mut u64) -> bool {
     let [_, writes] = [LAST - 1, LAST].map(|start| {
         let mut cluster = Cluster::<M>::boot(protocol, 1, |disk| *counter(disk) = start);

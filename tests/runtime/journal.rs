@@ -364,7 +364,8 @@ fn commits_continue_while_a_snapshot_is_written() {
     assert_eq!(recovered.journal.commits(), 10);
 }
 
-/// A closed journal of a snapshot and two segments: the node stopped before it wrote its second snapshot.
+/// A closed journal of a snapshot and two segments: the node stopped before it wrote its second
+/// snapshot.
 fn segmented() -> TempDir {
     let directory = TempDir::new().unwrap();
     let mut journal = create(directory.path());

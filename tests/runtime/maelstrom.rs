@@ -1,4 +1,5 @@
-//! `quorate maelstrom`, with a small Maelstrom that injects faults and checks the histories of clients.
+//! `quorate maelstrom`, with a small Maelstrom that injects faults and checks the histories of
+//! clients.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::channel;
@@ -20,8 +21,8 @@ mod network;
 
 type ClientHistory = History<KeyValueCall<i64, i64>, CasReply<Option<i64>>>;
 
-/// The history of the key-value store's clients. It leaves out operations without an effect or an answer. A
-/// compare-and-swap of an absent key is a read that returned nothing.
+/// The history of the key-value store's clients. It leaves out operations without an effect or an
+/// answer. A compare-and-swap of an absent key is a read that returned nothing.
 fn history(operations: &[Operation]) -> ClientHistory {
     let mut events = Vec::new();
     for (id, operation) in (0..).map(OperationId).zip(operations) {
@@ -64,7 +65,8 @@ fn history(operations: &[Operation]) -> ClientHistory {
     history
 }
 
-/// The goal of the key-value store's test: every kind of operation succeeded and failed, at every node.
+/// The goal of the key-value store's test: every kind of operation succeeded and failed, at every
+/// node.
 fn every_outcome(operations: &[Operation]) -> Option<String> {
     let count = |is: &dyn Fn(&&Operation) -> bool| operations.iter().filter(is).count();
     let done = |it: &Operation| matches!(it.outcome, Outcome::Done(_));
@@ -87,7 +89,8 @@ fn every_outcome(operations: &[Operation]) -> Option<String> {
     None
 }
 
-/// In each round all nodes are killed, then the leader receives nothing, then the leader is partitioned.
+/// In each round all nodes are killed, then the leader receives nothing, then the leader is
+/// partitioned.
 #[test]
 fn lin_kv_is_linearizable_under_faults() {
     const ROUND_MS: u128 = 1500;
@@ -98,8 +101,8 @@ fn lin_kv_is_linearizable_under_faults() {
     };
     let mut network = Network::durable("lin-kv", 3, faults);
     let request = |rng: &mut Rng, at: Duration| {
-        // New keys in every round, so that each has few operations with an unknown outcome. They change in
-        // the middle of a round, so that they have values when all nodes are killed.
+        // New keys in every round, so that each has few operations with an unknown outcome. They
+        // change in the middle of a round, so that they have values when all nodes are killed.
         let round = (at.as_millis() + ROUND_MS / 2) / ROUND_MS;
         let key = u64::try_from(round).unwrap() * 3 + rng.u64(..3);
         let (one, other) = (rng.u8(..4), rng.u8(..4));
@@ -173,7 +176,13 @@ fn lin_kv_is_linearizable_with_other_protocols() {
             ["read", "write", "cas"][rng.usize(..3)],
             at.as_secs() + rng.u64(..4),
         );
-        json!({ "type": kind, "key": key, "value": rng.u8(..3), "from": rng.u8(..3), "to": rng.u8(..3) })
+        json!({
+            "type": kind,
+            "key": key,
+            "value": rng.u8(..3),
+            "from": rng.u8(..3),
+            "to": rng.u8(..3),
+        })
     };
     for workload in [
         "lin-kv --protocol store",
@@ -529,7 +538,8 @@ fn invalid_messages_are_dropped_and_invalid_requests_refused() {
     assert_eq!(replies.collect::<Vec<_>>(), expected);
 }
 
-/// Sends requests to the only node of a cluster, and checks the error code of each reply; 0 is success.
+/// Sends requests to the only node of a cluster, and checks the error code of each reply; 0 is
+/// success.
 fn check_codes(workload: &'static str, requests: &[(i64, Value)]) {
     let mut network = Network::start(workload, 1, FAULTS);
     for (expected, body) in requests {

@@ -1,5 +1,5 @@
-//! Processes of the `quorate` command, for tests and benchmarks: single commands, and the members of a
-//! cluster.
+//! Processes of the `quorate` command, for tests and benchmarks: single commands, and the members
+//! of a cluster.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -74,9 +74,11 @@ pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// A [`LocalCluster`] in a temporary directory, with methods that panic instead of returning errors.
+/// A [`LocalCluster`] in a temporary directory, with methods that panic instead of returning
+/// errors.
 pub(crate) struct Members {
-    /// Declared before the directory, so that the members are killed before their files are removed.
+    /// Declared before the directory, so that the members are killed before their files are
+    /// removed.
     local: LocalCluster,
     pub(crate) directory: TempDir,
     /// The arguments of `ulimit` for members that start from now on.
@@ -156,7 +158,8 @@ impl Members {
         ready
     }
 
-    /// The command line of a member, with the cluster's options and limit, and these further options.
+    /// The command line of a member, with the cluster's options and limit, and these further
+    /// options.
     fn launch_with(&self, id: usize, options: &str) -> Launch {
         let shared = self.options.split_whitespace();
         let mut launch = self

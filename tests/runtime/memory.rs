@@ -1,5 +1,6 @@
 //! The bounds of memory: long records and files pass through short buffers, recovery holds the data
-//! once, and the log of `raft` is bounded in bytes. `cargo bench --bench memory` measures the result.
+//! once, and the log of `raft` is bounded in bytes. `cargo bench --bench memory` measures the
+//! result.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -511,7 +511,8 @@ fn a_command_that_is_retried_after_an_import_takes_effect_once() {
                 assert_eq!(ask(&mut client, "GET n"), tokens.len().to_string());
                 let answer = ask(&mut client, command);
                 assert!(answer.starts_with(reply), "{protocol}, {sum}: {answer}");
-                // The old session executes nothing more, and the next is not that of an earlier client.
+                // The old session executes nothing more, and the next is not that of an earlier
+                // client.
                 assert!(ask(&mut client, "INCR n").starts_with("UNKNOWN forgotten"));
                 assert!(before.is_none() || before != owner(ask(&mut client, "SESSION KEY n")));
             }

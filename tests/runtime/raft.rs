@@ -42,8 +42,8 @@ fn the_status_command_reports_each_member() {
     );
 }
 
-/// Repeats a client command until it succeeds: a leader may have to be elected first, or a learner to
-/// receive the log.
+/// Repeats a client command until it succeeds: a leader may have to be elected first, or a learner
+/// to receive the log.
 fn succeeds(members: &Members, command: &str) {
     let arguments = format!("--spare=3 --timeout=1 {command}");
     eventually(command, || members.client(&arguments).status == 0);

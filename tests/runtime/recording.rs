@@ -23,8 +23,8 @@ struct Increments {
     unknown: i64,
 }
 
-/// Increments `key` at one member until that fails, then at the next. Reads the key of another client after
-/// each increment.
+/// Increments `key` at one member until that fails, then at the next. Reads the key of another
+/// client after each increment.
 fn increment(
     members: &[SocketAddr],
     [key, other]: [&str; 2],
@@ -61,8 +61,8 @@ fn increment(
     increments
 }
 
-/// Kills the leader of three members `kills` times while clients increment, and checks all histories.
-/// Returns the last leader's `INFO`.
+/// Kills the leader of three members `kills` times while clients increment, and checks all
+/// histories. Returns the last leader's `INFO`.
 fn kill_leaders(kills: usize, options: &str) -> String {
     let mut members = Members::prepare("raft", 3, options)
         .recorded()
@@ -140,8 +140,8 @@ fn inject_fault(members: &mut Members, rng: &mut Rng, count: usize) {
     members.serve(id, "");
 }
 
-/// Lets eight clients do `operations` operations at the first `servers` members, while `fault` injects
-/// faults.
+/// Lets eight clients do `operations` operations at the first `servers` members, while `fault`
+/// injects faults.
 fn run_clients(
     members: &mut Members,
     servers: usize,
@@ -223,7 +223,8 @@ fn the_database_loses_no_quorum_write_in_ten_thousand_operations() {
     assert!(8 < boots, "{boots} boots");
 }
 
-/// Member 5 joins the ring and leaves it again. Member 0, which orders the steps, is killed like the others.
+/// Member 5 joins the ring and leaves it again. Member 0, which orders the steps, is killed like
+/// the others.
 #[test]
 fn the_database_loses_no_quorum_write_while_its_ring_changes() {
     let mut rng = Rng::with_seed(6);

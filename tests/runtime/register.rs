@@ -27,7 +27,8 @@ fn start() -> Members {
     Members::start("register", 3, "--insecure")
 }
 
-/// A caller whose attempts are short, because a write through a killed member waits for its whole attempt.
+/// A caller whose attempts are short, because a write through a killed member waits for its whole
+/// attempt.
 fn caller(members: &Members) -> Caller {
     let policy = Policy::of(members.cluster.protocol, Duration::from_secs(4));
     Caller::start(&members.cluster, policy).unwrap()
@@ -56,7 +57,8 @@ fn call(key: &str, call: CasCall<Option<String>>) -> Call {
     KeyValueCall { key, call }
 }
 
-/// Writes and reads three keys until `stop` is set. Records each call before it starts and after it returns.
+/// Writes and reads three keys until `stop` is set. Records each call before it starts and after it
+/// returns.
 fn run_client(
     number: u32,
     caller: &Caller,
@@ -126,7 +128,8 @@ fn the_register_is_linearizable_while_members_restart() {
     linearizable(&KeyValue::default(), &history).unwrap();
 }
 
-/// Members without their journals must not restart as new ones: only one that knew their disks could notice.
+/// Members without their journals must not restart as new ones: only one that knew their disks
+/// could notice.
 #[test]
 fn the_register_is_not_linearizable_if_a_majority_loses_its_journals() {
     let mut members = start();

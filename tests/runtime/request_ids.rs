@@ -19,8 +19,8 @@ use crate::observed::ObservedCaller;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CLIENTS: u32 = 4;
 
-/// Kills one member after the other, at least four times and until a command was retried, while clients
-/// increment one number.
+/// Kills one member after the other, at least four times and until a command was retried, while
+/// clients increment one number.
 fn increment_while_members_restart(protocol: &str, count: usize) {
     let mut members = Members::start(protocol, count, "");
     let policy = Policy::of(members.cluster.protocol, TIMEOUT);
@@ -98,7 +98,8 @@ fn each_increment_takes_effect_once_while_members_restart() {
     });
 }
 
-/// More clients than the database remembers per key. The outcome of each increment is known all the same.
+/// More clients than the database remembers per key. The outcome of each increment is known all the
+/// same.
 #[test]
 fn many_clients_increment_one_key_of_the_database() {
     const CLIENTS: usize = 24;
@@ -132,8 +133,8 @@ fn many_clients_increment_one_key_of_the_database() {
     assert!(sums.into_iter().eq(1..=total));
 }
 
-/// The request id is remembered per client. As after a lost reply, a second connection continues the session
-/// and sends the command again.
+/// The request id is remembered per client. As after a lost reply, a second connection continues
+/// the session and sends the command again.
 #[test]
 fn raft_executes_a_repeated_command_once() {
     let members = Members::start("raft", 1, "");

@@ -62,7 +62,8 @@ fn a_step_of_the_clock_is_believed_after_a_minute_in_either_direction() {
     let machine = Rebalance::machine(&Members::prepare("database", 1, "").cluster, NodeId(0));
     let state = boot(&machine, rebalance::Durable::default()).state;
     let mut requests = with_clock_at(0, 0, || RequestTable::new(1));
-    // The uptime in seconds, the clock's error in hours, and whether a write is taken, if there is one.
+    // The uptime in seconds, the clock's error in hours, and whether a write is taken, if there is
+    // one.
     for (seconds, hours, is_taken) in [
         (1, 2, None),
         (61, 2, Some(true)),

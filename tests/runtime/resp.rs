@@ -129,7 +129,14 @@ proptest! {
 
     #[test]
     fn no_bytes_cause_a_panic(bytes in vec(prop_oneof![
-        Just(b'*'), Just(b'$'), Just(b':'), Just(b'%'), Just(b'\r'), Just(b'\n'), Just(b'1'), any::<u8>(),
+        Just(b'*'),
+        Just(b'$'),
+        Just(b':'),
+        Just(b'%'),
+        Just(b'\r'),
+        Just(b'\n'),
+        Just(b'1'),
+        any::<u8>(),
     ], 0..64)) {
         if let Ok(Some((_, taken))) = request(&bytes) {
             prop_assert!((1..=bytes.len()).contains(&taken));

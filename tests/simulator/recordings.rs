@@ -1,4 +1,5 @@
-//! `check-history` reads recordings without the runtime's types: both must number the variants alike.
+//! `check-history` reads recordings without the runtime's types: both must number the variants
+//! alike.
 
 use std::time::{Duration, Instant};
 

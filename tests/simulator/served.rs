@@ -1,7 +1,7 @@
 //! The worlds called `served-*` have the machines that `quorate serve` builds, but for their sizes.
 //!
-//! Machines are compared by their `Debug` text, field by field, so a new setting is compared without
-//! a change here. Only the fields that are listed below may differ.
+//! Machines are compared by their `Debug` text, field by field, so a new setting is compared
+//! without a change here. Only the fields that are listed below may differ.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -108,7 +108,8 @@ impl ServedVisitor for Build {
     }
 }
 
-/// The settings that are served by default, and those that a lease, a spare or many members lead to.
+/// The settings that are served by default, and those that a lease, a spare or many members lead
+/// to.
 ///
 /// An operator can also give the register other quorums and regular reads. The worlds of `register`
 /// have those under other names.

@@ -84,8 +84,8 @@ fn each_property_is_violated_by_some_mistake() {
         let report = check.run("text", &Settings::default(), &mut ignore_progress);
         assert_eq!(report.unwrap().refuted, property);
     }
-    // A field that a snapshot loses breaks a rule, which ends the check before the property is asked.
-    // The world of a seeded bug is not tested for the rules, so there the property finds it.
+    // A field that a snapshot loses breaks a rule, which ends the check before the property is
+    // asked. The world of a seeded bug is not tested for the rules, so there the property finds it.
     let run = |check: Check| check.run("text", &Settings::default(), &mut ignore_progress);
     let error = run(Check::unpinned(move || world(1, &[Mark]))).unwrap_err();
     assert!(error.to_string().contains("is_marked` differs"), "{error}");

@@ -11,7 +11,8 @@ use crate::value::Value;
 pub enum Outcome {
     /// The operation took effect, with this result.
     Ok(Value),
-    /// The operation took effect, and its event repeats the argument, as Jepsen does if there is no other result.
+    /// The operation took effect, and its event repeats the argument, as Jepsen does if there is no
+    /// other result.
     Echo,
     /// The operation has no effect, and never will.
     Failed,
@@ -107,7 +108,8 @@ impl History {
         *self.notes.entry(note).or_default() += 1;
     }
 
-    /// Takes each argument and result as a pair of key and value, as `jepsen.independent` writes them.
+    /// Takes each argument and result as a pair of key and value, as `jepsen.independent` writes
+    /// them.
     ///
     /// # Errors
     ///

@@ -10,7 +10,8 @@ use quorate_histories::{
 use crate::history::Record;
 use crate::value::{Numbers, Value};
 
-/// A call and its reply, or what was expected of the record. The reply counts only if the record has a result.
+/// A call and its reply, or what was expected of the record. The reply counts only if the record
+/// has a result.
 pub(crate) type Meaning<C, R> = Result<(C, R), String>;
 
 fn result(record: &Record) -> &Value {

@@ -37,7 +37,8 @@ impl<'a> Frame<'a> {
             5..=8 => return Ok(None),
             9 => {
                 return Err(
-                    "expected a key-value store: use the `check-history` of the program that made it",
+                    "expected a key-value store: use the `check-history` of the program that made \
+                     it",
                 );
             }
             _ => return Err(OTHER_VERSION),

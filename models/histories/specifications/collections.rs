@@ -1,5 +1,5 @@
-//! A set, a FIFO queue and an append-only log. Each is empty at first. Elements may repeat, but the search is
-//! far shorter where they do not.
+//! A set, a FIFO queue and an append-only log. Each is empty at first. Elements may repeat, but the
+//! search is far shorter where they do not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
@@ -170,7 +170,8 @@ impl<V: Clone + Ord + Hash> Specification for Set<V> {
     }
 }
 
-/// A FIFO queue. A dequeue returns the oldest element, or none if there is none. An enqueue returns none.
+/// A FIFO queue. A dequeue returns the oldest element, or none if there is none. An enqueue returns
+/// none.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Queue<V>(pub PhantomData<V>);
 
@@ -248,8 +249,8 @@ impl<V: Clone + Ord + Hash> Specification for Queue<V> {
         }
     }
 
-    /// Orders enqueues as their dequeues are ordered (Henzinger, Sezgin & Vafeiadis, *Aspect-oriented
-    /// linearizability proofs*, CONCUR 2013).
+    /// Orders enqueues as their dequeues are ordered (Henzinger, Sezgin & Vafeiadis,
+    /// *Aspect-oriented linearizability proofs*, CONCUR 2013).
     fn precedences(
         &self,
         all: &[OperationOf<'_, Self>],
@@ -268,8 +269,8 @@ impl<V: Clone + Ord + Hash> Specification for Queue<V> {
                 .skip(places_of(&enqueues, element).len())
                 .for_each(|&at| before(at, at));
         }
-        // Operations under way, each with the earliest and the latest time at which its element leaves.
-        // A dequeue that finds nothing is like an element that enters and leaves at once.
+        // Operations under way, each with the earliest and the latest time at which its element
+        // leaves. A dequeue that finds nothing is like an element that enters and leaves at once.
         let mut open: Vec<(usize, usize, usize)> = Vec::new();
         // The same for the finished one whose element leaves last.
         let mut last = None;
@@ -439,7 +440,8 @@ impl<V: Clone + Ord + Hash> Specification for Log<V> {
             LogCall::Append(entry) => Some(entry),
             LogCall::ReadFrom(_) => None,
         }));
-        // The entry at each offset, with an operation that shows it; and the reads, by the length that they saw.
+        // The entry at each offset, with an operation that shows it; and the reads, by the length
+        // that they saw.
         let (mut shown, mut reads) = (vec![None; all.len()], Vec::new());
         for (at, operation) in all.iter().enumerate().filter(|(at, _)| required[*at]) {
             let (first, entries) = match (operation.call, operation.reply) {
@@ -479,7 +481,8 @@ impl<V: Clone + Ord + Hash> Specification for Log<V> {
             }
         }
         order_by_offset(&known, &reads, before);
-        // Other appends come after the offsets that are known without a gap, and after the reads of those.
+        // Other appends come after the offsets that are known without a gap, and after the reads of
+        // those.
         let dense = known
             .iter()
             .zip(0..)

@@ -20,8 +20,8 @@ pub(super) fn may_reach(from: i128, kinds: u8, to: i128) -> bool {
     from == to || kinds & (if to < from { DOWN } else { UP }) != 0
 }
 
-/// A counter, with its initial value. It does not overflow. A reply is the value after the call, or none if
-/// an addition does not tell it.
+/// A counter, with its initial value. It does not overflow. A reply is the value after the call, or
+/// none if an addition does not tell it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counter(pub i64);
 
@@ -116,8 +116,8 @@ impl Specification for Counter {
         events.sort_unstable();
         // The upper bound is the lower bound of the negated counter.
         for sign in [1, -1] {
-            // The value is at least `floor + falls`, where `falls` sums the negative amounts called so far.
-            // `rises` and `fallen` sum the amounts that have certainly taken effect.
+            // The value is at least `floor + falls`, where `falls` sums the negative amounts called
+            // so far. `rises` and `fallen` sum the amounts that have certainly taken effect.
             let initial = sign * i128::from(self.0);
             let (mut floor, mut rises, mut falls, mut fallen) = (initial, initial, 0, 0);
             let mut at_call = vec![(0, 0); count];
@@ -144,8 +144,8 @@ impl Specification for Counter {
     }
 }
 
-/// Excludes replies that no subset of the additions makes of any start. That is subset sum, so it gives up
-/// where the sums are many, and is not worth trying where few outcomes are unknown.
+/// Excludes replies that no subset of the additions makes of any start. That is subset sum, so it
+/// gives up where the sums are many, and is not worth trying where few outcomes are unknown.
 pub(super) fn exclude_impossible_sums(
     mut sums: Vec<i128>,
     all: &[OperationOf<'_, Counter>],

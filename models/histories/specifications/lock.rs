@@ -2,8 +2,9 @@
 
 use crate::specification::{Effect, Specification};
 
-/// A lock that is free at first, is not reentrant and does not expire. Each fencing token is larger than all
-/// before it, by any amount (the sequencers of Burrows, *The Chubby lock service*, OSDI 2006, §2.4).
+/// A lock that is free at first, is not reentrant and does not expire. Each fencing token is larger
+/// than all before it, by any amount (the sequencers of Burrows, *The Chubby lock service*, OSDI
+/// 2006, §2.4).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lock;
 

@@ -148,8 +148,8 @@ impl<V: Clone + Eq + Hash> Specification for CasRegister<V> {
     }
 }
 
-/// A key-value store with its initial content. Each key is a [`CasRegister`], which holds `None` while the
-/// key is absent: writing `None` deletes it.
+/// A key-value store with its initial content. Each key is a [`CasRegister`], which holds `None`
+/// while the key is absent: writing `None` deletes it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct KeyValue<K: Ord, V>(pub BTreeMap<K, V>);

@@ -269,7 +269,8 @@ impl<'a> Pieces<'a> {
     }
 }
 
-/// Splits the value of each get into a put and appends. If there is one way to do so, that is their order.
+/// Splits the value of each get into a put and appends. If there is one way to do so, that is their
+/// order.
 fn order_appends(
     all: &[KeyOperation<'_>],
     required: &[bool],
@@ -287,7 +288,8 @@ fn order_appends(
             StoreCall::Append(_) | StoreCall::Get | StoreCall::Increment(_) => {}
         }
     }
-    // For each prefix of the value: the ways to make it, up to 2; where the last piece begins; its operation.
+    // For each prefix of the value: the ways to make it, up to 2; where the last piece begins; its
+    // operation.
     let mut ways = Vec::new();
     let mut last_reader = vec![None; all.len()];
     for (get, one) in all.iter().enumerate().filter(|(at, _)| required[*at]) {

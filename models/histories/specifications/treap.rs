@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use foldhash::quality::FixedState;
 
-/// A persistent sorted set whose shape depends only on its elements (Seidel & Aragon, *Randomized search
-/// trees*, Algorithmica 16, 1996). A search hashes and compares every state: here the hash is cached, and a
-/// comparison skips the subtrees that two states share.
+/// A persistent sorted set whose shape depends only on its elements (Seidel & Aragon, *Randomized
+/// search trees*, Algorithmica 16, 1996). A search hashes and compares every state: here the hash
+/// is cached, and a comparison skips the subtrees that two states share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Treap<T: Eq>(Option<Rc<Node<T>>>);
 

@@ -315,6 +315,12 @@ pub fn protocol() -> Protocol {
 }
 
 fn worlds() -> Vec<Check> {
+    let mut all = consistent_worlds();
+    all.extend(available_worlds());
+    all
+}
+
+fn consistent_worlds() -> Vec<Check> {
     vec![
         Check::holds(25_717, 129_772, || {
             cp(CP, &[&[Put("A")], &[Get]], NONE)
@@ -368,6 +374,11 @@ fn worlds() -> Vec<Check> {
                      and gets",
                 )
         }),
+    ]
+}
+
+fn available_worlds() -> Vec<Check> {
+    vec![
         Check::holds(1_351, 4_009, || {
             ap(3, &[&[Put("A")], &[Put("B")]], NONE)
                 .named("ap")
@@ -541,6 +552,12 @@ fn ap_mutants() -> Vec<Check> {
 /// The correct machine where an assumption is taken away, or with a property that its setting does
 /// not guarantee.
 fn weakened() -> Vec<Check> {
+    let mut all = trade_offs();
+    all.extend(lying_disks());
+    all
+}
+
+fn trade_offs() -> Vec<Check> {
     let ap = |scripts, detail| world(2, Setting::AP, scripts, detail, &Variant::correct);
     vec![
         Check::violates(AVAILABLE, 2, || {
@@ -594,6 +611,12 @@ fn weakened() -> Vec<Check> {
                 .named("all-of-the-reachable")
                 .describe("a put needs all nodes, but for those that do not answer in time")
         }),
+    ]
+}
+
+fn lying_disks() -> Vec<Check> {
+    let ap = |scripts, detail| world(2, Setting::AP, scripts, detail, &Variant::correct);
+    vec![
         Check::violates(LINEARIZABLE, 9, || {
             let world = world(
                 3,

@@ -203,6 +203,12 @@ pub fn protocol() -> Protocol {
 const RESENT: &str = "fire Push";
 
 fn broadcast_worlds() -> Vec<Check> {
+    let mut all = plain_broadcasts();
+    all.extend(broadcasts_with_faults_or_limits());
+    all
+}
+
+fn plain_broadcasts() -> Vec<Check> {
     vec![
         Check::holds(785, 1_545, || {
             with_conflicts(correct(
@@ -257,6 +263,11 @@ fn broadcast_worlds() -> Vec<Check> {
             ))
             .describe("three nodes; two clients put to one key")
         }),
+    ]
+}
+
+fn broadcasts_with_faults_or_limits() -> Vec<Check> {
+    vec![
         Check::holds(40_424, 249_915, || {
             correct("crash", THREE, &[&[Put("x", "A")], &[Put("y", "B")]])
                 .describe("three nodes, one crash of any; two clients put")

@@ -629,11 +629,13 @@ fn mutants() -> Vec<Check> {
             .describe("a read repairs every stale replica but the one that coordinates it")
         }),
         Check::violates(RETURN_ON_FAIR_RUNS, 4, || {
-            mutant(ONE_COORDINATOR, &[&[Read]], Mutant::IgnoresEmptyReplies).named("read-never-returns")
-            .describe(
-                "an answer without a value does not count, so a fair run ends with a read waiting",
-            )
-            .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
+            mutant(ONE_COORDINATOR, &[&[Read]], Mutant::IgnoresEmptyReplies)
+                .named("read-never-returns")
+                .describe(
+                    "an answer without a value does not count, so a fair run ends with a \
+                     read waiting",
+                )
+                .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
         }),
         Check::violates(SERVES_UNDER_CUTS, 1, || {
             under_cuts("writes-wait-for-all", &with(Mutant::WritesWaitForAll))

@@ -192,14 +192,12 @@ fn collecting(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
 }
 
 pub(super) fn worlds() -> Vec<Check> {
-    let tombstones = |name, cluster, ops: Script| {
-        // A retry only repeats messages that are already in the network.
-        collecting(name, cluster, &[ops]).never("fire Retry")
-    };
-    let three = Cluster {
-        replicas: 3,
-        ..COLLECTED_ALONE
-    };
+    let mut all = repair_worlds();
+    all.extend(cell_worlds());
+    all
+}
+
+fn repair_worlds() -> Vec<Check> {
     vec![
         Check::holds(16_143, 77_689, || {
             repairing(
@@ -239,6 +237,19 @@ pub(super) fn worlds() -> Vec<Check> {
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             .fires_only_in_recovery(|timer| !matches!(timer, Timer::Retry(_)))
         }),
+    ]
+}
+
+fn cell_worlds() -> Vec<Check> {
+    let tombstones = |name, cluster, ops: Script| {
+        // A retry only repeats messages that are already in the network.
+        collecting(name, cluster, &[ops]).never("fire Retry")
+    };
+    let three = Cluster {
+        replicas: 3,
+        ..COLLECTED_ALONE
+    };
+    vec![
         Check::holds_by_subsumption(220, 220, move || {
             let compared = Cluster {
                 anti_entropy: true,

@@ -458,6 +458,12 @@ pub(super) fn worlds() -> Vec<Check> {
 }
 
 pub(super) fn mutants() -> Vec<Check> {
+    let mut all = coordination_mutants();
+    all.extend(retry_mutants());
+    all
+}
+
+fn coordination_mutants() -> Vec<Check> {
     vec![
         Check::violates(CALLS_RETURN, 1, || {
             queued(
@@ -503,6 +509,11 @@ pub(super) fn mutants() -> Vec<Check> {
             )
             .describe("a preempted command with a fresh request id is taken for not proposed")
         }),
+    ]
+}
+
+fn retry_mutants() -> Vec<Check> {
+    vec![
         Check::violates(LINEARIZABLE, 13, || {
             mutant(TWO, &[&[Increment, Retry]], Mutant::NoRequestIds)
                 .describe("a retry has another request id")

@@ -166,8 +166,8 @@ fn worlds() -> Vec<Check> {
         .deep(),
         Check::holds(5_982, 9_903, || {
             correct("published", PUBLISHED).describe(
-                "the published numbers: three nodes, one of which may crash, a heartbeat in two ticks \
-                 that takes one, and a first timeout of two",
+                "the published numbers: three nodes, one of which may crash, a heartbeat in two \
+                 ticks that takes one, and a first timeout of two",
             )
         }),
         Check::holds(11_990, 33_862, || {
@@ -220,7 +220,8 @@ fn mutants() -> Vec<Check> {
                 ..without_crash(TWO)
             };
             mutant(Mutant::NoHeartbeatsToSuspects, setting).describe(
-                "a suspected node gets no heartbeats, so that two that suspect each other do so for ever",
+                "a suspected node gets no heartbeats, so that two that suspect each other do so \
+                 for ever",
             )
         }),
     ]

@@ -16,12 +16,14 @@ use quorate_protocols::values::transaction::{Action, Outcome};
 use super::specification::Keys;
 use crate::pbft::Symbolic;
 
-/// Each transaction takes effect at one instant between its call and its reply, unless it is refused, or a key that it
-/// watches was written before that instant.
+/// Each transaction takes effect at one instant between its call and its reply, unless it is
+/// refused, or a key that it watches was written before that instant.
 pub(super) const LINEARIZABLE: &str = "linearizable";
-/// No read misses the key until its time to live, less the difference of the clocks, has passed since the write was sent.
+/// No read misses the key until its time to live, less the difference of the clocks, has passed
+/// since the write was sent.
 pub(super) const NOT_EARLY: &str = "no key expires early";
-/// No read finds the key if it is sent later after the write's reply than the time to live and the difference of the clocks.
+/// No read finds the key if it is sent later after the write's reply than the time to live and the
+/// difference of the clocks.
 pub(super) const NOT_LATE: &str = "no key outlives its deadline";
 /// No read finds the key if it is sent after another has missed it.
 pub(super) const STAYS_EXPIRED: &str = "expired keys stay expired";

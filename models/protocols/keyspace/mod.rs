@@ -1,9 +1,9 @@
 //! The model of [`quorate_protocols::values::keyspace`], on the machines that `quorate serve` runs.
 //!
-//! Raft and PBFT themselves have larger worlds of their own. These begin after the first election, and heartbeats,
-//! retries by timers and view changes happen only in their recoveries. The commands themselves are
-//! tried on one replica without consensus, in `commands.rs`. Both kinds of world are judged by
-//! `specification.rs`.
+//! Raft and PBFT themselves have larger worlds of their own. These begin after the first election,
+//! and heartbeats, retries by timers and view changes happen only in their recoveries. The commands
+//! themselves are tried on one replica without consensus, in `commands.rs`. Both kinds of world are
+//! judged by `specification.rs`.
 
 mod agreed_time;
 mod clocks;
@@ -44,8 +44,8 @@ use script::Op::{
 };
 use script::Script;
 
-/// The entry at a member's commit index is on the disks of a majority, although leaders send entries before they
-/// write them.
+/// The entry at a member's commit index is on the disks of a majority, although leaders send
+/// entries before they write them.
 const DURABLE: &str = "committed entries are durable";
 
 type Model<M> = World<Variant<M>, History>;
@@ -179,7 +179,8 @@ fn raft_member(me: NodeId, all: NodeSet) -> Server {
     server
 }
 
-/// The bounds of a member of Raft. Of three, n2 only listens and forwards, and n1 may begin a second term.
+/// The bounds of a member of Raft. Of three, n2 only listens and forwards, and n1 may begin a
+/// second term.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     me: u64,
@@ -210,7 +211,8 @@ impl Bound<Server> for Bounds {
     }
 }
 
-/// A forwarded read begins a round of heartbeats each time that it arrives: there is one round for each read.
+/// A forwarded read begins a round of heartbeats each time that it arrives: there is one round for
+/// each read.
 impl Mutation<Server> for Bounds {
     fn mutate_input(
         &self,
@@ -226,16 +228,26 @@ impl Mutation<Server> for Bounds {
                 ..
             }
         );
-        (!is_read || !matches!(&state.volatile.raft.role, Role::Leader(leader) if self.reads <= leader.round)).then_some(input)
+        let is_exhausted = matches!(
+            &state.volatile.raft.role,
+            Role::Leader(leader) if self.reads <= leader.round
+        );
+        (!is_read || !is_exhausted).then_some(input)
     }
 }
 
 /// The election of n0 and the commit of its no-op, then the first call of the first client.
-#[rustfmt::skip]
 const PREFIX: [&str; 10] = [
-    "n0's timer fires: Raft(Election)", "n1 receives from n0: RequestPreVote", "n0 receives from n1: PreVote",
-    "n1 receives from n0: RequestVote", "n0 receives from n1: Vote", "n1 receives from n0: AppendEntries", "n0 receives from n1: Appended",
-    "client 0 calls n0", "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1", "n0 receives from n1: Appended { term: t1, matching: 2",
+    "n0's timer fires: Raft(Election)",
+    "n1 receives from n0: RequestPreVote",
+    "n0 receives from n1: PreVote",
+    "n1 receives from n0: RequestVote",
+    "n0 receives from n1: Vote",
+    "n1 receives from n0: AppendEntries",
+    "n0 receives from n1: Appended",
+    "client 0 calls n0",
+    "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
+    "n0 receives from n1: Appended { term: t1, matching: 2",
 ];
 
 /// The call of Raft that does what a call of PBFT does.
@@ -364,7 +376,6 @@ fn pbft() -> Model<Pbft<Symbolic>> {
     .never("fire Suspect")
 }
 
-#[rustfmt::skip]
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub fn protocol() -> Protocol {
     const AHEAD: i64 = DRIFT.cast_signed();
@@ -373,65 +384,173 @@ pub fn protocol() -> Protocol {
     let impatient = || raft(2, &[Client::at(NodeId(1), &[Transfer, GetBoth])], true);
     let mut protocol = Protocol {
         name: "keyspace",
-        summary: "the store behind Redis's commands: transactions, watches and expiry, at any member",
+        summary: "the store behind Redis's commands: transactions, watches and expiry, at any \
+            member",
         worlds: vec![
-            Check::holds(9_798, 32_398, move || watching().named("transactions")
-                .describe("two members of Raft; a client at the follower watches and transfers, one at the leader transfers and reads")),
-            Check::holds(3_389, 9_462, || pbft().named("pbft-transactions")
-                .describe("the same clients at two replicas of PBFT")),
-            Check::holds(2_098, 9_876, move || failover().named("forwarding").never("deliver Conflict")
-                .describe("three members, of which the third only listens; it forwards a transfer while the leader changes")),
-            Check::holds(68_708, 452_101, || raft(3, &[Client::at(NodeId(1), &[Transfer, GetBoth])], false).named("forwarder-elected")
-                .describe("the same members; the second forwards a transfer and a read, and becomes the leader under way")),
-            Check::holds_by_subsumption(1_546, 1_642, || leader_crash().named("leader-crash")
-                .describe("the same, and the first leader may crash, also between sending an entry and writing it")),
-            Check::holds(1_622, 6_486, move || impatient().crashes(1..2, 1).named("giving-up")
-                .describe("two members; the follower gives up a transfer or a read at any time, and may crash")),
-            Check::holds(2_250, 7_884, || expiry(AHEAD).named("expiry-clock-ahead")
-                .describe("two members; four reads around a deadline, with the follower's clock as far ahead as allowed")),
-            Check::holds(3_012, 13_091, || expiry(-AHEAD).named("expiry-clock-behind")
-                .describe("the same with that clock as far behind")),
-            Check::holds(7_900, 40_581, || expired::after_failures().named("expired-keys")
-                .describe("three members; a key with a deadline is written while the leader \
-                           changes or crashes, and another key after that deadline")),
-            Check::holds(7_900, 40_581, || expired::under_cuts().named("expired-keys-under-cuts")
-                .describe("the same, and the second key is written while any partial cut lasts")),
-            Check::holds(1_188, 4_235, || scripts::lock().named("lock")
-                .describe("two members; a client takes a lock and releases it, and one with a \
-                           later clock takes it")),
-            Check::holds(350, 402, || scripts::snapshots().named("snapshots")
-                .describe("one member that takes snapshots and may crash; six commands of one \
-                           client, and a delete")),
+            Check::holds(9_798, 32_398, move || {
+                watching().named("transactions").describe(
+                    "two members of Raft; a client at the follower watches and transfers, one at \
+                     the leader transfers and reads",
+                )
+            }),
+            Check::holds(3_389, 9_462, || {
+                pbft()
+                    .named("pbft-transactions")
+                    .describe("the same clients at two replicas of PBFT")
+            }),
+            Check::holds(2_098, 9_876, move || {
+                failover()
+                    .named("forwarding")
+                    .never("deliver Conflict")
+                    .describe(
+                        "three members, of which the third only listens; it forwards a transfer \
+                         while the leader changes",
+                    )
+            }),
+            Check::holds(68_708, 452_101, || {
+                raft(3, &[Client::at(NodeId(1), &[Transfer, GetBoth])], false)
+                    .named("forwarder-elected")
+                    .describe(
+                        "the same members; the second forwards a transfer and a read, and becomes \
+                         the leader under way",
+                    )
+            }),
+            Check::holds_by_subsumption(1_546, 1_642, || {
+                leader_crash().named("leader-crash").describe(
+                    "the same, and the first leader may crash, also between sending an entry and \
+                     writing it",
+                )
+            }),
+            Check::holds(1_622, 6_486, move || {
+                impatient().crashes(1..2, 1).named("giving-up").describe(
+                    "two members; the follower gives up a transfer or a read at any time, and may \
+                     crash",
+                )
+            }),
+            Check::holds(2_250, 7_884, || {
+                expiry(AHEAD).named("expiry-clock-ahead").describe(
+                    "two members; four reads around a deadline, with the follower's clock as far \
+                     ahead as allowed",
+                )
+            }),
+            Check::holds(3_012, 13_091, || {
+                expiry(-AHEAD)
+                    .named("expiry-clock-behind")
+                    .describe("the same with that clock as far behind")
+            }),
+            Check::holds(7_900, 40_581, || {
+                expired::after_failures().named("expired-keys").describe(
+                    "three members; a key with a deadline is written while the leader \
+                           changes or crashes, and another key after that deadline",
+                )
+            }),
+            Check::holds(7_900, 40_581, || {
+                expired::under_cuts()
+                    .named("expired-keys-under-cuts")
+                    .describe("the same, and the second key is written while any partial cut lasts")
+            }),
+            Check::holds(1_188, 4_235, || {
+                scripts::lock().named("lock").describe(
+                    "two members; a client takes a lock and releases it, and one with a \
+                           later clock takes it",
+                )
+            }),
+            Check::holds(350, 402, || {
+                scripts::snapshots().named("snapshots").describe(
+                    "one member that takes snapshots and may crash; six commands of one \
+                           client, and a delete",
+                )
+            }),
         ],
         mutants: vec![
-            Check::violates(LINEARIZABLE, 6, move || watching().with_bug(Bug::HalfApplied).named("half-applied")
-                .describe("only the first write of a transaction stays")),
-            Check::violates(LINEARIZABLE, 10, move || watching().with_bug(Bug::AppliedTwice).named("applied-twice")
-                .describe("a forwarded transaction is executed as often as it arrives")),
-            Check::violates(LINEARIZABLE, 13, move || watching().with_bug(Bug::WatchOutlivesWrite).named("watch-outlives-write")
-                .describe("a watched key keeps its stamp when it is written")),
-            Check::violates(LINEARIZABLE, 8, || pbft().with_bug(Bug::HalfApplied).named("pbft-half-applied")
-                .describe("only the first write of a transaction stays, in PBFT")),
-            Check::violates(LINEARIZABLE, 8, || pbft().with_bug(Bug::AppliedTwice).named("pbft-applied-twice")
-                .describe("replicas execute a transaction again after they have answered it")),
-            Check::violates(LINEARIZABLE, 16, || pbft().with_bug(Bug::WatchOutlivesWrite).named("pbft-watch-outlives-write")
-                .describe("a watched key keeps its stamp when it is written, in PBFT")),
-            Check::violates(LINEARIZABLE, 18, move || failover().with_bug(Bug::NewIdForNewLeader).named("new-id-for-new-leader")
-                .describe("each leader gives a forwarded command a request id of its own")),
-            Check::violates(LINEARIZABLE, 6, move || impatient().with_bug(Bug::ReadsAtFollower).named("reads-at-follower")
-                .describe("a follower forwards writes, and reads its own copy")),
-            Check::violates(LINEARIZABLE, 8, move || impatient().with_bug(Bug::UnknownReportedAsRefused).named("unknown-reported-as-refused")
-                .describe("a forwarded command without an answer is said to have had no effect")),
-            Check::violates(RETURNS, 1, move || in_recoveries(impatient(), Bug::NeverResent).named("never-resent")
-                .describe("a call is forwarded to each leader only once")),
-            Check::violates(DURABLE, 4, || leader_crash().with_bug(Bug::CountsUnwrittenEntry).named("counts-unwritten-entry")
-                .describe("a leader commits an entry by a follower's copy and its own, which is not on its disk yet")),
-            Check::violates(NOT_EARLY, 5, || expiry(AHEAD + 1).named("clock-past-the-bound")
-                .describe("no bug: a clock is further ahead than assumed, and a lock ends while its holder relies on it")),
-            Check::violates(NOT_LATE, 10, || expiry(-AHEAD).with_bug(Bug::ReadsIgnoreDeadlines).named("reads-ignore-deadlines")
-                .describe("only writes make keys expire")),
-            Check::violates(STAYS_EXPIRED, 13, || expiry(AHEAD).with_bug(Bug::ExpiresWithoutLog).named("expires-without-log")
-                .describe("a read hides a key that has expired by its clock, without a log entry")),
+            Check::violates(LINEARIZABLE, 6, move || {
+                watching()
+                    .with_bug(Bug::HalfApplied)
+                    .named("half-applied")
+                    .describe("only the first write of a transaction stays")
+            }),
+            Check::violates(LINEARIZABLE, 10, move || {
+                watching()
+                    .with_bug(Bug::AppliedTwice)
+                    .named("applied-twice")
+                    .describe("a forwarded transaction is executed as often as it arrives")
+            }),
+            Check::violates(LINEARIZABLE, 13, move || {
+                watching()
+                    .with_bug(Bug::WatchOutlivesWrite)
+                    .named("watch-outlives-write")
+                    .describe("a watched key keeps its stamp when it is written")
+            }),
+            Check::violates(LINEARIZABLE, 8, || {
+                pbft()
+                    .with_bug(Bug::HalfApplied)
+                    .named("pbft-half-applied")
+                    .describe("only the first write of a transaction stays, in PBFT")
+            }),
+            Check::violates(LINEARIZABLE, 8, || {
+                pbft()
+                    .with_bug(Bug::AppliedTwice)
+                    .named("pbft-applied-twice")
+                    .describe("replicas execute a transaction again after they have answered it")
+            }),
+            Check::violates(LINEARIZABLE, 16, || {
+                pbft()
+                    .with_bug(Bug::WatchOutlivesWrite)
+                    .named("pbft-watch-outlives-write")
+                    .describe("a watched key keeps its stamp when it is written, in PBFT")
+            }),
+            Check::violates(LINEARIZABLE, 18, move || {
+                failover()
+                    .with_bug(Bug::NewIdForNewLeader)
+                    .named("new-id-for-new-leader")
+                    .describe("each leader gives a forwarded command a request id of its own")
+            }),
+            Check::violates(LINEARIZABLE, 6, move || {
+                impatient()
+                    .with_bug(Bug::ReadsAtFollower)
+                    .named("reads-at-follower")
+                    .describe("a follower forwards writes, and reads its own copy")
+            }),
+            Check::violates(LINEARIZABLE, 8, move || {
+                impatient()
+                    .with_bug(Bug::UnknownReportedAsRefused)
+                    .named("unknown-reported-as-refused")
+                    .describe("a forwarded command without an answer is said to have had no effect")
+            }),
+            Check::violates(RETURNS, 1, move || {
+                in_recoveries(impatient(), Bug::NeverResent)
+                    .named("never-resent")
+                    .describe("a call is forwarded to each leader only once")
+            }),
+            Check::violates(DURABLE, 4, || {
+                leader_crash()
+                    .with_bug(Bug::CountsUnwrittenEntry)
+                    .named("counts-unwritten-entry")
+                    .describe(
+                        "a leader commits an entry by a follower's copy and its own, which is not \
+                         on its disk yet",
+                    )
+            }),
+            Check::violates(NOT_EARLY, 5, || {
+                expiry(AHEAD + 1).named("clock-past-the-bound").describe(
+                    "no bug: a clock is further ahead than assumed, and a lock ends while its \
+                     holder relies on it",
+                )
+            }),
+            Check::violates(NOT_LATE, 10, || {
+                expiry(-AHEAD)
+                    .with_bug(Bug::ReadsIgnoreDeadlines)
+                    .named("reads-ignore-deadlines")
+                    .describe("only writes make keys expire")
+            }),
+            Check::violates(STAYS_EXPIRED, 13, || {
+                expiry(AHEAD)
+                    .with_bug(Bug::ExpiresWithoutLog)
+                    .named("expires-without-log")
+                    .describe(
+                        "a read hides a key that has expired by its clock, without a log entry",
+                    )
+            }),
             Check::violates(expired::FREED, 0, || {
                 in_recoveries(expired::after_failures(), Bug::ExpiresOnlyNamedKeys)
                     .named("expires-only-named-keys")

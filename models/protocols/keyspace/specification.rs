@@ -166,7 +166,8 @@ impl Keys {
         keys.iter().take(slice).for_each(|key| self.free(key));
     }
 
-    /// Frees a key of the backlog with its stamp. A step frees its key first, so none sees the stamp.
+    /// Frees a key of the backlog with its stamp. A step frees its key first, so none sees the
+    /// stamp.
     fn free(&mut self, key: &Bytes) {
         if self.backlog.remove(key).is_some() {
             self.remove(key);

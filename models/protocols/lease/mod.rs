@@ -317,8 +317,13 @@ fn worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds_by_subsumption(365_078, 389_284, || {
-            correct("renewal-crash", bounds(&[&[Acquire, Renew, Write], &[Acquire, Write]], 1, 1)).describe(
-                "one client acquires, renews and writes, another acquires and writes; one crash of any node",
+            correct(
+                "renewal-crash",
+                bounds(&[&[Acquire, Renew, Write], &[Acquire, Write]], 1, 1),
+            )
+            .describe(
+                "one client acquires, renews and writes, another acquires and writes; one crash of \
+                 any node",
             )
         }),
         Check::holds_by_subsumption(135_403, 177_495, || {
@@ -339,8 +344,8 @@ fn worlds() -> Vec<Check> {
             succession("succession", bounds(&[&[Acquire]], 2, 1), &Variant::correct)
                 .never("fire Retry")
                 .describe(
-                    "one client acquires, and one crash of any node; then a successor acquires, at its \
-                     second attempt if need be",
+                    "one client acquires, and one crash of any node; then a successor acquires, at \
+                     its second attempt if need be",
                 )
         }),
     ]
@@ -361,6 +366,12 @@ const WRITE: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 0);
 const WRITE_CRASH: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 1);
 
 fn mutants() -> Vec<Check> {
+    let mut all = safety_mutants();
+    all.extend(liveness_mutants());
+    all
+}
+
+fn safety_mutants() -> Vec<Check> {
     vec![
         Check::violates(ONE_HOLDER, 12, || {
             mutant(Mutant::IgnoresDrift, ACQUIRE)
@@ -415,6 +426,11 @@ fn mutants() -> Vec<Check> {
             mutant(Mutant::FenceTooStrict, two_writes)
                 .describe("the resource accepts each token once")
         }),
+    ]
+}
+
+fn liveness_mutants() -> Vec<Check> {
+    vec![
         Check::violates(PASSES_ON, 2, || {
             mutant_succession(Mutant::NeverExpires)
                 .describe("the authority never ends a lease, not even that of a crashed node")

@@ -358,10 +358,12 @@ fn worlds() -> Vec<Check> {
     let can_crash = NodeSet::first(WORKERS + 2);
     vec![
         Check::holds(71_812, 346_747, || {
-            writing("false-suspicion", PROBED).never(KEEP_LEASE).describe(
-                "two workers, the second of which probes once and may believe the first dead; two clients \
-                 write, each at any of them",
-            )
+            writing("false-suspicion", PROBED)
+                .never(KEEP_LEASE)
+                .describe(
+                    "two workers, the second of which probes once and may believe the first dead; \
+                     two clients write, each at any of them",
+                )
         }),
         Check::holds_by_subsumption(195_518, 256_737, move || {
             let bounds = Bounds {
@@ -412,7 +414,8 @@ fn mutants() -> Vec<Check> {
         }),
         Check::violates(NEVER_FALL, 15, || {
             mutant(Mutant::NoFence, "no-fence", &[1, 2]).describe(
-                "the resource accepts any token, so that an earlier holder writes after a later one",
+                "the resource accepts any token, so that an earlier holder writes after a later \
+                 one",
             )
         }),
         Check::violates(RUNS_AGAIN, 4, || {

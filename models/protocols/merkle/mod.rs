@@ -342,7 +342,8 @@ fn reader_mutants() -> Vec<Check> {
         }),
         Check::violates(IN_PLACE, 2, move || {
             reads("three-bugs-together", 2, Tree::AllThree).describe(
-                "the bugs of sides-from-the-path, duplicates-last-node and no-domain-separation together",
+                "the bugs of sides-from-the-path, duplicates-last-node and no-domain-separation \
+                 together",
             )
         }),
         Check::violates(IN_PLACE, 2, || {

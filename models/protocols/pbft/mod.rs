@@ -462,6 +462,12 @@ fn crash() -> Config {
 }
 
 fn client_worlds() -> Vec<Check> {
+    let mut all = request_worlds();
+    all.extend(faulty_replica_worlds());
+    all
+}
+
+fn request_worlds() -> Vec<Check> {
     vec![
         Check::holds(55_822, 328_613, || {
             clients("one-client", &replying(sum(5)), &[&[Increment, Get]])
@@ -502,6 +508,11 @@ fn client_worlds() -> Vec<Check> {
             })
             .describe("2 correct replicas that keep one session; 2 clients, one retries")
         }),
+    ]
+}
+
+fn faulty_replica_worlds() -> Vec<Check> {
+    vec![
         Check::holds(1_331, 5_711, || {
             clients(
                 "silent-primary",

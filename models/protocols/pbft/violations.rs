@@ -362,11 +362,19 @@ fn progress() -> Vec<Check> {
         }),
         Check::violates(EXECUTED, 0, || {
             let config = first_primary(Behaviour::Silent).with(Mutant::NoViewChange);
-            clients("no-view-change", &config, &[&[Increment]]).describe("nobody suspects the primary")
+            clients("no-view-change", &config, &[&[Increment]])
+                .describe("nobody suspects the primary")
         }),
         Check::violates(SERVES, 7, || {
-            clients("times-out-alone", &isolated().with(Mutant::TimesOutAlone), &[&[Increment]])
- .describe("a replica that is cut off runs on through the views alone, and is missing when another fails")
+            clients(
+                "times-out-alone",
+                &isolated().with(Mutant::TimesOutAlone),
+                &[&[Increment]],
+            )
+            .describe(
+                "a replica that is cut off runs on through the views alone, and is missing when \
+                 another fails",
+            )
         }),
         Check::violates(FAIR_RUNS, 5, || {
             let config = first_primary(Behaviour::Silent).with(Mutant::NoViewChange);
@@ -376,11 +384,24 @@ fn progress() -> Vec<Check> {
         }),
         Check::violates(EXECUTED, 9, || {
             let config = first_primary(Behaviour::Votes).with(Mutant::LateBatchUnnoticed);
-            let world = clients("late-batch-unnoticed", &config, &[&[Increment]]).describe("a new primary that lacks a carried batch orders it again, and leaves the first order open");
+            let world = clients("late-batch-unnoticed", &config, &[&[Increment]]).describe(
+                "a new primary that lacks a carried batch orders it again, and leaves the first \
+                 order open",
+            );
             AnyWorld::from(world).without_symmetry()
         }),
-        unreduced("checkpoint-vote-forgotten", Config::four(3, 1).checkpoints(1).one_request().with(Mutant::CheckpointVoteForgotten))
-            .describe("replicas that restart do not count their own checkpoints, and stop at the high watermark").violates(SERVES, 13),
+        unreduced(
+            "checkpoint-vote-forgotten",
+            Config::four(3, 1)
+                .checkpoints(1)
+                .one_request()
+                .with(Mutant::CheckpointVoteForgotten),
+        )
+        .describe(
+            "replicas that restart do not count their own checkpoints, and stop at the high \
+             watermark",
+        )
+        .violates(SERVES, 13),
         Check::violates(EXECUTED, 5, move || {
             let config = correct().with(Mutant::NoRetransmission);
             clients("no-retransmission", &config, &[&[Increment]])

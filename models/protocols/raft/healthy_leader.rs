@@ -84,7 +84,10 @@ pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(12_088, 55_481, || {
             correct("healthy-leader", &[])
-                .describe("three members; one leads, one follows, the third is out of reach and crashes once")
+                .describe(
+                    "three members; one leads, one follows, the third is out of reach and crashes \
+                     once",
+                )
                 .except(CHANGED)
         })
         .cross_checked(),

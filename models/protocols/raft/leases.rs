@@ -221,7 +221,8 @@ const ENTRY_OF_ANOTHER: [&str; 4] = [
 /// The leader obtains a lease.
 const FIRST_LEASE: [&str; 3] = [
     "n0's timer fires: Heartbeat",
-    "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1, entries: [], commit: 1, round: 1",
+    "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1, entries: [], commit: 1, round: \
+     1",
     "n0 receives from n1: Appended { term: t1, matching: 1, round: 1",
 ];
 
@@ -312,7 +313,10 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(11_116, 19_519, || {
             leased("leases-read", CLIENTS, &Variant::correct)
-                .describe("three members with clocks; a leader with a lease reads a key that another client puts")
+                .describe(
+                    "three members with clocks; a leader with a lease reads a key that another \
+                     client puts",
+                )
                 // The leader has already begun its round.
                 .never("fire Heartbeat")
         }),
@@ -358,8 +362,10 @@ pub(super) fn mutants() -> Vec<Check> {
             .describe("a leader keeps its lease after it has asked the transferee to campaign")
         }),
         Check::violates(LEASE_EXCLUSIVE, 8, || {
-            leased("lease-after-transfer", TRANSFER, &make(Mutant::LeasesAgain))
-                .describe("a leader obtains leases after a transfer timed out, and the transferee campaigns late")
+            leased("lease-after-transfer", TRANSFER, &make(Mutant::LeasesAgain)).describe(
+                "a leader obtains leases after a transfer timed out, and the transferee campaigns \
+                 late",
+            )
         }),
         Check::violates(LINEARIZABLE, 17, || {
             let bounds = Bounds {

@@ -172,6 +172,12 @@ fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
 }
 
 pub(super) fn worlds() -> Vec<Check> {
+    let mut all = basic_changes();
+    all.extend(corner_cases());
+    all
+}
+
+fn basic_changes() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(23_278, 29_138, || {
             let changes = [
@@ -179,8 +185,10 @@ pub(super) fn worlds() -> Vec<Check> {
                 MemberChange::Promote(NodeId(2)),
                 MemberChange::Remove(NodeId(0)),
             ];
-            correct("one-by-one-members", SPARE, &[&changes])
-                .describe("two members and a spare, two terms; a learner joins and becomes a voter, another leaves")
+            correct("one-by-one-members", SPARE, &[&changes]).describe(
+                "two members and a spare, two terms; a learner joins and becomes a voter, another \
+                 leaves",
+            )
         }),
         Check::holds(2_655, 7_727, || {
             correct("joint-members", JOINT, &[&replace()])
@@ -202,9 +210,19 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(INDIRECTLY)
         }),
         Check::holds_by_subsumption(4_039, 4_495, || {
-            correct("leader-of-two-removed", DEPLOYED, &[&REMOVE_FIRST]).except(TWO_LEADERS).except(OVERWRITTEN)
- .describe("two members with pre-votes and quorum checks, two terms, one crash; either removes the first")
+            correct("leader-of-two-removed", DEPLOYED, &[&REMOVE_FIRST])
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+                .describe(
+                    "two members with pre-votes and quorum checks, two terms, one crash; either \
+                     removes the first",
+                )
         }),
+    ]
+}
+
+fn corner_cases() -> Vec<Check> {
+    vec![
         Check::holds(47_670, 178_726, || {
             leader_of_four("leader-of-four-removed", &Variant::correct)
                 .except(TWO_LEADERS)
@@ -213,9 +231,18 @@ pub(super) fn worlds() -> Vec<Check> {
                 .describe("four members, one term; the leader removes itself, and may crash")
         }),
         Check::holds(1_340, 2_668, || {
-            rejoining("replaced-disk", &Variant::correct).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY)
- .never("crash").never("restart").never("deliver Vote").never("fire Election")
- .describe("two members; one is removed, gets an empty disk, and joins again in the same term")
+            rejoining("replaced-disk", &Variant::correct)
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+                .never("crash")
+                .never("restart")
+                .never("deliver Vote")
+                .never("fire Election")
+                .describe(
+                    "two members; one is removed, gets an empty disk, and joins again in the \
+                     same term",
+                )
         }),
         Check::holds_by_subsumption(2_768, 5_296, || {
             let cluster = Cluster {
@@ -223,12 +250,22 @@ pub(super) fn worlds() -> Vec<Check> {
                 reads: Reads::ReadIndex,
                 ..SPARE
             };
-            correct("reads-while-adding", cluster, &[&ADD]).client(calls(0, &[Get, Get])).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY)
- .describe("two members, one term; a learner joins, which begins a round, while reads wait for theirs")
+            correct("reads-while-adding", cluster, &[&ADD])
+                .client(calls(0, &[Get, Get]))
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+                .describe(
+                    "two members, one term; a learner joins, which begins a round, while reads \
+                     wait for theirs",
+                )
         }),
         Check::holds_by_subsumption(152_235, 214_661, || {
             correct("two-leaders-change", APART, &CHANGES_APART)
-                .describe("four members, two terms begun with no-ops, one candidate in each; two removals")
+                .describe(
+                    "four members, two terms begun with no-ops, one candidate in each; two \
+                     removals",
+                )
                 .except(OVERWRITTEN)
         }),
     ]
@@ -249,16 +286,32 @@ pub(super) fn mutants() -> Vec<Check> {
             };
             let make = make(Mutant::ChangesTooEarly);
             let world = changing("changes-too-early", cluster, &CHANGES_APART, &make);
-            drop_obsolete(world, cluster)
-                .describe("a leader changes the members before it commits an entry of its term: the bug of 2015")
+            drop_obsolete(world, cluster).describe(
+                "a leader changes the members before it commits an entry of its term: the bug of \
+                 2015",
+            )
         }),
         Check::violates(A_LEADER_COMMITS, 9, || {
-            changing("removed-never-campaigns", DEPLOYED, &[&REMOVE_FIRST], &make(Mutant::RemovedNeverCampaigns))
- .describe("a node whose removal is not committed does not campaign, and refuses its vote to a shorter log")
+            changing(
+                "removed-never-campaigns",
+                DEPLOYED,
+                &[&REMOVE_FIRST],
+                &make(Mutant::RemovedNeverCampaigns),
+            )
+            .describe(
+                "a node whose removal is not committed does not campaign, and refuses its vote to \
+                 a shorter log",
+            )
         }),
         Check::violates(A_LEADER_COMMITS, 11, || {
-            leader_of_four("removed-of-four-never-campaigns", &make(Mutant::RemovedNeverCampaigns))
- .describe("a leader of four removes itself, restarts and does not campaign, while another member is down")
+            leader_of_four(
+                "removed-of-four-never-campaigns",
+                &make(Mutant::RemovedNeverCampaigns),
+            )
+            .describe(
+                "a leader of four removes itself, restarts and does not campaign, while another \
+                 member is down",
+            )
         }),
         Check::violates(A_LEADER_COMMITS, 11, || {
             let changes = [ADD[0], REMOVE_FIRST[0]];
@@ -271,8 +324,14 @@ pub(super) fn mutants() -> Vec<Check> {
             .describe("a learner with a later term ignores the leader, and never tells it so")
         }),
         Check::violates(A_LEADER_COMMITS, 2, || {
-            rejoining("answer-from-before-removal", &make(Mutant::AcceptsAnswerFromBefore))
- .describe("an answer from before a node was removed counts after it was added again (raft-rs, issue 571)")
+            rejoining(
+                "answer-from-before-removal",
+                &make(Mutant::AcceptsAnswerFromBefore),
+            )
+            .describe(
+                "an answer from before a node was removed counts after it was added again \
+                 (raft-rs, issue 571)",
+            )
         }),
         Check::violates(SECOND_MAJORITY, 15, || {
             let make = make(Mutant::CountsFromCommit);

@@ -403,6 +403,12 @@ pub fn protocol() -> Protocol {
 
 /// Elections and replication alone, in the sizes at which published models of Raft are compared.
 fn core_worlds() -> Vec<Check> {
+    let mut all = small_clusters();
+    all.extend(larger_clusters());
+    all
+}
+
+fn small_clusters() -> Vec<Check> {
     vec![
         Check::holds(81_442, 375_624, || {
             correct(
@@ -459,6 +465,11 @@ fn core_worlds() -> Vec<Check> {
                     "three members, four terms, from the beginning of Figure 8; three commands",
                 )
         }),
+    ]
+}
+
+fn larger_clusters() -> Vec<Check> {
+    vec![
         Check::holds_by_subsumption(56_669, 88_728, || {
             let cluster = Cluster {
                 members: 4,

@@ -182,10 +182,12 @@ fn of_elections() -> Vec<Check> {
 }
 
 fn of_leaders() -> Vec<Check> {
-    let two = Cluster {
-        members: 2,
-        ..NO_OPS
-    };
+    let mut all = of_committing();
+    all.extend(of_replicating());
+    all
+}
+
+fn of_committing() -> Vec<Check> {
     vec![
         Check::violates(SURVIVES, 4, || {
             mutant(Mutant::HalfCommits, "half-commits", PAIR, &[&[Put("A")]])
@@ -220,6 +222,15 @@ fn of_leaders() -> Vec<Check> {
             .begins_after(&FIGURE_8)
             .describe("Figure 8 of the paper: an old entry counts as committed, and is overwritten")
         }),
+    ]
+}
+
+fn of_replicating() -> Vec<Check> {
+    let two = Cluster {
+        members: 2,
+        ..NO_OPS
+    };
+    vec![
         Check::violates(LEADER_APPEND_ONLY, 5, || {
             mutant(
                 Mutant::LeaderOverwritesEntries,
@@ -265,6 +276,12 @@ fn of_leaders() -> Vec<Check> {
 }
 
 fn of_followers() -> Vec<Check> {
+    let mut all = of_log_repair();
+    all.extend(of_accepting_entries());
+    all
+}
+
+fn of_log_repair() -> Vec<Check> {
     vec![
         Check::violates(LOG_MATCHING, 7, || {
             mutant(
@@ -299,6 +316,11 @@ fn of_followers() -> Vec<Check> {
             )
             .describe("a follower keeps entries that conflict")
         }),
+    ]
+}
+
+fn of_accepting_entries() -> Vec<Check> {
+    vec![
         Check::violates(STATE_MACHINE_SAFETY, 12, || {
             mutant(
                 Mutant::CommitsItsOwnTail,
@@ -375,8 +397,10 @@ fn of_clients() -> Vec<Check> {
             .describe("a leader answers reads without a round that confirms its leadership")
         }),
         Check::violates(LINEARIZABLE, 12, || {
-            reading_twice("read-reuses-round", &make(Mutant::ReadReusesRound))
- .describe("a ReadIndex round has the id of an earlier one, whose answers confirm it (etcd, issue 20418)")
+            reading_twice("read-reuses-round", &make(Mutant::ReadReusesRound)).describe(
+                "a ReadIndex round has the id of an earlier one, whose answers confirm it (etcd, \
+                 issue 20418)",
+            )
         }),
         Check::violates(LINEARIZABLE, 12, || {
             serving_mutant(

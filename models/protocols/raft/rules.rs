@@ -215,7 +215,12 @@ impl<A: Application> Leading<'_, A> {
     /// Checks the reaction to an acknowledgement. An old acknowledgement triggers no entries. A new
     /// one ends probing, and triggers `TimeoutNow` if it completes the log of a transferee.
     fn reacts_to_match(&self, follower: NodeId, is_new: bool, after: &Progress<A>) -> bool {
-        let has_entries = |message: &Message<A>| matches!(message, Message::AppendEntries { entries, .. } if !entries.is_empty());
+        let has_entries = |message: &Message<A>| {
+            matches!(
+                message,
+                Message::AppendEntries { entries, .. } if !entries.is_empty()
+            )
+        };
         let is_transferee = self.after.transfer.is_some_and(|it| it.to == follower);
         let is_due = is_new && is_transferee && after.matching == self.log.last().index;
         let is_asked = (self.sent_to(follower)).any(|it| matches!(it, Message::TimeoutNow { .. }));

@@ -162,8 +162,15 @@ pub(super) fn worlds() -> Vec<Check> {
             .except(INDIRECTLY)
         }),
         Check::holds(36_427, 174_725, || {
-            super::rules::with_duties(under_load("snapshot-under-load", 8)).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY).never("deliver Vote")
- .describe("three members; one receives a pipelined snapshot and may crash, while the others commit")
+            super::rules::with_duties(under_load("snapshot-under-load", 8))
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+                .never("deliver Vote")
+                .describe(
+                    "three members; one receives a pipelined snapshot and may crash, while the \
+                     others commit",
+                )
         }),
         Check::holds(27_014, 105_491, || {
             with_stores(
@@ -190,8 +197,10 @@ pub(super) fn mutants() -> Vec<Check> {
             .describe("a snapshot has the values and not the sessions")
         }),
         Check::violates(OUTLASTS, 4, || {
-            under_load("compacts-during-transfer", 0)
- .describe("a leader compacts the entries after a snapshot that it is sending, so that another must follow")
+            under_load("compacts-during-transfer", 0).describe(
+                "a leader compacts the entries after a snapshot that it is sending, so that \
+                 another must follow",
+            )
         }),
         Check::violates(STORES, 13, || {
             let world = mutant(

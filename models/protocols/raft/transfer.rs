@@ -37,7 +37,10 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
 pub(super) fn worlds() -> Vec<Check> {
     vec![Check::holds(20_144, 91_555, || {
         correct("transfer", THREE, &[&[Put("A")]])
-            .describe("three members, two terms and one more; a command, and a transfer of the leadership")
+            .describe(
+                "three members, two terms and one more; a command, and a transfer of the \
+                 leadership",
+            )
             .except(OVERWRITTEN)
             .except(INDIRECTLY)
     })]

@@ -266,8 +266,10 @@ pub(super) fn worlds() -> Vec<Check> {
             candidates: Candidates::InTurn,
             ..NO_OPS
         };
-        world(Early::Refusals, "refusal-before-flush", cluster, &[])
-            .describe("three members, two terms begun with no-ops; one, which may crash, refuses before it writes")
+        world(Early::Refusals, "refusal-before-flush", cluster, &[]).describe(
+            "three members, two terms begun with no-ops; one, which may crash, refuses before it \
+             writes",
+        )
     })]
 }
 

@@ -53,9 +53,11 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     }
 
     fn finished(event: &Event) -> Option<CallId> {
-        let (Event::Done { call_id } | Event::Got { call_id, .. } | Event::Refused { call_id, .. }) =
-            event;
-        Some(*call_id)
+        match event {
+            Event::Done { call_id }
+            | Event::Got { call_id, .. }
+            | Event::Refused { call_id, .. } => Some(*call_id),
+        }
     }
 
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {

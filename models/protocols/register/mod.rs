@@ -466,18 +466,15 @@ pub fn with_cuts(cuts: u32) -> World<Variant<Register>, History> {
 /// The obligations of the reductions. Nodes that write are not symmetric: the writer's id breaks
 /// ties between tags.
 fn obligations() -> Vec<Obligation> {
+    let mut all = obsolescence_obligations();
+    all.extend(symmetry_obligations());
+    all
+}
+
+fn obsolescence_obligations() -> Vec<Obligation> {
     let obsolete = |name, bug, clients: &'static [Script]| {
         Obligation::obsolete(name, move || {
             mutant(bug, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        })
-    };
-    let symmetric = |name, replicas: Cluster, clients: &'static [Script]| {
-        let cluster = Cluster {
-            coordinators: 1,
-            ..replicas
-        };
-        Obligation::symmetric(name, move || {
-            correct(name, cluster, clients).symmetric(everyone(replicas))
         })
     };
     vec![
@@ -534,6 +531,20 @@ fn obligations() -> Vec<Obligation> {
             reduction::obligations(world).map(drop)
         })
         .refuted(),
+    ]
+}
+
+fn symmetry_obligations() -> Vec<Obligation> {
+    let symmetric = |name, replicas: Cluster, clients: &'static [Script]| {
+        let cluster = Cluster {
+            coordinators: 1,
+            ..replicas
+        };
+        Obligation::symmetric(name, move || {
+            correct(name, cluster, clients).symmetric(everyone(replicas))
+        })
+    };
+    vec![
         symmetric("symmetric replicas", THREE, &[&[Put("A")], &[Get]]),
         symmetric(
             "two symmetric replicas",

@@ -116,7 +116,10 @@ impl Mutation<Register> for Mutant {
                 .map(|(_, pending)| pending.call_id)
                 .collect();
             outputs.retain(|output| {
-                !matches!(output, Output::Event(Event::Got { call_id, .. }) if repaired.contains(call_id))
+                !matches!(
+                    output,
+                    Output::Event(Event::Got { call_id, .. }) if repaired.contains(call_id)
+                )
             });
         }
         let called = before.volatile.next;

@@ -6,7 +6,10 @@ use crate::prelude::*;
 
 /// True if the coordinator waits for the member's answer to a query.
 fn awaits_answer(node: &Node<Variant<Register>>, operation: Operation, member: NodeId) -> bool {
-    matches!(phase(node, operation), Some(Phase::Query { answered, .. }) if !answered.contains(member))
+    matches!(
+        phase(node, operation),
+        Some(Phase::Query { answered, .. }) if !answered.contains(member)
+    )
 }
 
 /// True if the coordinator waits for the member to store.

@@ -355,7 +355,8 @@ fn worlds() -> Vec<Check> {
         }),
         Check::holds(19_050, 86_595, || {
             correct("split", SPLIT).describe(
-                "two nodes, each of which may learn that it is alone; two clients write, each at any of them",
+                "two nodes, each of which may learn that it is alone; two clients write, each at \
+                 any of them",
             )
         })
         .cross_checked(),
@@ -364,8 +365,8 @@ fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(22_058, 28_906, || {
             healing("healing", &Variant::correct).never(RETRY).describe(
-                "two nodes, each of which may learn that it is alone; one crash of any node; at last both \
-                 see each other",
+                "two nodes, each of which may learn that it is alone; one crash of any node; at \
+                 last both see each other",
             )
         }),
     ]

@@ -207,7 +207,8 @@ pub fn protocol() -> Protocol {
     let mutants = [mutants_of_sides(), mutants_of_time(), mutants_of_status()];
     Protocol {
         name: "split_brain",
-        summary: "split-brain prevention: each node decides alone which side of a partition goes on",
+        summary: "split-brain prevention: each node decides alone which side of a partition goes \
+            on",
         worlds: worlds(),
         mutants: mutants.into_iter().flatten().collect(),
         obligations: Vec::new(),
@@ -386,8 +387,8 @@ fn mutants_of_status() -> Vec<Check> {
                 Variant::mutant(correct, bug)
             };
             world("heartbeats-only-to-reachable", majority(2, 1), &make).describe(
-                "a node sends heartbeats only to nodes that it receives them from, so that two that \
-                 have lost each other never rejoin",
+                "a node sends heartbeats only to nodes that it receives them from, so that two \
+                 that have lost each other never rejoin",
             )
         }),
     ]

@@ -96,17 +96,26 @@ pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(8_337, 10_228, || {
             failover().named("forwarding").describe(
-                "three members, two terms; the third only forwards a put, and the second gets, puts and gets",
+                "three members, two terms; the third only forwards a put, and the second gets, \
+                 puts and gets",
             )
         }),
         Check::holds(20_835, 50_025, || {
-            world(3, &[Get, Put("A"), Get], false).crashes(0..1, 1).named("forwarded-gets").describe(
-                "the same members; the third forwards a get, a put and a get, and the first may crash",
-            )
+            world(3, &[Get, Put("A"), Get], false)
+                .crashes(0..1, 1)
+                .named("forwarded-gets")
+                .describe(
+                    "the same members; the third forwards a get, a put and a get, and the first \
+                     may crash",
+                )
         }),
         Check::holds(57_895, 159_263, || {
-            (world(2, &[Put("A"), Put("B"), Get], true).crashes(1..2, 1).named("forwarder-restarts")).describe(
-                "two members; the follower forwards two puts and a get, may give up each, and may crash",
+            (world(2, &[Put("A"), Put("B"), Get], true)
+                .crashes(1..2, 1)
+                .named("forwarder-restarts"))
+            .describe(
+                "two members; the follower forwards two puts and a get, may give up each, and may \
+                 crash",
             )
         }),
     ]

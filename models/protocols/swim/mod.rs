@@ -255,7 +255,9 @@ fn worlds_of_three() -> Vec<Check> {
                 ..THREE
             };
             with_spread(correct("all-three", setting))
-                .describe("three members that probe once each, and suspicions that never become deaths")
+                .describe(
+                    "three members that probe once each, and suspicions that never become deaths",
+                )
                 .symmetric(THREE.all())
                 .except(BELIEVED_DEAD)
                 .except(REVIVED)
@@ -280,8 +282,9 @@ fn worlds_of_three() -> Vec<Check> {
                 can_crash: third,
                 ..TWO_PROBE
             };
-            with_spread(with_two_symmetric(correct("crash-stop", setting)))
-                .describe("three members, two of which probe once each; the third may crash for good")
+            with_spread(with_two_symmetric(correct("crash-stop", setting))).describe(
+                "three members, two of which probe once each; the third may crash for good",
+            )
         }),
         Check::holds(46_161, 148_345, || {
             let setting = Setting {
@@ -299,8 +302,8 @@ fn worlds_of_three() -> Vec<Check> {
                 ..TWO_PROBE
             };
             with_two_symmetric(correct("restart", setting)).describe(
-                "three members without piggybacked updates, two of which probe once each; the third may \
-                 crash and restart",
+                "three members without piggybacked updates, two of which probe once each; the \
+                 third may crash and restart",
             )
         }),
         Check::holds_by_subsumption(13_125, 25_296, || {
@@ -320,7 +323,10 @@ fn worlds_of_three() -> Vec<Check> {
                 ..THREE
             };
             served::with_steps(correct("confirmed", setting))
-                .describe("three members; the second may confirm a suspicion that the first has passed on")
+                .describe(
+                    "three members; the second may confirm a suspicion that the first has passed \
+                     on",
+                )
                 .begins_after(&[
                     "n0's timer fires: Probe { peer: n2",
                     "n0's timer fires: Direct",
@@ -340,16 +346,14 @@ fn worlds_of_three() -> Vec<Check> {
                 .describe("three members; one that needs a helper returns with an empty disk")
         }),
         Check::holds(287, 860, || {
-            let setting = Setting {
-                joins: true,
-                ..TWO
-            };
+            let setting = Setting { joins: true, ..TWO };
             served::with_steps(correct("two-join", setting))
                 .describe("one member, and a second that joins through it; each probes once")
         }),
         Check::holds(1_708, 5_689, || {
             with_calls(correct("leave", ONE_PROBES)).describe(
-                "three members, one of which probes once; a client reads a view, and one member leaves",
+                "three members, one of which probes once; a client reads a view, and one member \
+                 leaves",
             )
         })
         .cross_checked(),
@@ -465,7 +469,10 @@ fn mutants() -> Vec<Check> {
         }),
         Check::violates(REFUTES, 11, || {
             mutant(Mutant::OwnPlusOne, "own-plus-one", TWO_CRASH)
-                .describe("a refutation is one more than the own incarnation, which a lying disk has lost")
+                .describe(
+                    "a refutation is one more than the own incarnation, which a lying disk has \
+                     lost",
+                )
                 .disk(Disk::Lying)
         }),
         Check::violates(FRESH, 2, || {

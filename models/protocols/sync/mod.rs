@@ -202,6 +202,12 @@ pub fn protocol() -> Protocol {
 }
 
 fn worlds() -> Vec<Check> {
+    let mut all = worlds_of_two();
+    all.extend(larger_worlds());
+    all
+}
+
+fn worlds_of_two() -> Vec<Check> {
     vec![
         Check::holds(468, 756, || {
             correct("one-key", TWO, &[&[Put("a", "x")], &[Put("a", "y")]])
@@ -255,6 +261,11 @@ fn worlds() -> Vec<Check> {
                 .describe("two replicas, one crash of any; one client writes two keys")
                 .crashes(NodeSet::first(2), 1)
         }),
+    ]
+}
+
+fn larger_worlds() -> Vec<Check> {
+    vec![
         Check::holds(27_102, 80_227, || {
             correct("three", THREE, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("three replicas in a line; two clients write one key")
@@ -283,6 +294,12 @@ fn worlds() -> Vec<Check> {
 }
 
 fn mutants() -> Vec<Check> {
+    let mut all = comparison_mutants();
+    all.extend(storage_mutants());
+    all
+}
+
+fn comparison_mutants() -> Vec<Check> {
     let encoded = |encoding, name: &str, clients: &[Script]| {
         world(name, Line { encoding, ..TWO }, clients, &Variant::correct)
     };
@@ -336,6 +353,11 @@ fn mutants() -> Vec<Check> {
                 .named("compares-once")
                 .describe("trees are compared once, not periodically")
         }),
+    ]
+}
+
+fn storage_mutants() -> Vec<Check> {
+    vec![
         Check::violates(NOTHING_BACK, 6, || {
             mutant(Mutant::ArrivalWins, &[&[Put("a", "x"), Put("a", "y")]])
                 .describe("an entry that arrives replaces the present one, older or newer")

@@ -291,6 +291,12 @@ pub fn protocol() -> Protocol {
 }
 
 fn worlds() -> Vec<Check> {
+    let mut all = single_transactions();
+    all.extend(successive_or_concurrent_transactions());
+    all
+}
+
+fn single_transactions() -> Vec<Check> {
     vec![
         Check::holds(1_573, 7_361, || {
             correct("no-crash", THREE, &[&[Transact("A")]], 0)
@@ -330,6 +336,11 @@ fn worlds() -> Vec<Check> {
             .describe("three participants, any of them the coordinator; one crash, one partition")
             .cuts(Cut::all(3), 1)
         }),
+    ]
+}
+
+fn successive_or_concurrent_transactions() -> Vec<Check> {
+    vec![
         Check::holds(999, 1_989, || {
             correct(
                 "two-transactions",

@@ -36,114 +36,387 @@ const FORGOTTEN: &[&str] = &[
 /// Among five replicas, n2 counts the vote of n3 for view 1, and learns only from n1 that n3 has
 /// restarted. Then n2 restarts, too, and the two commit an operation in view 0. Five replicas are
 /// needed, because among three the second vote already makes the quorum.
-#[rustfmt::skip]
 const STALE_VOTE: &[&str] = &[
-    "n3's timer fires: Timeout", "n2 receives from n3", "n3 crashes", "n3 restarts",
-    "n0 receives from n3: Recovery", "n1 receives from n3: Recovery", "n4 receives from n3: Recovery",
-    "n3 receives from n0", "n3 receives from n1", "n3 receives from n4",
-    "n1's timer fires: Timeout", "n2 receives from n1", "n2 crashes", "n2 restarts",
-    "n0 receives from n2: Recovery", "n3 receives from n2: Recovery", "n4 receives from n2: Recovery",
-    "n2 receives from n0", "n2 receives from n3: RecoveryResponse", "n2 receives from n4",
-    "client 0", "n2 receives from n0: Prepare", "n3 receives from n0: Prepare",
-    "n0 receives from n2: PrepareOk", "n0 receives from n3: PrepareOk",
+    "n3's timer fires: Timeout",
+    "n2 receives from n3",
+    "n3 crashes",
+    "n3 restarts",
+    "n0 receives from n3: Recovery",
+    "n1 receives from n3: Recovery",
+    "n4 receives from n3: Recovery",
+    "n3 receives from n0",
+    "n3 receives from n1",
+    "n3 receives from n4",
+    "n1's timer fires: Timeout",
+    "n2 receives from n1",
+    "n2 crashes",
+    "n2 restarts",
+    "n0 receives from n2: Recovery",
+    "n3 receives from n2: Recovery",
+    "n4 receives from n2: Recovery",
+    "n2 receives from n0",
+    "n2 receives from n3: RecoveryResponse",
+    "n2 receives from n4",
+    "client 0",
+    "n2 receives from n0: Prepare",
+    "n3 receives from n0: Prepare",
+    "n0 receives from n2: PrepareOk",
+    "n0 receives from n3: PrepareOk",
 ];
 
-#[rustfmt::skip]
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub fn protocol() -> Protocol {
-    let normal = Bounds { clients: &[(0, 1), (1, 1)], ..ONE_CALL };
-    let view_change = Bounds { last_view: 1, heartbeats: false, ..normal };
-    let two_views = Bounds { last_view: 2, ..ONE_CALL };
-    let restart = Bounds { crashes: 1, can_crash: &[0, 1, 2], ..ONE_CALL };
-    let queued = Bounds { clients: &[(1, 2), (1, 1)], heartbeats: false, can_crash: &[1], ..restart };
-    let crash = Bounds { last_view: 1, heartbeats: false, ..restart };
-    let two_crashes = Bounds { crashes: 2, ..crash };
-    let in_turn = Bounds { crashes: 2, can_crash: &[1, 2], prefix: FORGOTTEN, ..view_change };
-    let five = Bounds { replicas: 5, can_crash: &[2, 3], prefix: STALE_VOTE, ..two_crashes };
-    let conflict = Bounds { last_view: 2, ..view_change };
-    let view_changes = ViewChanges::ByMajority;
-    let by_majority = Bounds { view_changes, heartbeats: false, ..ONE_CALL };
-    let cuts = Bounds { last_view: 1, ..by_majority };
-    let cuts_five = Bounds { replicas: 5, ..by_majority };
-
-    let holds = |name, states, transitions, bounds: Bounds| Check::holds(states, transitions, move || bounds.world(name));
-    let subsumed = |name, cores, maximal, bounds: Bounds| Check::holds_by_subsumption(cores, maximal, move || bounds.world(name));
-    let mutant = |name, bug: Bug, bounds: Bounds, summary| move || {
-        // No trace may rely on more than f simultaneous failures.
-        let world = AnyWorld::from(bounds.world(name).describe(summary).with_bug(bug).within(has_majority));
-        if bug.reads_obsolete_messages() { world.with_obsolete() } else { world }
+    let normal = Bounds {
+        clients: &[(0, 1), (1, 1)],
+        ..ONE_CALL
     };
-    let under_cuts = |name, bug: Bug, summary| move || {
-        cuts.world_with_cuts(name).describe(summary).with_bug(bug)
+    let view_change = Bounds {
+        last_view: 1,
+        heartbeats: false,
+        ..normal
+    };
+    let two_views = Bounds {
+        last_view: 2,
+        ..ONE_CALL
+    };
+    let restart = Bounds {
+        crashes: 1,
+        can_crash: &[0, 1, 2],
+        ..ONE_CALL
+    };
+    let queued = Bounds {
+        clients: &[(1, 2), (1, 1)],
+        heartbeats: false,
+        can_crash: &[1],
+        ..restart
+    };
+    let crash = Bounds {
+        last_view: 1,
+        heartbeats: false,
+        ..restart
+    };
+    let two_crashes = Bounds {
+        crashes: 2,
+        ..crash
+    };
+    let in_turn = Bounds {
+        crashes: 2,
+        can_crash: &[1, 2],
+        prefix: FORGOTTEN,
+        ..view_change
+    };
+    let five = Bounds {
+        replicas: 5,
+        can_crash: &[2, 3],
+        prefix: STALE_VOTE,
+        ..two_crashes
+    };
+    let conflict = Bounds {
+        last_view: 2,
+        ..view_change
+    };
+    let view_changes = ViewChanges::ByMajority;
+    let by_majority = Bounds {
+        view_changes,
+        heartbeats: false,
+        ..ONE_CALL
+    };
+    let cuts = Bounds {
+        last_view: 1,
+        ..by_majority
+    };
+    let cuts_five = Bounds {
+        replicas: 5,
+        ..by_majority
+    };
+
+    let holds = |name, states, transitions, bounds: Bounds| {
+        Check::holds(states, transitions, move || bounds.world(name))
+    };
+    let subsumed = |name, cores, maximal, bounds: Bounds| {
+        Check::holds_by_subsumption(cores, maximal, move || bounds.world(name))
+    };
+    let mutant = |name, bug: Bug, bounds: Bounds, summary| {
+        move || {
+            // No trace may rely on more than f simultaneous failures.
+            let world = AnyWorld::from(
+                bounds
+                    .world(name)
+                    .describe(summary)
+                    .with_bug(bug)
+                    .within(has_majority),
+            );
+            if bug.reads_obsolete_messages() {
+                world.with_obsolete()
+            } else {
+                world
+            }
+        }
+    };
+    let under_cuts = |name, bug: Bug, summary| {
+        move || cuts.world_with_cuts(name).describe(summary).with_bug(bug)
     };
     Protocol {
         name: "vsr",
-        summary: "Viewstamped Replication: a replicated log in memory, with two errors of the paper corrected",
+        summary: "Viewstamped Replication: a replicated log in memory, with two errors of the \
+            paper corrected",
         worlds: vec![
             holds("normal", 67_058, 265_065, normal),
             subsumed("view-change", 12_235, 14_582, view_change),
             subsumed("two-view-changes", 7_774, 8_916, two_views),
             holds("restart", 2_506, 7_280, restart).cross_checked(),
-            subsumed("restart-and-transfer", 1_075, 2_082, Bounds { clients: &[(0, 2)], ..restart }),
-            holds("client-restart", 21_245, 76_289, Bounds { clients: &[(1, 2)], heartbeats: false, ..restart }),
-            holds("four-replicas", 2_892, 10_650, Bounds { replicas: 4, heartbeats: false, ..restart }),
+            subsumed(
+                "restart-and-transfer",
+                1_075,
+                2_082,
+                Bounds {
+                    clients: &[(0, 2)],
+                    ..restart
+                },
+            ),
+            holds(
+                "client-restart",
+                21_245,
+                76_289,
+                Bounds {
+                    clients: &[(1, 2)],
+                    heartbeats: false,
+                    ..restart
+                },
+            ),
+            holds(
+                "four-replicas",
+                2_892,
+                10_650,
+                Bounds {
+                    replicas: 4,
+                    heartbeats: false,
+                    ..restart
+                },
+            ),
             subsumed("crash", 6_055, 10_277, crash),
             subsumed("two-crashes", 30_323, 86_955, two_crashes),
             subsumed("queued-calls", 13_303, 20_976, queued),
-            subsumed("crash-with-heartbeats", 8_388, 19_508, Bounds { last_view: 1, ..restart }),
-            subsumed("primary-crash", 43_346, 76_343, Bounds { crashes: 1, can_crash: &[0], ..view_change }),
+            subsumed(
+                "crash-with-heartbeats",
+                8_388,
+                19_508,
+                Bounds {
+                    last_view: 1,
+                    ..restart
+                },
+            ),
+            subsumed(
+                "primary-crash",
+                43_346,
+                76_343,
+                Bounds {
+                    crashes: 1,
+                    can_crash: &[0],
+                    ..view_change
+                },
+            ),
             subsumed("conflicting-logs", 115_262, 144_375, conflict),
             Check::holds_by_subsumption(644, 674, move || cuts.world_with_cuts("cuts")),
-            Check::holds(60, 178, move || cuts_five.world_with_cuts("cuts-five-replicas")),
+            Check::holds(60, 178, move || {
+                cuts_five.world_with_cuts("cuts-five-replicas")
+            }),
             Check::holds_by_subsumption(7_073, 11_352, move || {
-                Bounds { crashes: 1, can_crash: &[0, 1, 2], ..cuts }.world("crash-by-majority")
+                Bounds {
+                    crashes: 1,
+                    can_crash: &[0, 1, 2],
+                    ..cuts
+                }
+                .world("crash-by-majority")
             }),
             Check::holds(1_575_824, 12_349_311, move || {
-                let over = ["call Increment", "crash", "restart", "deliver Recovery", "deliver RecoveryResponse",
-                    "deliver Request Request", "deliver Reply"];
-                over.into_iter().fold(five.world("five-replicas"), World::never)
-            }).deep(),
+                let over = [
+                    "call Increment",
+                    "crash",
+                    "restart",
+                    "deliver Recovery",
+                    "deliver RecoveryResponse",
+                    "deliver Request Request",
+                    "deliver Reply",
+                ];
+                over.into_iter()
+                    .fold(five.world("five-replicas"), World::never)
+            })
+            .deep(),
         ],
         mutants: vec![
-            Check::violates(SURVIVE, 18, mutant("recovery-as-published", Bug::NoCrashVectors, two_crashes,
-                "the paper's recovery: a replica returns to the view that it gave up (Michael et al., 2017)")),
-            Check::violates(LINEARIZABLE, 15, mutant("recovery-as-published-two-calls", Bug::NoCrashVectors, in_turn,
-                "the paper's recovery as clients see it: two increments both return 1")),
-            Check::violates(SURVIVE, 13, mutant("transfer-as-published", Bug::TruncatesBeforeTransfer, two_views,
-                "the paper's state transfer: a replica truncates its log before it has the new one")),
-            Check::violates(SURVIVE, 7, mutant("keeps-stale-votes", Bug::KeepsStaleVotes, five,
-                "a replica goes on counting the StartViewChange of one that has restarted since")),
-            Check::violates(SURVIVE, 7, mutant("disk-lost", Bug::DiskLost, restart,
-                "a replica takes a restart for its first boot")),
-            Check::violates(SURVIVE, 17, mutant("nonce-reused", Bug::NonceReused, Bounds { can_crash: &[2], ..two_crashes },
-                "all recoveries have the same nonce")),
-            Check::violates(AGREE, 16, mutant("longest-log-wins", Bug::LongestLogWins, conflict,
-                "a new primary ranks logs by their length alone")),
-            Check::violates(SURVIVE, 12, mutant("starts-view-again", Bug::StartsViewAgain, two_views,
-                "a repeated StartView replaces the log again")),
-            Check::violates(LINEARIZABLE, 11, mutant("prepares-in-view-change", Bug::PreparesInViewChange, view_change,
-                "a replica obeys the old primary during a view change")),
-            Check::violates(LINEARIZABLE, 8, mutant("no-client-table", Bug::NoClientTable, normal,
-                "a repeated request is executed again")),
-            Check::violates(RETURNS_ONCE, 4, mutant("answers-twice", Bug::AnswersTwice, normal,
-                "a request stays outstanding after its reply")),
-            Check::violates(PROGRESS, 0, mutant("no-view-change", Bug::NoViewChange, normal,
-                "backups wait for their primary for ever")),
-            Check::violates(PROGRESS, 1, mutant("no-state-transfer", Bug::NoStateTransfer, normal,
-                "nobody answers GetState")),
-            Check::violates(SERVES, 0, under_cuts("deaf-primary-stays", Bug::DeafPrimaryStays,
-                "as in the paper, a deaf primary keeps its backups from timing out")),
-            Check::violates(SERVES, 0, under_cuts("lone-backup-changes-view",
-                Bug::LoneBackupChangesView,
-                "as in the paper, one timeout begins a view change, so a deaf backup deposes \
-                 every primary")),
-            Check::violates(RETURNS, 2, move || two_crashes.world("majority-forgets").returns_within(model::PATIENCE)
-                .describe("no bug: two of three replicas crash at once, and neither can recover")),
+            Check::violates(
+                SURVIVE,
+                18,
+                mutant(
+                    "recovery-as-published",
+                    Bug::NoCrashVectors,
+                    two_crashes,
+                    "the paper's recovery: a replica returns to the view that it gave up (Michael \
+                     et al., 2017)",
+                ),
+            ),
+            Check::violates(
+                LINEARIZABLE,
+                15,
+                mutant(
+                    "recovery-as-published-two-calls",
+                    Bug::NoCrashVectors,
+                    in_turn,
+                    "the paper's recovery as clients see it: two increments both return 1",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                13,
+                mutant(
+                    "transfer-as-published",
+                    Bug::TruncatesBeforeTransfer,
+                    two_views,
+                    "the paper's state transfer: a replica truncates its log before it has the new \
+                     one",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                7,
+                mutant(
+                    "keeps-stale-votes",
+                    Bug::KeepsStaleVotes,
+                    five,
+                    "a replica goes on counting the StartViewChange of one that has restarted \
+                     since",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                7,
+                mutant(
+                    "disk-lost",
+                    Bug::DiskLost,
+                    restart,
+                    "a replica takes a restart for its first boot",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                17,
+                mutant(
+                    "nonce-reused",
+                    Bug::NonceReused,
+                    Bounds {
+                        can_crash: &[2],
+                        ..two_crashes
+                    },
+                    "all recoveries have the same nonce",
+                ),
+            ),
+            Check::violates(
+                AGREE,
+                16,
+                mutant(
+                    "longest-log-wins",
+                    Bug::LongestLogWins,
+                    conflict,
+                    "a new primary ranks logs by their length alone",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                12,
+                mutant(
+                    "starts-view-again",
+                    Bug::StartsViewAgain,
+                    two_views,
+                    "a repeated StartView replaces the log again",
+                ),
+            ),
+            Check::violates(
+                LINEARIZABLE,
+                11,
+                mutant(
+                    "prepares-in-view-change",
+                    Bug::PreparesInViewChange,
+                    view_change,
+                    "a replica obeys the old primary during a view change",
+                ),
+            ),
+            Check::violates(
+                LINEARIZABLE,
+                8,
+                mutant(
+                    "no-client-table",
+                    Bug::NoClientTable,
+                    normal,
+                    "a repeated request is executed again",
+                ),
+            ),
+            Check::violates(
+                RETURNS_ONCE,
+                4,
+                mutant(
+                    "answers-twice",
+                    Bug::AnswersTwice,
+                    normal,
+                    "a request stays outstanding after its reply",
+                ),
+            ),
+            Check::violates(
+                PROGRESS,
+                0,
+                mutant(
+                    "no-view-change",
+                    Bug::NoViewChange,
+                    normal,
+                    "backups wait for their primary for ever",
+                ),
+            ),
+            Check::violates(
+                PROGRESS,
+                1,
+                mutant(
+                    "no-state-transfer",
+                    Bug::NoStateTransfer,
+                    normal,
+                    "nobody answers GetState",
+                ),
+            ),
+            Check::violates(
+                SERVES,
+                0,
+                under_cuts(
+                    "deaf-primary-stays",
+                    Bug::DeafPrimaryStays,
+                    "as in the paper, a deaf primary keeps its backups from timing out",
+                ),
+            ),
+            Check::violates(
+                SERVES,
+                0,
+                under_cuts(
+                    "lone-backup-changes-view",
+                    Bug::LoneBackupChangesView,
+                    "as in the paper, one timeout begins a view change, so a deaf backup deposes \
+                 every primary",
+                ),
+            ),
+            Check::violates(RETURNS, 2, move || {
+                two_crashes
+                    .world("majority-forgets")
+                    .returns_within(model::PATIENCE)
+                    .describe(
+                        "no bug: two of three replicas crash at once, and neither can recover",
+                    )
+            }),
         ],
         obligations: vec![
             Obligation::obsolete("obsolete after a crash", move || restart.world("restart")),
             Obligation::obsolete("obsolete after a view change", move || {
-                Bounds { clients: &[(2, 1)], ..view_change }.world("view-change")
+                Bounds {
+                    clients: &[(2, 1)],
+                    ..view_change
+                }
+                .world("view-change")
             }),
         ],
     }

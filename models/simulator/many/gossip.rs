@@ -103,8 +103,9 @@ pub fn run(plan: Plan, seeds: Range<u64>) -> Report {
     report
 }
 
-pub(super) const HEADER: &str = "| loss | writes | messages per write | per second | bytes per member and second \
-    | most peers | ms to 50 % of members: median, worst | 99 % | 100 % |\n|--:|--:|--:|--:|--:|--:|--:|--:|--:|";
+pub(super) const HEADER: &str = "| loss | writes | messages per write | per second | bytes per \
+    member and second | most peers | ms to 50 % of members: median, worst | 99 % | 100 % |\n\
+    |--:|--:|--:|--:|--:|--:|--:|--:|--:|";
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -134,21 +135,23 @@ pub(super) fn plot(reports: &[Report]) -> String {
     let y = |share: f64| (50.0 - 56.0 * share.max(1e-5).log10()).round();
     let members = reports.first().map_or(0, |it| it.plan.members);
     let mut svg = format!(
-        "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 730 390' font-family='sans-serif' font-size='13'>\n\
-         <rect width='730' height='390' fill='white'/>\n\
-         <text x='80' y='28' font-size='16'>Share of {members} members that still lack a write, at 100 ms a hop</text>\n\
-         <text x='390' y='374' text-anchor='middle'>seconds since the write</text>\n"
+        "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 730 390' font-family='sans-serif' \
+         font-size='13'>\n<rect width='730' height='390' fill='white'/>\n<text x='80' y='28' \
+         font-size='16'>Share of {members} members that still lack a write, at 100 ms a \
+         hop</text>\n<text x='390' y='374' text-anchor='middle'>seconds since the write</text>\n"
     );
     for percent in [100.0, 10.0, 1.0, 0.1, 0.01, 0.001] {
         let y = y(percent / 100.0);
         svg += &format!(
-            "<path d='M80 {y}H700' stroke='#ddd'/><text x='72' y='{y}' dy='4' text-anchor='end'>{percent} %</text>\n"
+            "<path d='M80 {y}H700' stroke='#ddd'/><text x='72' y='{y}' dy='4' \
+             text-anchor='end'>{percent} %</text>\n"
         );
     }
     for second in (0..=seconds).step_by(seconds as usize / 15 + 1) {
         let x = x(second * 1_000);
         svg += &format!(
-            "<path d='M{x} 50V330' stroke='#ddd'/><text x='{x}' y='350' text-anchor='middle'>{second}</text>\n"
+            "<path d='M{x} 50V330' stroke='#ddd'/><text x='{x}' y='350' \
+             text-anchor='middle'>{second}</text>\n"
         );
     }
     for (row, report) in reports.iter().enumerate() {

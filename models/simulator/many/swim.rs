@@ -193,8 +193,9 @@ pub fn run(plan: Plan, seeds: Range<u64>, machine: fn(NodeId, Group) -> Swim) ->
     report
 }
 
-pub(super) const HEADER: &str = "| loss | seconds: stepped, skipped | bytes per member and second | most peers \
-    | ms until all know: median, worst | false suspicions: seen, predicted | longest, ms | false deaths |\n|--:|--:|--:|--:|--:|--:|--:|--:|";
+pub(super) const HEADER: &str = "| loss | seconds: stepped, skipped | bytes per member and second \
+    | most peers | ms until all know: median, worst | false suspicions: seen, predicted | longest, \
+    ms | false deaths |\n|--:|--:|--:|--:|--:|--:|--:|--:|";
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -203,7 +204,8 @@ impl fmt::Display for Report {
         let [median, worst] = [50, 100].map(|it| percentile(&self.detected, it));
         write!(
             f,
-            "| {} % | {stepped}, {skipped} | {bytes} | {} | {median}, {worst} | {}, {:.0} | {} | {} |",
+            "| {} % | {stepped}, {skipped} | {bytes} | {} | {median}, {worst} | {}, {:.0} | {} | \
+             {} |",
             self.plan.loss,
             self.traffic.peers_max,
             self.false_suspicions,

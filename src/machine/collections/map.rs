@@ -28,14 +28,15 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Clone)]
 pub struct Map<K, V>(Entries<K, V>);
 
-/// The length alone determines the variant, so equal maps have equal representations and an emptied store is
-/// cheap again. A map whose length oscillates around the limit copies 17 entries at each change of variant,
-/// less than the node of 64 that an `im::OrdMap` copies at every change.
+/// The length alone determines the variant, so equal maps have equal representations and an emptied
+/// store is cheap again. A map whose length oscillates around the limit copies 17 entries at each
+/// change of variant, less than the node of 64 that an `im::OrdMap` copies at every change.
 #[derive(Clone)]
 enum Entries<K, V> {
     /// At most [`FEW`] entries, by increasing key.
     Few(Few<K, V>),
-    /// More than [`FEW`] entries. A copied node clones keys, but only the reference counts of values.
+    /// More than [`FEW`] entries. A copied node clones keys, but only the reference counts of
+    /// values.
     Many(im::OrdMap<AnyKey, AnyElement>),
 }
 
@@ -173,8 +174,9 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// The entries that `older`, an earlier version of this map, lacks or has with another value, by
-    /// increasing key. Shared memory is skipped. For removed keys see [`removed_since`](Map::removed_since).
+    /// The entries that `older`, an earlier version of this map, lacks or has with another value,
+    /// by increasing key. Shared memory is skipped. For removed keys see
+    /// [`removed_since`](Map::removed_since).
     pub fn changed_since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = (&'a K, &'a V)>
     where
         V: PartialEq,
@@ -196,7 +198,8 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         shared.chain(plain.filter(|(key, value)| older.get(*key) != Some(*value)))
     }
 
-    /// The keys of `older`, an earlier version of this map, that this one lacks. Shared memory is skipped.
+    /// The keys of `older`, an earlier version of this map, that this one lacks. Shared memory is
+    /// skipped.
     pub fn removed_since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = &'a K>
     where
         V: PartialEq,
@@ -214,7 +217,8 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         shared.chain(plain.filter(|key| !self.contains_key(*key)))
     }
 
-    /// The entries whose keys are in `range`, by increasing key. Empty if the range ends before it starts.
+    /// The entries whose keys are in `range`, by increasing key. Empty if the range ends before it
+    /// starts.
     pub fn range(&self, range: impl RangeBounds<K>) -> MapIter<'_, K, V> {
         let (start, end) = (range.start_bound(), range.end_bound());
         let entries = match &self.0 {
@@ -332,8 +336,8 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         }
     }
 
-    /// Adds the entries of `other`. For a key that both have, the value becomes `combine(ours, theirs)`. An
-    /// entry that this does not change stays shared.
+    /// Adds the entries of `other`. For a key that both have, the value becomes
+    /// `combine(ours, theirs)`. An entry that this does not change stays shared.
     pub fn merge_with(&mut self, other: &Self, mut combine: impl FnMut(&V, &V) -> V)
     where
         V: PartialEq,
@@ -480,8 +484,8 @@ impl<'a, K: Element + Ord, V: Element> IntoIterator for &'a Map<K, V> {
     }
 }
 
-/// Iterates over a [`Map`] by increasing key. It has no exact length, because `im` does not know that of a
-/// range.
+/// Iterates over a [`Map`] by increasing key. It has no exact length, because `im` does not know
+/// that of a range.
 pub struct MapIter<'a, K, V>(Cursor<'a, K, V>);
 
 enum Cursor<'a, K, V> {
@@ -558,8 +562,8 @@ impl<K: Element + Ord, V: Element> DoubleEndedIterator for MapIter<'_, K, V> {
                 end,
                 ..
             } => {
-                // A new iterator for each step: `im` finds the last entry of a range correctly, but skips
-                // entries when it steps back further in a tree of three levels.
+                // A new iterator for each step: `im` finds the last entry of a range correctly, but
+                // skips entries when it steps back further in a tree of three levels.
                 let last = with_bounds(*start, *end, |bounds| {
                     entries.range::<_, dyn Probe>(bounds).next_back()
                 });

@@ -1,24 +1,26 @@
 //! # Practical Byzantine fault tolerance
 //!
-//! A replicated key-value store that works correctly while some of its replicas are Byzantine. A primary
-//! assigns sequence numbers to batches of requests, the replicas agree on them in two phases, and execute
-//! them in order. If the primary is silent or faulty, a view change replaces it and carries over every batch
-//! that may have been executed.
+//! A replicated key-value store that works correctly while some of its replicas are Byzantine. A
+//! primary assigns sequence numbers to batches of requests, the replicas agree on them in two
+//! phases, and execute them in order. If the primary is silent or faulty, a view change replaces it
+//! and carries over every batch that may have been executed.
 //!
-//! - **Source.** Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI 1999, cited as §; Castro,
-//!   *Practical Byzantine Fault Tolerance*, MIT-LCS-TR-817, 2001, cited as thesis §.
+//! - **Source.** Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI 1999, cited as §;
+//!   Castro, *Practical Byzantine Fault Tolerance*, MIT-LCS-TR-817, 2001, cited as thesis §.
 //! - **Guarantees.** Of correct replicas:
-//!   - *Agreement*: no two execute different batches at one sequence number, in whatever views. *prepared
-//!     certificates are unique* per view and sequence number. *exactly once, in order*: each executes all
-//!     sequence numbers in order, and no request twice. *validity*: every executed request was signed by a
-//!     client. *one state*: replicas that executed equally much have equal stores.
-//!   - *stable checkpoints are correct*: enough correct replicas have executed up to it. *the log is bounded*:
-//!     nothing is kept beyond the watermarks, whatever a primary orders.
-//!   - *linearizable*: clients that wait for f + 1 equal answers see one store, and each of their requests
-//!     takes effect once. It has no effect if its request id was used for another request or is forgotten
-//!     ([`crate::values::kv::Records`]). *requests are executed*: after recovery, a silent or faulty primary
-//!     is replaced, and pending requests are executed. *a quorum serves* a new request then, with up to f replicas
-//!     down for good. *requests are executed on every fair run* whose last view has a correct primary.
+//!   - *Agreement*: no two execute different batches at one sequence number, in whatever views.
+//!     *prepared certificates are unique* per view and sequence number. *exactly once, in order*:
+//!     each executes all sequence numbers in order, and no request twice. *validity*: every
+//!     executed request was signed by a client. *one state*: replicas that executed equally much
+//!     have equal stores.
+//!   - *stable checkpoints are correct*: enough correct replicas have executed up to it. *the log
+//!     is bounded*: nothing is kept beyond the watermarks, whatever a primary orders.
+//!   - *linearizable*: clients that wait for f + 1 equal answers see one store, and each of their
+//!     requests takes effect once. It has no effect if its request id was used for another request
+//!     or is forgotten ([`crate::values::kv::Records`]). *requests are executed*: after recovery, a
+//!     silent or faulty primary is replaced, and pending requests are executed. *a quorum serves* a
+//!     new request then, with up to f replicas down for good. *requests are executed on every fair
+//!     run* whose last view has a correct primary.
 //!   - *no client deposes a correct primary*: whatever the fields of its requests, and whichever
 //!     replicas get them and how often, correct replicas keep their view. Nothing stays pending.
 //!   - *serves while a cut lasts*: while one link is down in one or both directions, or one replica
@@ -37,10 +39,11 @@
 //!   primary keeps up with its clients. Their rate is not limited, so a lasting flood of requests
 //!   can delay one of them beyond the timeout, and cause a view change. A cut counts as one of the
 //!   f faults.
-//! - **Leaves out.** MACs instead of signatures, and with them the set Q and the acknowledgements in the
-//!   thesis's view change, which replace signatures. Tentative execution (§5.1). Proactive recovery.
-//!   Incremental state transfer (thesis §5.3.2): a state is sent whole, page by page, so a replica that
-//!   lags may catch up with a large one only when the others pause, as they do once they need it.
+//! - **Leaves out.** MACs instead of signatures, and with them the set Q and the acknowledgements
+//!   in the thesis's view change, which replace signatures. Tentative execution (§5.1). Proactive
+//!   recovery. Incremental state transfer (thesis §5.3.2): a state is sent whole, page by page, so
+//!   a replica that lags may catch up with a large one only when the others pause, as they do once
+//!   they need it.
 //! - **Limits of the check.** Only the worlds `pbft/served-*` have the settings of [`Pbft::new`],
 //!   with smaller sizes: batches of two or three requests, and states of up to three pages. Only
 //!   they deliver forgeries, and check each step of a node. Each begins after one fixed run and
@@ -53,12 +56,13 @@
 //!   worlds. A Byzantine client sends one request with any combination of a few values for each
 //!   field, or two from a list of five, and falls silent in the recovery.
 //!
-//! **Reads** are ordered like other requests, or optimistic ([`Reads`], §5.1). An optimistic read asks all
-//! replicas, and needs a quorum of equal answers. A replica answers once it has executed everything that it
-//! has prepared. This replaces tentative execution: an answered write was prepared by a quorum. Without it, a
-//! read could be older than a write that f + 1 replicas had answered (`pbft/reads-at-once`). If no quorum
-//! agrees, the read is ordered, so it is as live as a write (Berger, Reiser, Bessani, *Making Reads in BFT
-//! State Machine Replication Fast, Linearizable, and Live*, SRDS 2021, describe what fails otherwise).
+//! **Reads** are ordered like other requests, or optimistic ([`Reads`], §5.1). An optimistic read
+//! asks all replicas, and needs a quorum of equal answers. A replica answers once it has executed
+//! everything that it has prepared. This replaces tentative execution: an answered write was
+//! prepared by a quorum. Without it, a read could be older than a write that f + 1 replicas had
+//! answered (`pbft/reads-at-once`). If no quorum agrees, the read is ordered, so it is as live as a
+//! write (Berger, Reiser, Bessani, *Making Reads in BFT State Machine Replication Fast,
+//! Linearizable, and Live*, SRDS 2021, describe what fails otherwise).
 //!
 //! # What is stored, and what frees it
 //!
@@ -192,8 +196,8 @@ pub struct Pbft<K> {
     pub watermarks: Watermarks,
     /// The largest number of requests in a batch; not 0. Replicas refuse larger batches.
     pub batch_requests_max: u32,
-    /// The number of sequence numbers that a primary assigns ahead of execution; not 0. Requests that arrive
-    /// meanwhile form the next batch (§4.2).
+    /// The number of sequence numbers that a primary assigns ahead of execution; not 0. Requests
+    /// that arrive meanwhile form the next batch (§4.2).
     pub orders_max: u64,
     /// The largest size of the keys and values in all batches that a primary has ordered and not
     /// executed, in bytes. A larger batch is ordered alone. It also limits the long batches with
@@ -286,8 +290,8 @@ pub struct Sizes {
     pub checkpoints: usize,
     /// View changes that start a view.
     pub view_changes: usize,
-    /// f + 1: the size of a set that must contain a correct replica. A client accepts this many equal
-    /// answers, and a replica follows this many view changes.
+    /// f + 1: the size of a set that must contain a correct replica. A client accepts this many
+    /// equal answers, and a replica follows this many view changes.
     pub honest: usize,
     /// Equal answers that a client accepts for an optimistic read.
     pub readings: usize,
@@ -296,13 +300,14 @@ pub struct Sizes {
 impl Sizes {
     /// The sizes for `count` replicas that tolerate the largest possible f, with n > 3f.
     ///
-    /// Two quorums must share f + 1 replicas, so that one of these is correct. Hence a quorum is ⌈(n + f + 1)
-    /// / 2⌉, which is 2f + 1 only if n = 3f + 1.
+    /// Two quorums must share f + 1 replicas, so that one of these is correct. Hence a quorum is
+    /// ⌈(n + f + 1) / 2⌉, which is 2f + 1 only if n = 3f + 1.
     pub fn of(count: usize) -> Self {
         Self::against(count, count.saturating_sub(1) / 3)
     }
 
-    /// The sizes for `count` replicas of which `faults` are Byzantine, whether or not that can be tolerated.
+    /// The sizes for `count` replicas of which `faults` are Byzantine, whether or not that can be
+    /// tolerated.
     pub fn against(count: usize, faults: usize) -> Self {
         Self::with_quorum(count, faults, (count + faults + 1).div_ceil(2))
     }
@@ -331,8 +336,8 @@ impl Sizes {
 pub struct Watermarks {
     /// A checkpoint is taken at each multiple of this sequence number; not 0.
     pub interval: u64,
-    /// The high watermark is this far above the low one. Must be a multiple of the interval, and at least
-    /// twice as large, or replicas would wait at every checkpoint.
+    /// The high watermark is this far above the low one. Must be a multiple of the interval, and at
+    /// least twice as large, or replicas would wait at every checkpoint.
     pub window: u64,
 }
 
@@ -430,12 +435,13 @@ pub struct Volatile {
     pub votes: Map<Sequence, Votes>,
     /// Checkpoint messages above the stable checkpoint, by sequence number and sender.
     pub checkpoints: Map<Sequence, Map<NodeId, Signed<Checkpoint>>>,
-    /// The latest view change of each replica, if it is for a later view than this node's, or for the view
-    /// that this node waits for.
+    /// The latest view change of each replica, if it is for a later view than this node's, or for
+    /// the view that this node waits for.
     pub view_changes: Map<NodeId, Signed<ViewChange>>,
     /// The number of views that this replica has left since one worked: see [`TimeoutReset`].
     pub failed_views: u32,
-    /// The latest view that an accepted answer reported. Its primary gets this node's requests first.
+    /// The latest view that an accepted answer reported. Its primary gets this node's requests
+    /// first.
     pub client_view: View,
     /// The calls in progress at this node, by client.
     pub waiting: Map<u64, Waiting>,
@@ -509,11 +515,13 @@ impl<K: Keys> Machine for Pbft<K> {
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         let mut volatile = Volatile::default();
         if durable.status == ViewStatus::Changing {
-            // A signature is a function of its content, so the lost view change can be created again.
+            // A signature is a function of its content, so the lost view change can be created
+            // again.
             let change = self.view_change(durable);
             volatile.view_changes.insert(self.me, change);
         }
-        // Nobody else sends it its own votes, and with f replicas down no checkpoint is stable without them.
+        // Nobody else sends it its own votes, and with f replicas down no checkpoint is stable
+        // without them.
         for (sequence, snapshot) in durable.snapshots.range(durable.low().next()..) {
             let vote = self.keys.signed(self.me, snapshot.checkpoint());
             volatile
@@ -771,7 +779,8 @@ impl<K: Keys> Pbft<K> {
         });
         let is_changing = durable.status == ViewStatus::Changing;
         let waits = if is_changing {
-            // §4.5.2: the next primary is watched only once a quorum has left for its view, or for later ones.
+            // §4.5.2: the next primary is watched only once a quorum has left for its view, or for
+            // later ones.
             let changes = state.volatile.view_changes.values();
             self.sizes.view_changes
                 <= changes
@@ -801,9 +810,10 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// Sets and cancels timers after a step (§4.5). The primary is watched while something waits for it. The
-    /// delay starts anew when the view changes, or when the *oldest* request is executed: if any execution would do,
-    /// a Byzantine primary could keep its view with batches of its own, and leave out those of others for ever.
+    /// Sets and cancels timers after a step (§4.5). The primary is watched while something waits
+    /// for it. The delay starts anew when the view changes, or when the *oldest* request is
+    /// executed: if any execution would do, a Byzantine primary could keep its view with batches of
+    /// its own, and leave out those of others for ever.
     fn update_timers(&self, before: &Progress, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let mut after = self.progress(state);
         let is_idle = state.durable.status == ViewStatus::Active && !after.waits;

@@ -1,47 +1,52 @@
 //! # Raft
 //!
-//! A replicated log, and a state machine that every member builds from it. Members elect a leader for a
-//! term. The leader appends commands to its log and replicates them. An entry of its own term that a majority stores is
-//! committed, with all before it, and every member applies the committed entries in order.
+//! A replicated log, and a state machine that every member builds from it. Members elect a leader
+//! for a term. The leader appends commands to its log and replicates them. An entry of its own term
+//! that a majority stores is committed, with all before it, and every member applies the committed
+//! entries in order.
 //!
-//! The state machine is a key-value store by default. For another one, implement [`StateMachine`]; then
-//! [`Replicated`] is a protocol to check and deploy.
+//! The state machine is a key-value store by default. For another one, implement [`StateMachine`];
+//! then [`Replicated`] is a protocol to check and deploy.
 //!
-//! - **Source.** Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm (Extended
-//!   Version)*, 2014, cited as §; Ongaro, *Consensus: Bridging Theory and Practice*, 2014, cited as thesis §.
-//! - **Guarantees.** Figure 3 of the paper: *Election Safety*, over the whole history: at most one leader per
-//!   term. *Leader Append-Only*. *Log Matching*. *Leader Completeness*. *State Machine Safety*.
-//!   - Replication: *committed entries survive* on a majority of disks. *match index is sound*: a follower
-//!     has all entries that its leader believes it to have. *only entries of its own term are counted* when a
-//!     leader commits. *a leader commits*: once a majority is up and the network recovers, a leader is
-//!     elected and commits its log, which all members that run receive, also while members change. *logs converge
-//!     on every fair run* in which elections end.
-//!   - Clients: *linearizable*: clients see one store, and each command takes effect once, however often it
-//!     is sent. It has no effect if its request id was used for another command or is forgotten
-//!     ([`crate::values::kv::Records`]).
+//! - **Source.** Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm
+//!   (Extended Version)*, 2014, cited as §; Ongaro, *Consensus: Bridging Theory and Practice*,
+//!   2014, cited as thesis §.
+//! - **Guarantees.** Figure 3 of the paper: *Election Safety*, over the whole history: at most one
+//!   leader per term. *Leader Append-Only*. *Log Matching*. *Leader Completeness*. *State Machine
+//!   Safety*.
+//!   - Replication: *committed entries survive* on a majority of disks. *match index is sound*: a
+//!     follower has all entries that its leader believes it to have. *only entries of its own term
+//!     are counted* when a leader commits. *a leader commits*: once a majority is up and the
+//!     network recovers, a leader is elected and commits its log, which all members that run
+//!     receive, also while members change. *logs converge on every fair run* in which elections
+//!     end.
+//!   - Clients: *linearizable*: clients see one store, and each command takes effect once, however
+//!     often it is sent. It has no effect if its request id was used for another command or is
+//!     forgotten ([`crate::values::kv::Records`]).
 //!   - Snapshots (§7): *stores match the log*: the store and its sessions equal the result of the
-//!     committed entries, applied one by one or installed at once. *the log outlasts a snapshot transfer*: the
-//!     leader keeps the entries that follow it, within a bound.
-//!   - Membership changes (§6; thesis chapter 4): *no second majority*: any two nodes that could be elected
-//!     have intersecting majorities.
-//!   - Leadership transfers (thesis §3.10): *a transfer ends*: after recovery, the leader has handed over or
-//!     continues to lead.
-//!   - Pre-votes (thesis §4.2.3, §9.6): *a healthy leader is not deposed*: while a leader and a majority
-//!     communicate in time, a member that was partitioned, crashed or unknowingly removed starts no term.
+//!     committed entries, applied one by one or installed at once. *the log outlasts a snapshot
+//!     transfer*: the leader keeps the entries that follow it, within a bound.
+//!   - Membership changes (§6; thesis chapter 4): *no second majority*: any two nodes that could be
+//!     elected have intersecting majorities.
+//!   - Leadership transfers (thesis §3.10): *a transfer ends*: after recovery, the leader has
+//!     handed over or continues to lead.
+//!   - Pre-votes (thesis §4.2.3, §9.6): *a healthy leader is not deposed*: while a leader and a
+//!     majority communicate in time, a member that was partitioned, crashed or unknowingly removed
+//!     starts no term.
 //!   - Slow networks and disks: *election timeouts grow with failed elections*, up to
 //!     [`Raft::election_doublings_max`], and are short again once a leader is heard. *the window
 //!     bounds the bytes in flight* to each follower ([`Raft::window_bytes_max`]).
-//!   - Leases (thesis §6.4.1): *no other leader during a lease*: while a leader has a lease, no other is
-//!     elected.
+//!   - Leases (thesis §6.4.1): *no other leader during a lease*: while a leader has a lease, no
+//!     other is elected.
 //!   - A [served member](server) has more. *each answer is due*: a call gets one answer, and a
-//!     membership change gets it only once it is committed. *a call has one entry*, however often it
-//!     is forwarded. *calls are refused for their reasons only*: see [`Refusal`]. *snapshots and
+//!     membership change gets it only once it is committed. *a call has one entry*, however often
+//!     it is forwarded. *calls are refused for their reasons only*: see [`Refusal`]. *snapshots and
 //!     members match the log*. *memory stays within its limits* and *messages stay within their
 //!     limits*, which the settings give. *timers fit the role*. *each step sends what is due*: a
-//!     leader keeps its pipelines full, and sends nothing in vain. *impossible messages are ignored*:
-//!     those of strangers, and those that contradict themselves. Once faults end, *a leader without
-//!     a quorum steps down*, *a leader with a quorum stays*, *followers catch up within a few
-//!     heartbeats*, and in a cluster at rest *no call waits for a timer*.
+//!     leader keeps its pipelines full, and sends nothing in vain. *impossible messages are
+//!     ignored*: those of strangers, and those that contradict themselves. Once faults end, *a
+//!     leader without a quorum steps down*, *a leader with a quorum stays*, *followers catch up
+//!     within a few heartbeats*, and in a cluster at rest *no call waits for a timer*.
 //!   - A served cluster *serves while a cut lasts*: if one link or one direction is down for good,
 //!     or one member is deaf, mute or cut off, a leader is elected and stays, and every member that
 //!     is connected to all possible leaders serves. *operators cannot stop the cluster*: the leader
@@ -52,23 +57,23 @@
 //!   [`Reads::Lease`]: a leader's clock may lag only as far as the configured drift, while a
 //!   follower's clock measures the shortest election timeout, and a lease timer must fire no later
 //!   than its delay allows. A process that is paused past its timers violates that. Liveness (*a
-//!   leader commits*, *a transfer ends*) needs timely messages. Without pre-votes, a cluster can stop
-//!   while one voter is down, if a learner has a later entry than the voter that has appended its
-//!   promotion. [`Raft`] without a server accepts a change even if the new voters that run are no
-//!   majority, and the cluster then stops. A cut that begins during a change must leave a majority
-//!   of the new voters connected, too.
-//! - **Leaves out.** Refusals of votes, which nobody uses: [`Message::Stale`] reports a higher term.
-//!   Addresses: a membership change names nodes, and the runtime knows where they are. Incremental snapshots.
-//!   Learners that request their own promotion. Relaying: a member whose link to the leader is down
-//!   serves no call, although another member could pass the call on.
+//!   leader commits*, *a transfer ends*) needs timely messages. Without pre-votes, a cluster can
+//!   stop while one voter is down, if a learner has a later entry than the voter that has appended
+//!   its promotion. [`Raft`] without a server accepts a change even if the new voters that run are
+//!   no majority, and the cluster then stops. A cut that begins during a change must leave a
+//!   majority of the new voters connected, too.
+//! - **Leaves out.** Refusals of votes, which nobody uses: [`Message::Stale`] reports a higher
+//!   term. Addresses: a membership change names nodes, and the runtime knows where they are.
+//!   Incremental snapshots. Learners that request their own promotion. Relaying: a member whose
+//!   link to the leader is down serves no call, although another member could pass the call on.
 //! - **Limits of the check.** The worlds `raft/served-*` have the settings of
-//!   [`server::Server::new`], with smaller sizes. No search exhausts all features at once with three
-//!   members. Most of those worlds begin after the first commit, give a second term one candidate,
-//!   and leave quorum checks and often heartbeats to their recoveries. Snapshots, membership changes,
-//!   transfers, reads, leases and crashes all meet only in a cluster that grows from one member to
-//!   two. Five members with all of these but leases get random walks. Joint consensus, which is not
-//!   served, is never checked with leases. Lasting cuts begin in the states of the small worlds
-//!   `raft/served-cuts*`, and a leader counts as staying after one second. Only
+//!   [`server::Server::new`], with smaller sizes. No search exhausts all features at once with
+//!   three members. Most of those worlds begin after the first commit, give a second term one
+//!   candidate, and leave quorum checks and often heartbeats to their recoveries. Snapshots,
+//!   membership changes, transfers, reads, leases and crashes all meet only in a cluster that grows
+//!   from one member to two. Five members with all of these but leases get random walks. Joint
+//!   consensus, which is not served, is never checked with leases. Lasting cuts begin in the states
+//!   of the small worlds `raft/served-cuts*`, and a leader counts as staying after one second. Only
 //!   `raft/served-window*` have a window in bytes, and only in `raft/served-backoff` do election
 //!   timeouts grow. No world has the nine messages in flight from which a leader collects entries
 //!   into batches. `tests/laws/raft_timing.rs` runs all three with the served sizes.
@@ -161,8 +166,8 @@ pub struct Raft<A: Application = KeyValues> {
     pub reads: Reads,
     /// The largest number of entries in one message; not 0.
     pub batch_entries_max: u32,
-    /// The largest size of the entries, or snapshot pieces, in one message, in bytes. A single larger one is
-    /// sent alone.
+    /// The largest size of the entries, or snapshot pieces, in one message, in bytes. A single
+    /// larger one is sent alone.
     pub batch_bytes_max: u32,
     /// Flow control of replication.
     pub flow: Flow,
@@ -229,8 +234,8 @@ pub enum Call<A: Application = KeyValues> {
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    /// No message of a leader arrived within an election timeout. The delays are random, so that usually one
-    /// member campaigns first (§5.2).
+    /// No message of a leader arrived within an election timeout. The delays are random, so that
+    /// usually one member campaigns first (§5.2).
     Election,
     /// The leader sends heartbeats.
     Heartbeat,
@@ -334,11 +339,12 @@ pub enum Refusal {
     FixedMembers,
     /// The previous membership change is not complete.
     ChangeUnderWay,
-    /// The leader has not committed an entry of its own term yet, which a membership change requires.
+    /// The leader has not committed an entry of its own term yet, which a membership change
+    /// requires.
     NoCommitInTerm,
-    /// The request does not fit the membership: an unknown node, one that is a member already or is not, a
-    /// learner that lacks committed entries, a membership without voters, or the wrong kind of change for
-    /// this cluster.
+    /// The request does not fit the membership: an unknown node, one that is a member already or is
+    /// not, a learner that lacks committed entries, a membership without voters, or the wrong kind
+    /// of change for this cluster.
     Invalid,
     /// Too few of the voters that the change would leave have answered the leader, so the cluster
     /// would stop. Only a [served member](server::Poll) checks this.
@@ -364,9 +370,9 @@ pub struct Volatile<A: Application = KeyValues> {
     pub members: CurrentMembership,
     /// The snapshot that is being received.
     pub receiving: Option<Box<Receiving<A>>>,
-    /// True while a leader may hold a lease that relies on this node: it votes for nobody until its election
-    /// timer fires. True after a restart, because the promise may precede the crash. Always false without
-    /// leases.
+    /// True while a leader may hold a lease that relies on this node: it votes for nobody until its
+    /// election timer fires. True after a restart, because the promise may precede the crash.
+    /// Always false without leases.
     pub promised: bool,
     /// The number of doublings of the election timer that is set: see [`Timer::election`].
     pub doublings: u8,
@@ -402,7 +408,8 @@ pub enum Role<A: Application = KeyValues> {
 pub struct Leader<A: Application = KeyValues> {
     /// Replication progress of each other member.
     pub progress: Map<NodeId, Progress<A>>,
-    /// The members that answered since the last quorum check. Empty without [`Leadership::CheckQuorum`].
+    /// The members that answered since the last quorum check. Empty without
+    /// [`Leadership::CheckQuorum`].
     pub heard: NodeSet,
     /// The number of quorum checks that may still fail before the first one passes. A leader whose
     /// election needed a longer timeout has to wait as long for the first answers to its entries.
@@ -435,9 +442,11 @@ pub struct Progress<A: Application = KeyValues> {
     pub in_flight: Vec<InFlight>,
     /// The snapshot to send before any entry.
     pub sending: Option<Box<Sending<A>>>,
-    /// True from the first answer to a snapshot until the follower lacks recent entries only. The log waits for it.
+    /// True from the first answer to a snapshot until the follower lacks recent entries only. The
+    /// log waits for it.
     pub is_catching_up: bool,
-    /// The round in which the follower was added. Its answers to earlier ones may be about another disk.
+    /// The round in which the follower was added. Its answers to earlier ones may be about another
+    /// disk.
     pub first_round: u64,
 }
 
@@ -506,8 +515,8 @@ impl<A: Application> Machine for Raft<A> {
         message: Message<A>,
         out: &mut Outbox<Self>,
     ) {
-        // Only members and possible members take part. Their own configurations do not matter, because they
-        // may be older than the sender's: thesis §4.1.
+        // Only members and possible members take part. Their own configurations do not matter,
+        // because they may be older than the sender's: thesis §4.1.
         if !self.members.union(self.spares).contains(from)
             || from == self.me
             || precedes_joining(state, from, &message)
@@ -669,8 +678,8 @@ impl<A: Application> Raft<A> {
             batch_bytes_max: 1080,
             flow: Flow::Pipelined { messages_max: 8 },
             window_bytes_max: NO_WINDOW,
-            // Entries since the previous snapshot stay in the log. So the journal need not store each
-            // snapshot in full, and a follower that lags a little needs none.
+            // Entries since the previous snapshot stay in the log. So the journal need not store
+            // each snapshot in full, and a follower that lags a little needs none.
             snapshots: Snapshots::Every {
                 entries: snapshot_entries,
                 kept: snapshot_entries.saturating_mul(2),
@@ -730,11 +739,12 @@ impl<A: Application> Raft<A> {
 
     /// True if the message belongs to an earlier term than this node's.
     ///
-    /// The paper always answers such a message. With plain elections that is unnecessary: the node with the
-    /// higher term will campaign, or announce its term if it has no vote. The other settings need the
-    /// answer ([`Message::Stale`]). Pre-votes do not spread terms, a leader that checks its quorum should not
-    /// have to wait, and a member that promised a leader not to vote ignores requests for votes. Without the
-    /// answer, a member of a higher term could neither follow nor lead.
+    /// The paper always answers such a message. With plain elections that is unnecessary: the node
+    /// with the higher term will campaign, or announce its term if it has no vote. The other
+    /// settings need the answer ([`Message::Stale`]). Pre-votes do not spread terms, a leader that
+    /// checks its quorum should not have to wait, and a member that promised a leader not to vote
+    /// ignores requests for votes. Without the answer, a member of a higher term could neither
+    /// follow nor lead.
     fn is_stale(
         &self,
         state: &State<Self>,
@@ -756,8 +766,8 @@ impl<A: Application> Raft<A> {
             || self.reads.by_lease()
     }
 
-    /// Follows the leader that sent a message. With leases, this also promises not to vote until the election
-    /// timer fires.
+    /// Follows the leader that sent a message. With leases, this also promises not to vote until
+    /// the election timer fires.
     fn follow(&self, state: &mut State<Self>, leader: NodeId, out: &mut Outbox<Self>) {
         self.become_follower(state, Some(leader), out);
         state.volatile.promised = self.reads.by_lease();

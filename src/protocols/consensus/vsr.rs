@@ -254,22 +254,44 @@ impl Protocol for Vsr {
         }
     }
 
-    #[rustfmt::skip]
     fn on_message(&self, node: &mut Replica, from: NodeId, message: Message) {
         match message {
             Message::Reply { number, reply } => on_reply(node, number, reply),
-            Message::RecoveryResponse { view, nonce, crashes, log } => on_response(node, from, view, nonce, crashes, log),
+            Message::RecoveryResponse {
+                view,
+                nonce,
+                crashes,
+                log,
+            } => on_response(node, from, view, nonce, crashes, log),
             // §4.3: a recovering replica has forgotten what it promised, so it must not take part.
             _ if node.memory.is_recovering() => {}
             Message::Request(request) => on_request(node, request),
-            Message::Prepare { view, op, commit, request } => on_prepare(node, view, op, commit, request),
+            Message::Prepare {
+                view,
+                op,
+                commit,
+                request,
+            } => on_prepare(node, view, op, commit, request),
             Message::PrepareOk { view, op } => on_prepare_ok(node, from, view, op),
             Message::Commit { view, commit } => follow(node, view, commit, commit),
             Message::GetState { view, after } => on_get_state(node, from, view, after),
-            Message::NewState { view, after, commit, requests } => on_new_state(node, view, after, commit, requests),
-            Message::StartViewChange { view, crashes } => on_start_view_change(node, from, view, crashes),
-            Message::DoViewChange { view, last_normal, log } => on_do_view_change(node, from, view, last_normal, log),
-            Message::StartView { view, log } if node.memory.is_before(view) => enter_view(node, view, log),
+            Message::NewState {
+                view,
+                after,
+                commit,
+                requests,
+            } => on_new_state(node, view, after, commit, requests),
+            Message::StartViewChange { view, crashes } => {
+                on_start_view_change(node, from, view, crashes)
+            }
+            Message::DoViewChange {
+                view,
+                last_normal,
+                log,
+            } => on_do_view_change(node, from, view, last_normal, log),
+            Message::StartView { view, log } if node.memory.is_before(view) => {
+                enter_view(node, view, log)
+            }
             Message::StartView { .. } => {}
             Message::Recovery { nonce } => on_recovery(node, from, nonce),
             Message::Suspect { view } => on_suspect(node, from, view),

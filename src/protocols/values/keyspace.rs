@@ -1,18 +1,20 @@
 //! # The keyspace
 //!
-//! The state machine that deployed Raft and PBFT replicate: byte strings under keys, with transactions, watches
-//! and deadlines. It reads no clock. Time arrives in the log, with each [`Batch`], and a key has expired once a
-//! logged batch is later than its deadline. So replicas agree, and a slow clock brings no key back.
-//! Expired keys vanish at once, but their memory is freed in slices: see [`Backlog`]. The
-//! [quota](Keyspace::quota) is set through the log too, so all replicas refuse the same writes.
+//! The state machine that deployed Raft and PBFT replicate: byte strings under keys, with
+//! transactions, watches and deadlines. It reads no clock. Time arrives in the log, with each
+//! [`Batch`], and a key has expired once a logged batch is later than its deadline. So replicas
+//! agree, and a slow clock brings no key back. Expired keys vanish at once, but their memory is
+//! freed in slices: see [`Backlog`]. The [quota](Keyspace::quota) is set through the log too, so
+//! all replicas refuse the same writes.
 //!
 //! - **Source.** The Redis documentation: *Transactions*, and the commands on strings and keys.
-//! - **Guarantees.** *linearizable*: each transaction takes effect whole and once, at whichever member it
-//!   arrives, and only if no key that it watches was written since. *every call returns* once faults end. *committed entries are durable*.
-//!   With clocks that differ by at most ε, and a time to live T: *no key expires early*, before T − ε after its
-//!   write was sent; and *no key outlives its deadline*, for a command sent more than T + ε after the write was
-//!   answered. *expired keys stay expired*, whatever the clocks.
-//!   Each replica behaves as a plain ordered map with the semantics of Redis, within its
+//! - **Guarantees.** *linearizable*: each transaction takes effect whole and once, at whichever
+//!   member it arrives, and only if no key that it watches was written since. *every call returns*
+//!   once faults end. *committed entries are durable*. With clocks that differ by at most ε, and a
+//!   time to live T: *no key expires early*, before T − ε after its write was sent; and *no key
+//!   outlives its deadline*, for a command sent more than T + ε after the write was answered.
+//!   *expired keys stay expired*, whatever the clocks. Each replica behaves as a plain ordered map
+//!   with the semantics of Redis, within its
 //!   [`Limits`]: *replies are as specified*, also to retries, and *contents are as specified*, with
 //!   no row left over. *sizes bound encodings*: no operation or reply is longer than its reported
 //!   size allows. *no watch ends early*: a transaction whose watched key was not written aborts
@@ -88,7 +90,8 @@ pub struct Limits {
     /// The number of watches after a key's latest one at which the key loses its stamp, as if it
     /// had been written; not 0. Consecutive watches of one key count once.
     pub watches_max: u64,
-    /// The [size of all stamps](Usage::watch_bytes) above which the oldest are lost in the same way.
+    /// The [size of all stamps](Usage::watch_bytes) above which the oldest are lost in the same
+    /// way.
     pub watch_bytes_max: u64,
     /// The longest value, in bytes.
     pub value_bytes_max: usize,

@@ -1,5 +1,5 @@
-//! The key-value state machine of the replicated stores: its operations, their replies, and the request ids
-//! by which a retried command takes effect once.
+//! The key-value state machine of the replicated stores: its operations, their replies, and the
+//! request ids by which a retried command takes effect once.
 
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -19,20 +19,21 @@ pub use records::{Record, Records, Seen};
 /// Limit on the clients whose last command a store remembers; they take some ten megabytes.
 pub const CLIENTS_MAX: u32 = 65_536;
 
-/// Identifies one command of one client. A retry carries the same request id, through whichever member.
+/// Identifies one command of one client. A retry carries the same request id, through whichever
+/// member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {
     /// The client.
     pub client: u64,
     /// Sequence number of the command. A client has one command under way at a time.
     pub serial: u64,
-    /// Logical time of the store when the client chose this id, as some replica reported it. [`Records`]
-    /// compares it with what has expired, to tell a new command from a forgotten one.
+    /// Logical time of the store when the client chose this id, as some replica reported it.
+    /// [`Records`] compares it with what has expired, to tell a new command from a forgotten one.
     pub since: u64,
 }
 
-/// Hash of an operation. Two different operations collide with probability 2^-64; a client that provokes a
-/// collision harms only itself, as its request ids are its own.
+/// Hash of an operation. Two different operations collide with probability 2^-64; a client that
+/// provokes a collision harms only itself, as its request ids are its own.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Digest(pub u64);
 
@@ -72,7 +73,8 @@ pub enum Operation {
         /// Summand.
         by: i64,
     },
-    /// Transactions, which only a [keyspace](super::keyspace) executes. To other stores they are a mismatch.
+    /// Transactions, which only a [keyspace](super::keyspace) executes. To other stores they are a
+    /// mismatch.
     Batch(Batch),
 }
 
@@ -89,8 +91,8 @@ pub enum Reply {
     NotANumber,
     /// Another command was executed under this request id. This one was not, and never will be.
     Conflict,
-    /// Unknown outcome: the client has sent a later command since, or its record has expired. The command may
-    /// have been executed; it will not be executed from now on.
+    /// Unknown outcome: the client has sent a later command since, or its record has expired. The
+    /// command may have been executed; it will not be executed from now on.
     Forgotten,
     /// The verdicts of a batch.
     Batch(Arc<[Verdict]>),
@@ -125,8 +127,8 @@ impl Operation {
         )
     }
 
-    /// The write on one key that a batch amounts to, if any. Either counts as a retry of the other, so that
-    /// request ids outlast a move to another protocol.
+    /// The write on one key that a batch amounts to, if any. Either counts as a retry of the other,
+    /// so that request ids outlast a move to another protocol.
     pub fn single(&self) -> Option<Self> {
         let Self::Batch(batch) = self else {
             return None;

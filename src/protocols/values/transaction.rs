@@ -12,8 +12,8 @@ pub const VALUE_BYTES_MAX: usize = 2 << 20;
 /// The largest [`size`] of a batch, and of the outcomes of one transaction, in bytes.
 pub const BYTES_MAX: usize = 4 << 20;
 
-/// Transactions that share a log entry. The reply has the verdicts of the first few, usually of all. The others
-/// were not executed: send them again, as logged if there is no verdict at all.
+/// Transactions that share a log entry. The reply has the verdicts of the first few, usually of
+/// all. The others were not executed: send them again, as logged if there is no verdict at all.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Batch {
     /// The clock of the member that took the batch from its clients, in milliseconds since 1970.

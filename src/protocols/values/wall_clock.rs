@@ -6,9 +6,9 @@
 //! enough of them. A replica of PBFT also ignores requests and orders whose time is too far ahead,
 //! because a Byzantine member would skip its own check.
 //!
-//! - **Source.** Cristian, *Probabilistic Clock Synchronization*, Distributed Computing 3, 1989, for
-//!   reading a remote clock. Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI 1999,
-//!   §4.6, for replicas that each check a proposed value.
+//! - **Source.** Cristian, *Probabilistic Clock Synchronization*, Distributed Computing 3, 1989,
+//!   for reading a remote clock. Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI
+//!   1999, §4.6, for replicas that each check a proposed value.
 //! - **Guarantees.** *one wrong clock stamps nothing*: a time that passes [`Comparison::check`] is
 //!   within the tolerance and one round trip of the clocks of [`Witnesses::needed`] other members,
 //!   as they were last read. *members with right clocks serve, and no others*, once the members
@@ -18,9 +18,9 @@
 //! - **Assumes.** The monotonic clocks of the members run at the same rate. No answer arrives after
 //!   the member that asked has restarted; the sessions of the transport ensure that.
 //! - **Leaves out.** Setting clocks. If most clocks are wrong in the same way, their time counts.
-//! - **Limits of the check.** In the worlds `keyspace/clocks-*`, a clock is either right or far off,
-//!   and real time makes no progress. Round trips and the aging of readings are covered only by
-//!   the laws in `tests/laws/wall_clock.rs`.
+//! - **Limits of the check.** In the worlds `keyspace/clocks-*`, a clock is either right or far
+//!   off, and real time makes no progress. Round trips and the aging of readings are covered only
+//!   by the laws in `tests/laws/wall_clock.rs`.
 //!
 //! All times are in milliseconds. A *clock* counts from 1970 and may step. An *uptime* is
 //! monotonic, and counts from the member's start.

@@ -185,7 +185,11 @@ impl<M: Machine> Driver<M> {
         let is_rejected = self.byzantine_max < rejecting;
         if is_rejected && !transport.is_rejected {
             let event = "excluded";
-            tracing::error!(%node, event, "{node} has less on its disk than it had: it takes no part");
+            tracing::error!(
+                %node,
+                event,
+                "{node} has less on its disk than it had: it takes no part"
+            );
         }
         transport.is_rejected = is_rejected;
         transport.is_muted = is_rejected;

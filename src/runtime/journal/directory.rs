@@ -68,8 +68,9 @@ impl Directory {
         })
     }
 
-    /// Takes the files over from the previous process. If that was killed, its last writes can be read but
-    /// may not be durable, and a new file may be unfinished. Others may be able to read copies.
+    /// Takes the files over from the previous process. If that was killed, its last writes can be
+    /// read but may not be durable, and a new file may be unfinished. Others may be able to read
+    /// copies.
     pub(super) fn take_over(&self) -> io::Result<()> {
         for name in self.names()? {
             let file = File::open(self.path(name))?;
@@ -205,7 +206,8 @@ pub(super) fn write_zeros(file: &mut dyn Write, mut count: u64) -> io::Result<()
     Ok(())
 }
 
-/// A lock held while the journal is open. It has a file of its own, because the journal's files are replaced.
+/// A lock held while the journal is open. It has a file of its own, because the journal's files are
+/// replaced.
 #[derive(Debug)]
 struct Lock(File);
 
@@ -221,8 +223,8 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // Closing the file is not enough: a child process that is just being started holds it until it has
-        // closed its inherited files.
+        // Closing the file is not enough: a child process that is just being started holds it until
+        // it has closed its inherited files.
         let _ = self.0.unlock();
     }
 }

@@ -1,5 +1,5 @@
-//! The commit queue between the event loop and the disk: sealed batches go in, and their outputs come out in
-//! order once they are durable.
+//! The commit queue between the event loop and the disk: sealed batches go in, and their outputs
+//! come out in order once they are durable.
 //!
 //! [`Writer`] has a thread of its own, so that the loop goes on while the disk is busy. All batches
 //! sealed meanwhile are written and flushed together, which is *group commit*.
@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
-/// Batches that may wait for the disk. With so many the loop takes no new input: datagrams wait in the
-/// operating system, which drops the excess, and calls are refused.
+/// Batches that may wait for the disk. With so many the loop takes no new input: datagrams wait in
+/// the operating system, which drops the excess, and calls are refused.
 pub const BATCHES_IN_FLIGHT_MAX: usize = 64;
 
 /// Makes batches durable.
@@ -132,9 +132,9 @@ impl<M: Machine> Default for CommitQueue<M> {
 }
 
 impl<M: Machine> CommitQueue<M> {
-    /// Adds a batch, after which the durable state is `durable`. Returns it if it has to be written, in
-    /// order. A batch without changes, with none before it, needs no write: its outputs may leave at once.
-    /// `needs_snapshot` is [`Journal::needs_snapshot`].
+    /// Adds a batch, after which the durable state is `durable`. Returns it if it has to be
+    /// written, in order. A batch without changes, with none before it, needs no write: its outputs
+    /// may leave at once. `needs_snapshot` is [`Journal::needs_snapshot`].
     ///
     /// # Errors
     ///
@@ -228,7 +228,8 @@ pub struct Writer<M: Machine> {
     finished: Receiver<Finished<M>>,
     thread: Option<JoinHandle<()>>,
     queue: CommitQueue<M>,
-    /// The last batches, if they change nothing. They do not wake the thread until a later one has to.
+    /// The last batches, if they change nothing. They do not wake the thread until a later one has
+    /// to.
     behind: Vec<Sealed<M>>,
 }
 
@@ -412,7 +413,8 @@ fn join_snapshot(
     })
 }
 
-/// Notes the outcome of a snapshot. The member goes on after a failure, as the segments hold everything.
+/// Notes the outcome of a snapshot. The member goes on after a failure, as the segments hold
+/// everything.
 fn end_snapshot(
     journal: &mut Journal,
     outcome: Result<WrittenSnapshot, String>,

@@ -217,8 +217,8 @@ struct Fault {
 }
 
 impl Fault {
-    /// True if an interrupted write of the record at `offset` explains the fault. The file has only zeros
-    /// from `end` on.
+    /// True if an interrupted write of the record at `offset` explains the fault. The file has only
+    /// zeros from `end` on.
     fn is_torn(
         &self,
         file: &mut Window<impl Read + Seek>,
@@ -313,9 +313,9 @@ fn written(file: &mut Window<impl Read + Seek>) -> io::Result<usize> {
     Ok(0)
 }
 
-/// XORs each word with a number derived from its offset in the file; applied again, it restores the bytes.
-/// The numbers are Splitmix64 of the word's index (Steele, Lea, Flood, *Fast Splittable Pseudorandom Number
-/// Generators*, OOPSLA 2014).
+/// XORs each word with a number derived from its offset in the file; applied again, it restores the
+/// bytes. The numbers are Splitmix64 of the word's index (Steele, Lea, Flood, *Fast Splittable
+/// Pseudorandom Number Generators*, OOPSLA 2014).
 fn whiten(bytes: &mut [u8], offset: usize) {
     debug_assert!(offset.is_multiple_of(WORD_BYTES));
     let mask = |index: usize| {

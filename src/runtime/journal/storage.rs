@@ -54,8 +54,8 @@ impl fmt::Display for FileName {
     }
 }
 
-/// A place for the files of a journal: a directory, or a simulated disk. A clone refers to the same place,
-/// for use by another thread.
+/// A place for the files of a journal: a directory, or a simulated disk. A clone refers to the same
+/// place, for use by another thread.
 pub trait Storage: Clone {
     /// The names of the existing files.
     ///
@@ -71,8 +71,8 @@ pub trait Storage: Clone {
     /// If it cannot be read.
     fn read(&self, name: FileName) -> io::Result<impl Read + Seek>;
 
-    /// Writes within a file. The bytes are durable after the next `sync`; before, all, some or none of them
-    /// may be.
+    /// Writes within a file. The bytes are durable after the next `sync`; before, all, some or none
+    /// of them may be.
     ///
     /// # Errors
     ///
@@ -105,8 +105,8 @@ pub trait Storage: Clone {
         fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<()>;
 
-    /// Cuts the zeros after `length` off a segment that has a successor, durably. A storage that cannot lose
-    /// a single file need not.
+    /// Cuts the zeros after `length` off a segment that has a successor, durably. A storage that
+    /// cannot lose a single file need not.
     ///
     /// # Errors
     ///

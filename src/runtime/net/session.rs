@@ -19,7 +19,8 @@ use super::wire::MESSAGE_BYTES_MAX;
 const LENGTH_BYTES: usize = 4;
 /// The interval at which a heartbeat is repeated past a queue: a third of Raft's election timeout.
 const REPEAT: Duration = Duration::from_millis(50);
-/// The time beyond four round trips after which a session without acknowledgements counts as stalled.
+/// The time beyond four round trips after which a session without acknowledgements counts as
+/// stalled.
 const STALL: Duration = Duration::from_secs(1);
 /// The longest time for which repetitions of a delivered message are dropped.
 const QUIET_MAX: Duration = Duration::from_secs(4);
@@ -188,8 +189,8 @@ impl Session {
         recent.any(|other| other == item)
     }
 
-    /// Repeats an earlier heartbeat if the queue is slow. The new one would be ahead of the messages
-    /// that it refers to, while a repetition is something that any network may do.
+    /// Repeats an earlier heartbeat if the queue is slow. The new one would be ahead of the
+    /// messages that it refers to, while a repetition is something that any network may do.
     fn repeat_heartbeat(&mut self, now: Duration) {
         let overdue = REPEAT + self.connection.min_rtt();
         let is_slow = (self.outgoing.front()).is_some_and(|it| it.queued_at + overdue <= now);

@@ -1,4 +1,5 @@
-//! The sessions of one member with all others: who opens them, which one is used, and when they end.
+//! The sessions of one member with all others: who opens them, which one is used, and when they
+//! end.
 //!
 //! A member with a [`Roster`] keeps a session with every other member of a small cluster, since it
 //! reports to each of them once a second. All other sessions are opened *on demand*, for a message,
@@ -27,7 +28,8 @@ use super::session::{Item, Session};
 use super::wire::{Form, MESSAGE_BYTES_MAX};
 use crate::Identity;
 
-/// The members with which a node has sessions or handshakes. The one that was idle longest makes room.
+/// The members with which a node has sessions or handshakes. The one that was idle longest makes
+/// room.
 pub const PEERS_MAX: usize = 128;
 
 /// The established sessions with one member, and likewise the handshakes begun by each side.
@@ -483,7 +485,8 @@ impl Sessions {
         };
         session.is_established = true;
         // Packets of a handshake are mostly lost because the member was down, not for congestion.
-        // Such a loss would end slow start at a few packets, and Cubic takes many seconds from there.
+        // Such a loss would end slow start at a few packets, and Cubic takes many seconds from
+        // there.
         if session.connection.stats().path.congestion_events > 0 {
             session.connection.path_changed(self.epoch + now);
         }

@@ -59,7 +59,8 @@ struct Coalesced {
 /// A socket, and the members that it reaches. See [the module](crate::net) for how messages travel.
 ///
 /// Call [`advance`](Self::advance) with the time, then [`receive`](Self::receive) and
-/// [`send`](Self::send), then [`flush`](Self::flush); and do so again by [`wakes_at`](Self::wakes_at).
+/// [`send`](Self::send), then [`flush`](Self::flush); and do so again by
+/// [`wakes_at`](Self::wakes_at).
 #[derive(Debug)]
 pub struct Transport<S = Udp> {
     socket: S,
@@ -131,8 +132,8 @@ impl Transport {
 impl<S: Socket> Transport<S> {
     /// As [`Transport::new`], on any socket.
     ///
-    /// Given the same `seed`, inputs and times, two transports send datagrams of the same lengths at
-    /// the same times. Their encrypted contents differ. Each start of a node needs a new seed.
+    /// Given the same `seed`, inputs and times, two transports send datagrams of the same lengths
+    /// at the same times. Their encrypted contents differ. Each start of a node needs a new seed.
     pub fn with_socket(
         socket: S,
         identity: &Identity,
@@ -169,7 +170,8 @@ impl<S: Socket> Transport<S> {
         self
     }
 
-    /// Admits only members whose journals this roster accepts. Call this before the transport is used.
+    /// Admits only members whose journals this roster accepts. Call this before the transport is
+    /// used.
     #[must_use]
     pub fn with_roster(mut self, roster: Roster) -> Self {
         self.sessions.roster = Some(roster);
@@ -279,7 +281,8 @@ impl<S: Socket> Transport<S> {
     }
 
     /// The first datagram that was dropped for each reason, with its source, unless an earlier call
-    /// returned it. In a log these reveal a wrong configuration, while a flood does not fill the log.
+    /// returned it. In a log these reveal a wrong configuration, while a flood does not fill the
+    /// log.
     pub fn first_drops(&mut self) -> Vec<(Refusal, SocketAddr)> {
         std::mem::take(&mut self.first_drops)
     }

@@ -12,8 +12,8 @@ const OTHER: NodeId = NodeId(1);
 
 pub(super) fn show(cp: &mut DemoCluster, ap: &mut DemoCluster) -> Result {
     say!(
-        "Six processes in two clusters of three: the same machine, configured for consistency and for \
-         availability."
+        "Six processes in two clusters of three: the same machine, configured for consistency and \
+         for availability."
     );
     say!("\nconsistent");
     cp.start_all()?;
@@ -27,8 +27,8 @@ pub(super) fn show(cp: &mut DemoCluster, ap: &mut DemoCluster) -> Result {
         cluster.await_reply(OTHER, "GET colour", "green")?;
     }
     say!(
-        "The consistent cluster supports increments, and executes a retried one once. The available one \
-         supports none."
+        "The consistent cluster supports increments, and executes a retried one once. The \
+         available one supports none."
     );
     cp.expect(OTHER, "INCR visits", "1")?;
     ap.expect(OTHER, "INCR visits", "REFUSED")?;
@@ -51,8 +51,8 @@ pub(super) fn show(cp: &mut DemoCluster, ap: &mut DemoCluster) -> Result {
     ap.expect(ALONE, "GET colour", "red")?;
 
     say!(
-        "\nThe partitions are healed. Each cluster converges to one value. The available one lost an \
-         acknowledged write: it only guarantees that the later one in its total order remains."
+        "\nThe partitions are healed. Each cluster converges to one value. The available one lost \
+         an acknowledged write: it only guarantees that the later one in its total order remains."
     );
     for (name, cluster) in [("consistent", &*cp), ("available", &*ap)] {
         say!("{}", name);

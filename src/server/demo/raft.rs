@@ -11,7 +11,8 @@ const INCREMENTS: i64 = 100;
 
 pub(super) fn show(cluster: &mut DemoCluster) -> Result {
     say!(
-        "Three processes, each with its own journal in {}. Any two of them can elect a leader and commit.",
+        "Three processes, each with its own journal in {}. Any two of them can elect a leader and \
+         commit.",
         cluster.directory.display()
     );
     cluster.start_all()?;
@@ -31,12 +32,14 @@ pub(super) fn show(cluster: &mut DemoCluster) -> Result {
     count(cluster, &mut second, INCREMENTS)?;
 
     say!(
-        "\nThe first leader restarts, recovers its journal, and receives the entries that it missed."
+        "\nThe first leader restarts, recovers its journal, and receives the entries that it \
+         missed."
     );
     cluster.start(first, None)?;
 
     say!(
-        "\nThe second leader is partitioned. Without a majority it steps down, and the others continue."
+        "\nThe second leader is partitioned. Without a majority it steps down, and the others \
+         continue."
     );
     cluster.cut(second)?;
     let mut third = leader_but(cluster, Some(second))?;

@@ -26,7 +26,8 @@ pub enum BackupError {
     Journal(JournalError),
     /// The target has a journal already, which was left unchanged.
     #[error(
-        "there is something in {path}, and it was left as it is: name a new directory, or move that away",
+        "there is something in {path}, and it was left as it is: name a new directory, or move \
+         that away",
         path = .0.display()
     )]
     Exists(PathBuf),

@@ -103,7 +103,8 @@ pub fn export(
     let absent = operator.cluster.group().without(&sources);
     if answers_alone(operator.cluster.protocol) && !absent.ids().is_empty() {
         summary += &format!(
-            "\nWARNING: the export lacks any acknowledged write that is only at {absent}: unless those disks are lost, export again when all members answer"
+            "\nWARNING: the export lacks any acknowledged write that is only at {absent}: unless \
+             those disks are lost, export again when all members answer"
         );
     }
     Ok(summary)
@@ -153,13 +154,15 @@ pub fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
         && let Some((key, _)) = entries.iter().find(|it| !is_plain(it.0, it.1))
     {
         return Err(Invalid(format!(
-            "{key:?} has a deadline or is no text, and nothing was written: import into raft or pbft"
+            "{key:?} has a deadline or is no text, and nothing was written: import into raft or \
+             pbft"
         )));
     }
     for (key, present) in read(operator, Needed::Quorum)?.0 {
         if entries.remove(&key).is_some_and(|value| value != present) {
             return Err(Invalid(format!(
-                "the cluster has another value for {key:?}, and nothing was written: import into a new cluster"
+                "the cluster has another value for {key:?}, and nothing was written: import into a \
+                 new cluster"
             )));
         }
     }

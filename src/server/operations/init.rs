@@ -293,7 +293,8 @@ pub fn extend(directory: &Path, host: Option<&str>) -> Result<String, InitError>
         .try_for_each(|(path, settings)| write_settings(path, settings))?;
     let new = new.display();
     Ok(format!(
-        "n{id} is listed. {DISTRIBUTE}:\n  quorate serve --config {new} --bootstrap\n  quorate join {id} --config {new}"
+        "n{id} is listed. {DISTRIBUTE}:\n  quorate serve --config {new} --bootstrap\n  quorate \
+         join {id} --config {new}"
     ))
 }
 
@@ -378,8 +379,8 @@ pub fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
         ("set colour green", "client get colour")
     };
     format!(
-        "Settings and a key are ready for each member. Start each, with --bootstrap the first time only:\n{serve}\
-         Then try:\n  {password}redis-cli{host} -p {CLIENTS_PORT} {redis}\n  quorate {client} --config {first}\n  \
-         quorate status --config {first}"
+        "Settings and a key are ready for each member. Start each, with --bootstrap the first time \
+         only:\n{serve}Then try:\n  {password}redis-cli{host} -p {CLIENTS_PORT} {redis}\n  quorate \
+         {client} --config {first}\n  quorate status --config {first}"
     )
 }

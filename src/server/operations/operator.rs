@@ -1,7 +1,7 @@
 //! Procedures of several steps on a running cluster: `quorate join` and `quorate replace`.
 //!
-//! Each step is a command of the checked machine, chosen by the state that the members report. So a procedure
-//! that was interrupted can be run again.
+//! Each step is a command of the checked machine, chosen by the state that the members report. So a
+//! procedure that was interrupted can be run again.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -69,8 +69,8 @@ impl Info {
         ids.map(NodeId).collect()
     }
 
-    /// Checks that the member reaches `nodes`. One of a large cluster has met only some: it must take part,
-    /// and reject none of them.
+    /// Checks that the member reaches `nodes`. One of a large cluster has met only some: it must
+    /// take part, and reject none of them.
     pub(crate) fn reaches(&self, nodes: &Group, cluster: &Cluster) -> Result<(), OperatorError> {
         let reachable = match self.get("ready") {
             _ if !cluster.is_large() => self.group("reachable"),
@@ -156,9 +156,9 @@ impl<'a> Operator<'a> {
 
     /// Takes back a member that runs with a new journal.
     ///
-    /// Raft removes it first. Each other member admits the journal only once it knows that the removal is
-    /// committed, so that none counts a vote of the new journal under a membership that meant the old one.
-    /// Then the node joins as any new one does (thesis §4.2.1).
+    /// Raft removes it first. Each other member admits the journal only once it knows that the
+    /// removal is committed, so that none counts a vote of the new journal under a membership that
+    /// meant the old one. Then the node joins as any new one does (thesis §4.2.1).
     ///
     /// # Errors
     ///
@@ -252,15 +252,16 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
-    /// Checks that `node` admits the members that the leader reaches. Once it is a member, its rejection would
-    /// silence them.
+    /// Checks that `node` admits the members that the leader reaches. Once it is a member, its
+    /// rejection would silence them.
     fn check_admission(&mut self, node: NodeId) -> Result<(), OperatorError> {
         let (leader, own) = (self.leader()?, self.info(node)?);
         let members = leader.members().difference(leader.nodes("rejected"));
         let rejected = members.intersection(own.nodes("rejected"));
         if !rejected.is_empty() {
             return Err(Invalid(format!(
-                "it knew earlier journals of {rejected}: stop {node}, delete its data directory, start it with --bootstrap, and run `quorate replace {}`",
+                "it knew earlier journals of {rejected}: stop {node}, delete its data directory, \
+                 start it with --bootstrap, and run `quorate replace {}`",
                 node.0
             )));
         }
@@ -278,7 +279,8 @@ impl<'a> Operator<'a> {
         self.retry(&step, |it| it.info(node).map(drop))
     }
 
-    /// Asks the leader for the `next` change of `node` until there is none, and the last is committed.
+    /// Asks the leader for the `next` change of `node` until there is none, and the last is
+    /// committed.
     fn change(
         &mut self,
         node: NodeId,
@@ -290,7 +292,8 @@ impl<'a> Operator<'a> {
                 None if info.get("membership") == Some("committed") => return Ok(()),
                 None => {}
                 Some(change) => {
-                    // A refusal may pass: the node catches up, or the leader reads its new settings.
+                    // A refusal may pass: the node catches up, or the leader reads its new
+                    // settings.
                     let changed = it.ask(it.preferred, &["MEMBERS", change, &node.0.to_string()]);
                     changed.map_err(|error| Unavailable(error.to_string()))?;
                 }
@@ -299,7 +302,8 @@ impl<'a> Operator<'a> {
         })
     }
 
-    /// Prefers Raft's leader, and returns its status. The read proves that it has all acknowledged writes.
+    /// Prefers Raft's leader, and returns its status. The read proves that it has all acknowledged
+    /// writes.
     pub(crate) fn leader(&mut self) -> Result<Info, OperatorError> {
         let term = |info: &Info| {
             info.get("term")
@@ -359,7 +363,8 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Sends a command that may be repeated to one member after the other, and prefers the one that answers.
+    /// Sends a command that may be repeated to one member after the other, and prefers the one that
+    /// answers.
     pub(crate) fn at_any(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, OperatorError> {
         let (clients, first) = (&self.cluster.clients, self.preferred);
         let mut reasons = Vec::new();

@@ -98,7 +98,8 @@ fn run<M: Served>(
     };
     write().map_err(|error| invalid(ForOperators(&error)))?;
     Ok(format!(
-        "{node} has a new journal in {}, made from those of {others}: start it, without --bootstrap",
+        "{node} has a new journal in {}, made from those of {others}: start it, without \
+         --bootstrap",
         data.display()
     ))
 }

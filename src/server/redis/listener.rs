@@ -32,11 +32,11 @@
 //! | `PING ECHO HELLO CLIENT COMMAND CONFIG SELECT QUIT` | as far as libraries need them |
 //!
 //! Any member of `raft`, `pbft` and `store` takes any command on keys.
-//! Commands that a protocol does not support are refused. An error says what is known of the outcome. After
-//! `-UNKNOWN` the command may or may not have taken effect. After `-NOTLEADER`, `-BUSY`, `-REFUSED` and
-//! `-UNANSWERED` it did not. After `-UNKNOWN forgotten` this attempt did not, but an earlier one with the
-//! same request id may have. Every command is answered within `command_ms` of its arrival: see
-//! [`crate::timeouts`].
+//! Commands that a protocol does not support are refused. An error says what is known of the
+//! outcome. After `-UNKNOWN` the command may or may not have taken effect. After `-NOTLEADER`,
+//! `-BUSY`, `-REFUSED` and `-UNANSWERED` it did not. After `-UNKNOWN forgotten` this attempt did
+//! not, but an earlier one with the same request id may have. Every command is answered within
+//! `command_ms` of its arrival: see [`crate::timeouts`].
 //!
 //! Each connection is a task on the node's own thread, and runs between its batches. The number of
 //! connections, the length of requests, the unread answers and the waiting times are bounded.
@@ -78,7 +78,8 @@ mod pipeline;
 mod queue;
 
 /// The commands on keys of the protocols without a keyspace.
-const TEXT_NAMES: &str = "GET SET SETNX GETSET MGET CAS DEL UNLINK EXISTS TYPE STRLEN INCR INCRBY DECR DECRBY RPUSH LRANGE CALL";
+const TEXT_NAMES: &str = "GET SET SETNX GETSET MGET CAS DEL UNLINK EXISTS TYPE STRLEN INCR INCRBY \
+    DECR DECRBY RPUSH LRANGE CALL";
 /// The commands that concern the connection or the member.
 const OTHER_NAMES: &str =
     "AUTH HELLO CLIENT COMMAND CONFIG SELECT QUIT INFO SESSION CONSISTENCY MEMBERS TRANSFER";
@@ -97,7 +98,8 @@ const TEXT_BYTES_MAX: usize = 4096;
 pub const FORGOTTEN: &str = "UNKNOWN forgotten";
 /// The maximum number of read and compare-and-swap rounds for a `SET` with options.
 const SWAP_ATTEMPTS_MAX: usize = 64;
-/// The maximum number of clients, if there are enough file descriptors. Further ones get an error and are closed.
+/// The maximum number of clients, if there are enough file descriptors. Further ones get an error
+/// and are closed.
 pub const CONNECTIONS_MAX: usize = 512;
 /// The delay of the answer to a wrong password, which slows down guessing.
 const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(200);
@@ -267,8 +269,8 @@ fn label(name: &str) -> &'static str {
 }
 
 struct Connection {
-    /// A random number, from which the session's id is made. A client that could guess another's id could
-    /// use up its request ids.
+    /// A random number, from which the session's id is made. A client that could guess another's id
+    /// could use up its request ids.
     id: u64,
     link: Link,
     shared: Rc<Shared>,
@@ -277,7 +279,8 @@ struct Connection {
     name: Option<String>,
     role: Role,
     wrong_passwords: u32,
-    /// True once the client has used `SESSION`: each of its writes then has a request id of its own.
+    /// True once the client has used `SESSION`: each of its writes then has a request id of its
+    /// own.
     has_session: bool,
     /// True if the connection ends after the current answer.
     is_closing: bool,
@@ -401,7 +404,8 @@ impl Connection {
                 if self.role != Role::Operator =>
             {
                 error(&format!(
-                    "NOPERM {name} is for operators: send AUTH with the password in the file that the setting `operator_password` names"
+                    "NOPERM {name} is for operators: send AUTH with the password in the file that \
+                     the setting `operator_password` names"
                 ))
             }
             ("CLIENT", [what, rest @ ..]) => self.client(what, rest),
@@ -520,9 +524,12 @@ impl Connection {
         let is_listed = locked(&self.shared.settings.cluster)
             .members
             .contains_key(&node);
-        is_listed.then_some(node).ok_or_else(|| format!(
-            "ERR this member's settings do not list {node}: list it (`quorate extend`), and send the members SIGHUP"
-        ))
+        is_listed.then_some(node).ok_or_else(|| {
+            format!(
+                "ERR this member's settings do not list {node}: list it (`quorate extend`), and \
+                 send the members SIGHUP"
+            )
+        })
     }
 
     async fn change_members(&mut self, what: &str, id: &str) -> Result<Value, String> {
@@ -666,7 +673,8 @@ impl Connection {
                 | Value::Bytes(_)
                 | Value::NilArray => {
                     return error(
-                        "REFUSED the key has several conflicting values: overwrite them with a SET without options",
+                        "REFUSED the key has several conflicting values: overwrite them with a SET \
+                         without options",
                     );
                 }
             };
@@ -932,11 +940,12 @@ impl Connection {
             Answer::Refused(why) => error(&format!("REFUSED {why}")),
             Answer::Unanswered => error("UNANSWERED no answer in time; nothing was changed"),
             Answer::Unknown => error(
-                "UNKNOWN outcome: no acknowledgement in time; it may or may not take effect, now or \
-                 later",
+                "UNKNOWN outcome: no acknowledgement in time; it may or may not take effect, now \
+                 or later",
             ),
             Answer::Forgotten => error(&format!(
-                "{FORGOTTEN}: this attempt had no effect; an earlier one with the same request id may have had one"
+                "{FORGOTTEN}: this attempt had no effect; an earlier one with the same request id \
+                 may have had one"
             )),
         }
     }
@@ -988,8 +997,8 @@ fn redis_value(name: &str, value: Value) -> Value {
     }
 }
 
-/// A page of the log from `first` to `last`, or to the end if `last` is -1. The machine limits the page's
-/// size.
+/// A page of the log from `first` to `last`, or to the end if `last` is -1. The machine limits the
+/// page's size.
 fn page(key: &str, first: i64, last: i64) -> Result<Command, String> {
     let first_place = u64::try_from(first);
     let count = if last == -1 {

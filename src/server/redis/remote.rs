@@ -19,7 +19,8 @@ pub struct Remote {
     is_broken: bool,
 }
 
-/// The reason for a missing reply. Unless the member was unreachable, the command may have taken effect.
+/// The reason for a missing reply. Unless the member was unreachable, the command may have taken
+/// effect.
 #[derive(Debug, thiserror::Error)]
 pub enum RemoteError {
     /// The connection failed. Nothing was sent.
@@ -37,7 +38,8 @@ pub enum RemoteError {
 }
 
 impl Remote {
-    /// Connects to the member that serves clients at `address`. `timeout` also applies to each reply.
+    /// Connects to the member that serves clients at `address`. `timeout` also applies to each
+    /// reply.
     ///
     /// # Errors
     ///
@@ -62,8 +64,8 @@ impl Remote {
     ///
     /// # Errors
     ///
-    /// If the member has no address for clients, the password cannot be read or is wrong, or the connection
-    /// fails.
+    /// If the member has no address for clients, the password cannot be read or is wrong, or the
+    /// connection fails.
     pub fn operator(
         cluster: &Cluster,
         node: NodeId,

@@ -2,10 +2,11 @@
 //!
 //! - **Source.** The *Redis serialization protocol specification*.
 //!
-//! A request is an array of bulk strings or a line of words. Replies use RESP 2, or RESP 3 after `HELLO 3`.
+//! A request is an array of bulk strings or a line of words. Replies use RESP 2, or RESP 3 after
+//! `HELLO 3`.
 //!
-//! This is not a library because those available parse nested arrays recursively, and 64 KiB of `*1` from an
-//! untrusted client would overflow the stack. Requests here do not nest.
+//! This is not a library because those available parse nested arrays recursively, and 64 KiB of
+//! `*1` from an untrusted client would overflow the stack. Requests here do not nest.
 
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::transaction::{BYTES_MAX, VALUE_BYTES_MAX};
@@ -83,7 +84,8 @@ pub enum Malformed {
 /// A parsed value and its length in bytes, or `None` if it is still incomplete.
 pub type Read<T> = Result<Option<(T, usize)>, Malformed>;
 
-/// The words of a request, or `None` if it was too long and was skipped. Some clients send empty ones.
+/// The words of a request, or `None` if it was too long and was skipped. Some clients send empty
+/// ones.
 pub type Words = Option<Vec<Bytes>>;
 
 /// A parser of requests that arrive piece by piece.

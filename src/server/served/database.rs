@@ -70,7 +70,8 @@ fn key_of_agreed(key: String) -> Result<String, Answer> {
     let (name, _) = split(key.clone())?;
     if name != key {
         return Err(Answer::Refused(
-            "a majority agrees on commands that compare, add or carry a request id: leave out the level"
+            "a majority agrees on commands that compare, add or carry a request id: leave out the \
+             level"
                 .into(),
         ));
     }

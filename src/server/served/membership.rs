@@ -61,8 +61,8 @@ impl Served for Membership {
             | Command::CompareAndSwap { .. }
             | Command::Add { .. } => Err(unsupported::<Self>(
                 &command,
-                "SET writes at the member that runs the service, and INFO at the last member shows the \
-                 latest write",
+                "SET writes at the member that runs the service, and INFO at the last member shows \
+                 the latest write",
             )),
             Command::Members(_)
             | Command::TransferLeadership(_)

@@ -1,11 +1,13 @@
 //! Clients' access to PBFT.
 //!
-//! The member that a client connects to is its proxy: it signs requests in its own name, sends them to the
-//! replicas, and accepts a reply that f + 1 of them signed (2f + 1 for reads that were not ordered). The
-//! client has to trust this member and no other. A client that trusts no member runs the machine itself.
+//! The member that a client connects to is its proxy: it signs requests in its own name, sends them
+//! to the replicas, and accepts a reply that f + 1 of them signed (2f + 1 for reads that were not
+//! ordered). The client has to trust this member and no other. A client that trusts no member runs
+//! the machine itself.
 //!
-//! A session belongs to the member that it began at, because that member signs its requests. Elsewhere a
-//! retried command would be another client's new command, so other members refuse the session.
+//! A session belongs to the member that it began at, because that member signs its requests.
+//! Elsewhere a retried command would be another client's new command, so other members refuse the
+//! session.
 
 use std::collections::BTreeMap;
 
@@ -78,9 +80,9 @@ pub struct ClusterParameters {
     page_bytes_max: usize,
 }
 
-/// The maximum size of a new-view message in bytes, for this window between the watermarks: a quorum of view
-/// changes, each with a stable checkpoint and a certificate per sequence number, and the resulting
-/// pre-prepares.
+/// The maximum size of a new-view message in bytes, for this window between the watermarks: a
+/// quorum of view changes, each with a stable checkpoint and a certificate per sequence number, and
+/// the resulting pre-prepares.
 pub fn new_view_bytes_max(sizes: &Sizes, window: u64) -> usize {
     const NUMBER: usize = 10;
     const NODE: usize = 2;
@@ -222,7 +224,8 @@ impl<K: MemberKeys> Served for Pbft<K> {
         let by = *session.by.get_or_insert(self.me);
         if by != self.me {
             return Err(Answer::Refused(std::format!(
-                "this session belongs to {by}, which signs its requests: continue there, or begin a new session"
+                "this session belongs to {by}, which signs its requests: continue there, or begin \
+                 a new session"
             )));
         }
         let mut operation = request_ids::operation_or_batch(command).map_err(|other| {
@@ -237,7 +240,8 @@ impl<K: MemberKeys> Served for Pbft<K> {
             session.client.issue(&operation, executed)
         };
         if let Operation::Batch(batch) = &mut operation {
-            // One concurrent write would make all these clients wait until the read is ordered after all.
+            // One concurrent write would make all these clients wait until the read is ordered
+            // after all.
             batch.is_logged |= 1 < batch.transactions.len();
         }
         Ok(Call {

@@ -310,15 +310,16 @@ fn misfit(state: &State<Server>) -> String {
         state.volatile.raft.commit,
     );
     let mut why = format!(
-        "that change does not fit the voters {} and the learners {}: a node is added, then promoted, and \
-         only then can lead; the last voter stays",
+        "that change does not fit the voters {} and the learners {}: a node is added, then \
+         promoted, and only then can lead; the last voter stays",
         members.voters, members.learners
     );
     if let Role::Leader(leader) = &state.volatile.raft.role {
         for (node, progress) in &leader.progress {
             if members.learners.contains(*node) && progress.matching < commit {
                 why += &format!(
-                    "; {node} has {} of {} committed entries: see that it runs, and promote it when it has all",
+                    "; {node} has {} of {} committed entries: see that it runs, and promote it \
+                     when it has all",
                     progress.matching.0, commit.0
                 );
             }

@@ -49,8 +49,8 @@ impl Served for Register {
                 value,
             }),
             Command::CompareAndSwap { .. } | Command::Delete { .. } | Command::Add { .. } => {
-                let why = "a read/write register cannot support it (Herlihy 1991: its consensus number is 1); \
-                     use raft";
+                let why = "a read/write register cannot support it (Herlihy 1991: its consensus \
+                    number is 1); use raft";
                 Err(unsupported::<Self>(&command, why))
             }
             Command::Members(_)

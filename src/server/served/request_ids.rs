@@ -1,7 +1,7 @@
 //! Client sessions that give commands request ids, so that a retried command takes effect once.
 //!
-//! Raft and PBFT remember ids per client ([`ClientSession`]); the strong store, the consistent CAP store and
-//! the database remember them per key ([`KeyedSession`]).
+//! Raft and PBFT remember ids per client ([`ClientSession`]); the strong store, the consistent CAP
+//! store and the database remember them per key ([`KeyedSession`]).
 
 use serde::{Deserialize, Serialize};
 
@@ -13,8 +13,8 @@ use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 pub struct ClientSession {
     id: u64,
     serial: u64,
-    /// The id already assigned to the next command. The client may have sent that command over another
-    /// connection with the same session.
+    /// The id already assigned to the next command. The client may have sent that command over
+    /// another connection with the same session.
     next: Option<Assigned>,
     expects: ReplyKind,
 }
@@ -44,8 +44,8 @@ impl ClientSession {
         }
     }
 
-    /// Assigns an id to the next command, unless it has one. `since` is the position that the store has
-    /// reached.
+    /// Assigns an id to the next command, unless it has one. `since` is the position that the store
+    /// has reached.
     pub(super) fn assign(&mut self, since: u64) {
         if self.next.is_none() {
             self.next = Some(self.next_serial(since));
@@ -68,8 +68,8 @@ impl ClientSession {
         Assigned { serial, since }
     }
 
-    /// The id of the command sent now: the assigned one, or else a new one. `now` is the position that the
-    /// store has reached.
+    /// The id of the command sent now: the assigned one, or else a new one. `now` is the position
+    /// that the store has reached.
     pub(super) fn issue(&mut self, operation: &Operation, now: u64) -> RequestId {
         let assigned = self.next.take();
         let assigned = assigned.unwrap_or_else(|| self.next_serial(now));
@@ -118,10 +118,12 @@ impl ClientSession {
                 "the value is not an integer, or the sum does not fit 64 bits; nothing was changed",
             ),
             (Reply::Conflict, _) => refused(
-                "this session already used the request id for another command; this one was not executed",
+                "this session already used the request id for another command; this one was not \
+                 executed",
             ),
             (Reply::OverQuota, _) => refused(
-                "the quota is used up, and nothing was changed: delete keys, or raise `quota_bytes`",
+                "the quota is used up, and nothing was changed: delete keys, or raise \
+                 `quota_bytes`",
             ),
             (Reply::Batch(verdicts), _) => Answer::Batch(verdicts),
             (Reply::Forgotten, _) => Answer::Unknown,
@@ -146,9 +148,9 @@ impl KeyedSession {
         }
     }
 
-    /// Assigns an id to the next command on `key`, or on the previous key if there is none. `known` gives the
-    /// version of a key that this member knows. An explicit key always gets a new id: the store may have
-    /// discarded what it knew when the previous id was assigned.
+    /// Assigns an id to the next command on `key`, or on the previous key if there is none. `known`
+    /// gives the version of a key that this member knows. An explicit key always gets a new id: the
+    /// store may have discarded what it knew when the previous id was assigned.
     pub(super) fn assign(&mut self, key: Option<&str>, known: impl FnOnce(&str) -> u64) {
         if let Some(key) = key {
             self.client.clear();

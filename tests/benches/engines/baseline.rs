@@ -139,7 +139,8 @@ impl Programs {
         Self { old, new }
     }
 
-    /// Checks a world with each program, or the default ones. Returns the runs of the old one first.
+    /// Checks a world with each program, or the default ones. Returns the runs of the old one
+    /// first.
     fn run(&self, old: Option<&str>, new: Option<&str>) -> [Vec<Run>; 2] {
         let mut runs = [Vec::new(), Vec::new()];
         for _ in 0..REPEATS {

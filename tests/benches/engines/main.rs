@@ -1,13 +1,15 @@
 //! Engines compared: `cargo bench -p quorate-tests --bench engines`.
 //!
-//! On the reference models each engine has one thread and is measured in CPU time, which a busy machine disturbs less.
-//! Runs of the engines alternate, the median counts, and every run must find the expected number of states. Then one
-//! worker is compared with two, by the clock, and the search by subsumption with an earlier commit (`baseline.rs`).
+//! On the reference models each engine has one thread and is measured in CPU time, which a busy
+//! machine disturbs less. Runs of the engines alternate, the median counts, and every run must find
+//! the expected number of states. Then one worker is compared with two, by the clock, and the
+//! search by subsumption with an earlier commit (`baseline.rs`).
 //!
 //! - `-- --quick`: small state spaces, once: a test, not a measurement.
 //! - `-- --large`: two-phase commit with nine resource managers as well.
 //! - `-- --subsumption`: only the comparison with the earlier commit, which takes half an hour.
-//! - `-- --subsumption --quick`: the same without the whole of `cargo model check`, in three minutes.
+//! - `-- --subsumption --quick`: the same without the whole of `cargo model check`, in three
+//!   minutes.
 
 mod abd;
 mod baseline;

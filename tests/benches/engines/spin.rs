@@ -1,4 +1,5 @@
-//! Spin, if it is installed: it translates `two_phase.pml` to C, and the program `pan` made of that searches.
+//! Spin, if it is installed: it translates `two_phase.pml` to C, and the program `pan` made of that
+//! searches.
 
 use std::fs;
 use std::path::Path;
@@ -25,7 +26,8 @@ impl Pan {
         Ok(Self(folder))
     }
 
-    /// Searches with a table of 2^24 places, enough for ten million states. Final states are no errors.
+    /// Searches with a table of 2^24 places, enough for ten million states. Final states are no
+    /// errors.
     pub(crate) fn run(&self) -> Result<Run, String> {
         let output = shell(self.0.path(), "./pan -E -w24 && times")?;
         parse(&output).ok_or(output)

@@ -1,6 +1,8 @@
-//! The CPU time of quorate-histories beside porcupine-rs, on equal histories and with equal step functions.
+//! The CPU time of quorate-histories beside porcupine-rs, on equal histories and with equal step
+//! functions.
 //!
-//!     cargo run --release --manifest-path tests/benches/histories/Cargo.toml -- long | short | models | transactions
+//!     cargo run --release --manifest-path tests/benches/histories/Cargo.toml -- long | short |
+//!     models | transactions
 //!
 //! `million` prints a history of a million operations, to time `check-history` with.
 
@@ -162,7 +164,8 @@ fn races(count: u64, shape: impl Fn(&mut Rng) -> Shape) {
         results[results.len() - 1].0,
     );
     println!(
-        "porcupine-rs decides {count}; of those the median ratio is {median:.4}, the worst {worst:.2}"
+        "porcupine-rs decides {count}; of those the median ratio is {median:.4}, the worst \
+         {worst:.2}"
     );
 }
 
@@ -179,7 +182,8 @@ fn unknown(rng: &mut Rng) -> usize {
     [0, 0, 1, 5, 15, 30][rng.usize(..6)]
 }
 
-/// Times a model alone, with explanations. `forget` takes from a reply what many stores do not tell.
+/// Times a model alone, with explanations. `forget` takes from a reply what many stores do not
+/// tell.
 fn model<S: Specification<Key: Clone, Reply: Clone>>(
     name: &str,
     initial: &S,
@@ -202,7 +206,8 @@ fn model<S: Specification<Key: Clone, Reply: Clone>>(
             .first()
             .map(|one| (one.conflict.len(), one.is_minimal));
         println!(
-            "{name:8} {shape:2?} {first:.3} s {valid:?}; with a stale reply {second:.3} s {:?}, conflict {conflict:?}",
+            "{name:8} {shape:2?} {first:.3} s {valid:?}; with a stale reply {second:.3} s {:?}, \
+             conflict {conflict:?}",
             stale.verdict()
         );
     }

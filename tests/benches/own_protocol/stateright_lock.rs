@@ -1,4 +1,5 @@
-//! The world of `models/examples/lock.rs` for stateright alone, with the same states. It checks no recovery.
+//! The world of `models/examples/lock.rs` for stateright alone, with the same states. It checks no
+//! recovery.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Strategies for the inputs of a database, valid or not. The large ones are boxed, or tests overflow their
-//! stacks.
+//! Strategies for the inputs of a database, valid or not. The large ones are boxed, or tests
+//! overflow their stacks.
 
 use quorate_machine::NodeSet;
 use quorate_protocols::storage::database::{

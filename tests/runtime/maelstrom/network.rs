@@ -258,8 +258,9 @@ impl Network {
         replies
     }
 
-    /// Broadcasts and reads in turn at random nodes, for five seconds, with 100 ms between nodes. Returns the
-    /// messages between nodes, and for each element the time until the last read that lacked it.
+    /// Broadcasts and reads in turn at random nodes, for five seconds, with 100 ms between nodes.
+    /// Returns the messages between nodes, and for each element the time until the last read that
+    /// lacked it.
     pub(super) fn broadcast(&mut self, per_second: u32) -> (u32, Vec<Duration>) {
         (self.latency_ms, self.sent) = (100, 0);
         let started = Instant::now();

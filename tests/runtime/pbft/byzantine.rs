@@ -1,11 +1,11 @@
 //! A Byzantine replica of PBFT: a thread with the socket and the secret key of one member.
 //! No setting of `quorate serve` creates one.
 //!
-//! It can sign only with its own key. As primary it equivocates: at first so that two replicas agree and make
-//! progress while the third is misled, then so that no quorum agrees, until it is replaced. As backup it
-//! votes for the primary's orders and for others, answers clients falsely, vouches for states that do not
-//! exist, sends view changes and new views without valid certificates, forges signatures, and replays old
-//! messages.
+//! It can sign only with its own key. As primary it equivocates: at first so that two replicas
+//! agree and make progress while the third is misled, then so that no quorum agrees, until it is
+//! replaced. As backup it votes for the primary's orders and for others, answers clients falsely,
+//! vouches for states that do not exist, sends view changes and new views without valid
+//! certificates, forges signatures, and replays old messages.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -28,7 +28,8 @@ use quorate_server::served::Served as _;
 
 /// The number of sequence numbers at which two other replicas can still make progress.
 const MISLEADING_MAX: u64 = 10;
-/// The number of sequence numbers that it orders at all: fewer than the window between the watermarks.
+/// The number of sequence numbers that it orders at all: fewer than the window between the
+/// watermarks.
 const ORDERS_MAX: u64 = 20;
 /// The number of received messages that it keeps before it replays them.
 const REPLAYED_MAX: usize = 64;
@@ -219,7 +220,8 @@ impl Replica {
         }
     }
 
-    /// A statement in the name of another member, signed with the replica's own key, the only one it has.
+    /// A statement in the name of another member, signed with the replica's own key, the only one
+    /// it has.
     fn forged<T: quorate_protocols::consensus::pbft::Statement>(
         &self,
         alleged: NodeId,
@@ -324,8 +326,8 @@ impl Replica {
         self.broadcast(&Message::Checkpoint(fabricated));
     }
 
-    /// Joins the view change with an invalid certificate for one member and none for the others, and begins a
-    /// later view without view-change messages.
+    /// Joins the view change with an invalid certificate for one member and none for the others,
+    /// and begins a later view without view-change messages.
     fn on_view_change(&mut self, view: View) {
         Self::count(&self.counters.fabrications);
         let invented = Certificate {

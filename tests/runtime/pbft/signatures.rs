@@ -56,7 +56,8 @@ fn a_public_key_is_64_digits_and_not_a_weak_key() {
     }
 }
 
-/// Signs a statement of each kind, and returns whether `verifier` accepts each as one of member `by`.
+/// Signs a statement of each kind, and returns whether `verifier` accepts each as one of member
+/// `by`.
 fn accepted(signer: &KeyRing, verifier: &KeyRing, by: u64) -> Vec<bool> {
     fn accepts<T: Statement>(signer: &KeyRing, verifier: &KeyRing, by: u64, value: T) -> bool {
         verifier.is_genuine(&signer.signed(NodeId(by), value))

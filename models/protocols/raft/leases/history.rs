@@ -59,7 +59,8 @@ impl<A: Application> fmt::Debug for LeaseHistory<A> {
         for (node, Ticks { follower, leader }) in &self.ticks {
             write!(
                 f,
-                "; since {node} set its election timer, its clock ticked {follower} times, that of {LEADER} {leader}"
+                "; since {node} set its election timer, its clock ticked {follower} times, that of \
+                 {LEADER} {leader}"
             )?;
         }
         for (is, words) in [

@@ -170,8 +170,8 @@ impl Service {
 }
 
 impl Snapshot {
-    /// Divides a state into pages. Digests are computed from the last page to the first, because each page
-    /// contains the next one's.
+    /// Divides a state into pages. Digests are computed from the last page to the first, because
+    /// each page contains the next one's.
     pub fn of(keys: &impl Keys, service: Service, page_bytes_max: usize) -> Self {
         let mut cut = Vec::new();
         let mut next = Some(Start::Value(Bytes::default()));
@@ -246,8 +246,8 @@ pub struct Slot {
     pub stage: Stage,
 }
 
-/// The state that survives a crash. Other replicas rely on all of it: a replica that forgot what it prepared
-/// would behave like a Byzantine one.
+/// The state that survives a crash. Other replicas rely on all of it: a replica that forgot what it
+/// prepared would behave like a Byzantine one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
     /// The current view, or the one that the replica waits for.
@@ -264,7 +264,8 @@ pub struct Durable {
     pub batches: Map<Digest, (Sequence, Batch)>,
     /// The last stable checkpoint. Its sequence number is the low watermark h.
     pub stable: Option<Stable>,
-    /// The states at the last stable checkpoint, once this replica has it, and at later checkpoints.
+    /// The states at the last stable checkpoint, once this replica has it, and at later
+    /// checkpoints.
     pub snapshots: Map<Sequence, Snapshot>,
     /// The current state.
     pub service: Service,
@@ -273,7 +274,8 @@ pub struct Durable {
 /// A change of the persistent state. In an entry of a map, `None` removes it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// View and status. They change together, because a replica that moves to a view leaves the previous one.
+    /// View and status. They change together, because a replica that moves to a view leaves the
+    /// previous one.
     View(View, ViewStatus),
     /// The message that started the view.
     NewView(Option<Arc<Signed<NewView>>>),
@@ -287,8 +289,8 @@ pub enum Change {
     Stable(Option<Stable>),
     /// The state at a checkpoint.
     Snapshot(Sequence, Option<Snapshot>),
-    /// A snapshot of the current state, with these pages. The content follows from earlier changes, so it is
-    /// not written again.
+    /// A snapshot of the current state, with these pages. The content follows from earlier changes,
+    /// so it is not written again.
     SnapshotTaken(Vec<(Start, Digest)>),
     /// The last executed sequence number.
     Executed(Sequence),

@@ -15,8 +15,8 @@ pub struct Durable<A: Application = KeyValues> {
     pub term: Term,
     /// The candidate that it voted for in this term.
     pub vote: Option<NodeId>,
-    /// The state at some committed entry: of the compacted entries, and possibly of some that the log still
-    /// has (§7).
+    /// The state at some committed entry: of the compacted entries, and possibly of some that the
+    /// log still has (§7).
     pub snapshot: Snapshot<A>,
     /// The log.
     pub log: Log<A>,
@@ -30,7 +30,8 @@ pub enum Change<A: Application = KeyValues> {
     Ballot(Term, Option<NodeId>),
     /// A snapshot was installed.
     Snapshot(Snapshot<A>),
-    /// The snapshot advanced to this position. Its content follows from the log, so it is not written again.
+    /// The snapshot advanced to this position. Its content follows from the log, so it is not
+    /// written again.
     SnapshotTaken {
         /// The last entry that the snapshot includes.
         position: Position,
@@ -55,7 +56,8 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
         }
         let (new, old) = (&self.snapshot, &older.snapshot);
         let is_another = new != old;
-        // If the log has all entries between both snapshots, the new one was taken here, not installed.
+        // If the log has all entries between both snapshots, the new one was taken here, not
+        // installed.
         let is_taken = is_another
             && old.position.index < new.position.index
             && self.log.base().index <= old.position.index
@@ -81,8 +83,8 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
         changes.extend(added.into_iter().map(Change::Appended));
         if is_taken {
             let sessions = &new.store.sessions;
-            // The limit matters only if sessions were dropped, and then the store has exactly as many as the
-            // limit allows.
+            // The limit matters only if sessions were dropped, and then the store has exactly as
+            // many as the limit allows.
             let forgets = old.store.sessions.forgotten() < sessions.forgotten();
             let clients = forgets.then(|| u32::try_from(sessions.len()).ok());
             changes.push(Change::SnapshotTaken {

@@ -17,10 +17,11 @@ pub struct Term(pub u64);
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Index(pub u64);
 
-/// The term and index of an entry. Two logs that have an entry at the same position are equal up to it (§5.3,
-/// Log Matching).
+/// The term and index of an entry. Two logs that have an entry at the same position are equal up to
+/// it (§5.3, Log Matching).
 ///
-/// The order is that of §5.4.1: of two logs, the one whose last position is greater is more up to date.
+/// The order is that of §5.4.1: of two logs, the one whose last position is greater is more up to
+/// date.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Position {
     /// The term of the entry.
@@ -140,8 +141,8 @@ impl<A: Application> Log<A> {
         self.batch(index, limit, u32::MAX)
     }
 
-    /// At most `limit` entries after `index`, of at most `bytes_max` bytes; a single larger entry is returned
-    /// alone.
+    /// At most `limit` entries after `index`, of at most `bytes_max` bytes; a single larger entry
+    /// is returned alone.
     pub(super) fn batch(&self, index: Index, limit: u32, bytes_max: u32) -> Vec<Entry<A>> {
         let Some(offset) = self.offset(index.next()) else {
             return Vec::new(); // Compacted: the follower needs a snapshot.
@@ -163,8 +164,8 @@ impl<A: Application> Log<A> {
         self.entries.iter()
     }
 
-    /// The index of the first entry of `term`, if there is one. Binary search: terms never decrease along a
-    /// log.
+    /// The index of the first entry of `term`, if there is one. Binary search: terms never decrease
+    /// along a log.
     pub fn first_of(&self, term: Term) -> Option<Index> {
         let (mut from, mut to) = (0, self.entries.len());
         while from < to {
@@ -207,8 +208,8 @@ impl<A: Application> Log<A> {
             .truncate(usize::try_from(kept).unwrap_or(usize::MAX));
     }
 
-    /// Drops all entries up to `position`. If the log has no such entry, it belongs to another history and is
-    /// dropped entirely (§7).
+    /// Drops all entries up to `position`. If the log has no such entry, it belongs to another
+    /// history and is dropped entirely (§7).
     pub fn compact(&mut self, position: Position) {
         if !self.contains(position) {
             self.entries = Seq::default();

@@ -139,6 +139,9 @@ impl<S: StateMachine> Protocol for Replicated<S> {
     }
 }
 
+/// The Raft machine that replicates the state machine `S`.
+type RaftOf<S> = Raft<Whole<S>>;
+
 impl<S: StateMachine> Replicated<S> {
     /// Returns settings for the model checker. A snapshot replaces the log every two entries.
     /// Pre-votes, quorum checks and pipelining are off, because they multiply the number of states.
@@ -201,7 +204,7 @@ impl<S: StateMachine> Replicated<S> {
     fn run(
         &self,
         node: &mut Node<Self>,
-        handler: impl FnOnce(&Raft<Whole<S>>, &mut State<Raft<Whole<S>>>, &mut Outbox<Raft<Whole<S>>>),
+        handler: impl FnOnce(&RaftOf<S>, &mut State<RaftOf<S>>, &mut Outbox<RaftOf<S>>),
     ) {
         let raft = self.raft(node.id, node.members);
         let (mut durable, mut out) = (take(&mut node.disk), Outbox::default());

@@ -1,12 +1,14 @@
 //! Raft with a [`Keyspace`] as it is deployed: any member takes commands and reads (thesis §6.2).
 //!
-//! A member keeps each call until it has the reply, and forwards it to every leader that it learns of, itself
-//! included. The request id makes a command take effect once, however many leaders get it. Call ids must differ
-//! between members and between boots: a late answer to an earlier read would pass for that of a later one.
+//! A member keeps each call until it has the reply, and forwards it to every leader that it learns
+//! of, itself included. The request id makes a command take effect once, however many leaders get
+//! it. Call ids must differ between members and between boots: a late answer to an earlier read
+//! would pass for that of a later one.
 //!
-//! A leader writes an entry to its disk while its followers write it to theirs (thesis §10.2.1). Outputs wait for the
-//! changes of their step, so that takes two steps: one sends the entry and keeps it in memory, and the next that
-//! is no call puts it into the durable log. So the leader never counts a copy that a crash could still destroy.
+//! A leader writes an entry to its disk while its followers write it to theirs (thesis §10.2.1).
+//! Outputs wait for the changes of their step, so that takes two steps: one sends the entry and
+//! keeps it in memory, and the next that is no call puts it into the durable log. So the leader
+//! never counts a copy that a crash could still destroy.
 //!
 //! A leader changes the voters only if a majority of the new voters answers its [`Poll`].
 
@@ -42,8 +44,8 @@ pub struct Server {
     pub raft: Raft,
     /// The size of applied entries at which a snapshot is taken, however few they are, in bytes.
     pub snapshot_bytes: usize,
-    /// The size of the entries that the log keeps from before its snapshot, at most, in bytes. For a
-    /// follower that catches up, a leader keeps up to half the size of its store if that is more.
+    /// The size of the entries that the log keeps from before its snapshot, at most, in bytes. For
+    /// a follower that catches up, a leader keeps up to half the size of its store if that is more.
     /// The entries since the previous snapshot always stay.
     pub kept_bytes_max: usize,
     /// The delays of the timers that a server has besides those of Raft.
@@ -444,7 +446,8 @@ impl Server {
         }
     }
 
-    /// Passes on the outputs of Raft. A call that it refuses or abandons stays pending at its origin.
+    /// Passes on the outputs of Raft. A call that it refuses or abandons stays pending at its
+    /// origin.
     fn pass_on(&self, volatile: &mut Volatile, mut inner: Outbox<Raft>, out: &mut Outbox<Self>) {
         for output in inner.drain() {
             match output {

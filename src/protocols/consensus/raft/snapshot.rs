@@ -1,10 +1,11 @@
 //! Log compaction and `InstallSnapshot` (§7; thesis chapter 5).
 //!
-//! A snapshot is sent in chunks of *pieces*. A piece is one value or one session, in the order of their keys:
-//! see [`Application::split`].
+//! A snapshot is sent in chunks of *pieces*. A piece is one value or one session, in the order of
+//! their keys: see [`Application::split`].
 //!
-//! With pipelining, several chunks are in flight. The follower keeps those that arrive early and reports how many
-//! pieces it has without a gap; each heartbeat repeats the first chunk that it lacks.
+//! With pipelining, several chunks are in flight. The follower keeps those that arrive early and
+//! reports how many pieces it has without a gap; each heartbeat repeats the first chunk that it
+//! lacks.
 //!
 //! With a [window](Raft::window_bytes_max), chunks are too long for that. A heartbeat is then a
 //! chunk without pieces, and the leader repeats pieces only to a follower that answers and has
@@ -237,7 +238,8 @@ impl<A: Application> Chunk<A> {
 }
 
 impl<A: Application> Progress<A> {
-    /// The index up to which this follower lets the log be compacted: `usual`, or less but not below `least`.
+    /// The index up to which this follower lets the log be compacted: `usual`, or less but not
+    /// below `least`.
     fn hold_log(&mut self, least: Index, usual: Index) -> Index {
         let has = (self.sending.as_ref())
             .map_or(self.matching, |sending| sending.snapshot.position.index);
@@ -451,7 +453,8 @@ impl<A: Application> Raft<A> {
         let (position, round) = (chunk.position, chunk.round);
         // A snapshot of committed entries adds nothing.
         let known = position.index <= state.volatile.commit;
-        // §7, step 6: nor does one whose last entry is in the log. All entries up to it are then committed.
+        // §7, step 6: nor does one whose last entry is in the log. All entries up to it are then
+        // committed.
         if !known && state.durable.log.contains(position) {
             self.commit(state, position.index, out);
         }
@@ -491,8 +494,8 @@ impl<A: Application> Raft<A> {
             let same = volatile.receiving.as_deref().filter(|it| !other(it));
             return Err(same.map_or(0, |receiving| receiving.offset));
         }
-        // A repeated chunk, even the first, does not restart the transfer: snapshots at one position are
-        // equal and have their pieces in the same order, whoever sends them.
+        // A repeated chunk, even the first, does not restart the transfer: snapshots at one
+        // position are equal and have their pieces in the same order, whoever sends them.
         if volatile.receiving.as_deref().is_none_or(other) {
             let mut store = Store::default();
             store.sessions.forget(chunk.forgotten);
@@ -535,8 +538,8 @@ impl<A: Application> Raft<A> {
             .ok_or(0)
     }
 
-    /// §7, steps 7 and 8: replaces the log and the store by a snapshot. The caller ensures that it is
-    /// committed and later than this node's state.
+    /// §7, steps 7 and 8: replaces the log and the store by a snapshot. The caller ensures that it
+    /// is committed and later than this node's state.
     pub fn install(&self, state: &mut State<Self>, snapshot: Snapshot<A>, out: &mut Outbox<Self>) {
         let position = snapshot.position;
         state.durable.log.compact(position);
@@ -577,8 +580,9 @@ impl<A: Application> Raft<A> {
             return;
         };
         let this = sending.snapshot.position == position;
-        // The follower reports how much it has: less than before if it restarted, more if another leader sent
-        // it a part. Continue from there. While several chunks are answered, less is most likely a late answer.
+        // The follower reports how much it has: less than before if it restarted, more if another
+        // leader sent it a part. Continue from there. While several chunks are answered, less is
+        // most likely a late answer.
         let is_news = sending.offset < offset || offset < sending.offset && *pace == Pace::Probing;
         let is_sent = sending.ahead.iter().any(|chunk| chunk.offset == offset);
         let moves = this && is_news && sending.seek(offset);

@@ -9,11 +9,11 @@ use crate::values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Se
 use crate::values::{bytes::Bytes, keyspace::Keyspace};
 use quorate_machine::{Map, Value};
 
-/// A deterministic state machine as Raft needs it, which starts as its default. Each step of a node clones and
-/// compares it, so copies should share their memory.
+/// A deterministic state machine as Raft needs it, which starts as its default. Each step of a node
+/// clones and compares it, so copies should share their memory.
 ///
-/// Implement it to send snapshots without encoding them first. Otherwise [`StateMachine`](super::StateMachine)
-/// is enough.
+/// Implement it to send snapshots without encoding them first. Otherwise
+/// [`StateMachine`](super::StateMachine) is enough.
 pub trait Application: Value + Default {
     /// A command in the log.
     type Operation: Value;
@@ -184,8 +184,8 @@ impl<A: Application, V: Value + Default> Default for Store<A, V> {
 }
 
 impl<A: Application> Store<A> {
-    /// Applies a committed command. Returns the reply of an operation on the store. Keeps the sessions of at
-    /// least `clients_max` clients.
+    /// Applies a committed command. Returns the reply of an operation on the store. Keeps the
+    /// sessions of at least `clients_max` clients.
     pub fn apply(
         &mut self,
         index: Index,

@@ -1,5 +1,5 @@
-//! Completion records: the last command of each client and its reply, so that a retry is answered and not
-//! executed again.
+//! Completion records: the last command of each client and its reply, so that a retry is answered
+//! and not executed again.
 
 use core::fmt;
 use core::ops::RangeBounds;
@@ -9,19 +9,20 @@ use serde::{Deserialize, Serialize};
 use super::{Digest, Operation, Reply, RequestId};
 use quorate_machine::{Element, Map, MapIter};
 
-/// The last command of each recent client: its digest, its reply, and when it was executed. The clients that
-/// were idle for longest expire, which bounds the size.
+/// The last command of each recent client: its digest, its reply, and when it was executed. The
+/// clients that were idle for longest expire, which bounds the size.
 ///
-/// Records are part of the replicated state. So a crash cannot separate an effect from its record, and every
-/// replica expires the same records at the same point of the log.
+/// Records are part of the replicated state. So a crash cannot separate an effect from its record,
+/// and every replica expires the same records at the same point of the log.
 ///
-/// - **Source.** Ongaro's thesis, §6.3, where a client registers through the log, which tells an expired
-///   client from a new one. Here the request id does that: it carries the logical time at which the client
-///   chose it ([`RequestId::since`]). A client without a record is new if nothing executed after that time
-///   has expired; otherwise its command may have been executed, and is refused. RIFL (Lee et al., SOSP 2015,
-///   §3) keeps records while a client holds a lease, and so needs a clock.
-/// - **Moments** are logical times that never decrease from one executed command to the next: a log index, a
-///   batch number, the version of a key, or a Lamport time.
+/// - **Source.** Ongaro's thesis, §6.3, where a client registers through the log, which tells an
+///   expired client from a new one. Here the request id does that: it carries the logical time at
+///   which the client chose it ([`RequestId::since`]). A client without a record is new if nothing
+///   executed after that time has expired; otherwise its command may have been executed, and is
+///   refused. RIFL (Lee et al., SOSP 2015, §3) keeps records while a client holds a lease, and so
+///   needs a clock.
+/// - **Moments** are logical times that never decrease from one executed command to the next: a log
+///   index, a batch number, the version of a key, or a Lamport time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(from = "Kept<C, R>", into = "Kept<C, R>")]
 #[serde(bound(
@@ -97,8 +98,8 @@ pub enum Seen<'a, R = Reply> {
     Done(&'a R),
     /// Another command was executed under this request id. Refuse this one.
     Conflict,
-    /// The client has sent a later command, or its record may have expired. Refuse the command: it may have
-    /// been executed already.
+    /// The client has sent a later command, or its record may have expired. Refuse the command: it
+    /// may have been executed already.
     Forgotten,
 }
 
@@ -180,7 +181,8 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
         }
     }
 
-    /// Records an executed command, then expires the clients idle for longest until `clients_max` are left.
+    /// Records an executed command, then expires the clients idle for longest until `clients_max`
+    /// are left.
     pub fn record(&mut self, client: C, record: Record<R>, clients_max: usize) {
         self.insert(client, record);
         while clients_max < self.len()

@@ -16,11 +16,12 @@ use sha2::{Digest as _, Sha256};
 use crate::redis::resp::Value;
 
 /// The commands that a transaction may contain.
-pub(super) const NAMES: &str = "GET SET SETNX SETEX PSETEX GETSET GETDEL GETEX MGET MSET CAS DEL UNLINK EXISTS \
-    TYPE STRLEN APPEND INCR INCRBY DECR DECRBY EXPIRE PEXPIRE EXPIREAT PEXPIREAT PERSIST TTL PTTL EXPIRETIME \
-    PEXPIRETIME SCAN KEYS DBSIZE FLUSHDB FLUSHALL EVAL EVALSHA SCRIPT PING ECHO";
-pub(super) const TOO_LONG: &str = "ERR too long, and not executed: a key has at most 16 KiB, a value 2 MiB, \
-    and a command, a transaction or its reply 4 MiB; for many keys use SCAN";
+pub(super) const NAMES: &str = "GET SET SETNX SETEX PSETEX GETSET GETDEL GETEX MGET MSET CAS DEL \
+    UNLINK EXISTS TYPE STRLEN APPEND INCR INCRBY DECR DECRBY EXPIRE PEXPIRE EXPIREAT PEXPIREAT \
+    PERSIST TTL PTTL EXPIRETIME PEXPIRETIME SCAN KEYS DBSIZE FLUSHDB FLUSHALL EVAL EVALSHA SCRIPT \
+    PING ECHO";
+pub(super) const TOO_LONG: &str = "ERR too long, and not executed: a key has at most 16 KiB, a \
+    value 2 MiB, and a command, a transaction or its reply 4 MiB; for many keys use SCAN";
 pub(super) const NOT_A_NUMBER: &str = "ERR value is not an integer or out of range";
 const SCRIPT_ARGUMENTS: &str = "ERR wrong number of keys or arguments for this script";
 const SYNTAX: &str = "ERR syntax error";
@@ -32,7 +33,8 @@ pub(super) const OVER_QUOTA: &str = "OOM command not allowed when used memory > 
 const KEY_BYTES_MAX: usize = 16 << 10;
 const CURSORS_MAX: usize = 4096;
 
-/// The latest cursors of `SCAN` at this member, each with its next key. Clients take cursors for numbers.
+/// The latest cursors of `SCAN` at this member, each with its next key. Clients take cursors for
+/// numbers.
 pub(super) type Cursors = Rc<RefCell<VecDeque<(i64, Bytes)>>>;
 
 /// The steps of a command, and the function that makes its reply.
@@ -91,7 +93,8 @@ pub(super) fn fits(steps: &[Step]) -> bool {
     size(steps) <= BYTES_MAX && steps.iter().all(|(key, _)| key.len() <= KEY_BYTES_MAX)
 }
 
-/// True if Redis might have executed a command that gets this error. No transaction may go on without it.
+/// True if Redis might have executed a command that gets this error. No transaction may go on
+/// without it.
 pub(super) fn is_unsupported(name: &str) -> bool {
     matches!(name, "EVAL" | "EVALSHA" | "SCRIPT" | "SCAN")
 }
@@ -248,7 +251,8 @@ fn set(key: &Bytes, value: &Bytes, options: &[Bytes]) -> Result<Plan, &'static s
             }
             _ => {
                 return Err(
-                    "ERR syntax error: SET takes GET, one of NX and XX, and one of EX, PX, EXAT, PXAT and KEEPTTL",
+                    "ERR syntax error: SET takes GET, one of NX and XX, and one of EX, PX, EXAT, \
+                     PXAT and KEEPTTL",
                 );
             }
         }

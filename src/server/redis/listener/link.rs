@@ -23,7 +23,8 @@ use crate::redis::resp::{Malformed, Parser, Value, Version, Words};
 const TURN_BYTES: usize = 16 << 10;
 /// The unread answers that any connection may have, in bytes.
 const OWN_BYTES_MAX: usize = 64 << 10;
-/// The unread answers of all connections at which those with more than their own share wait, in bytes.
+/// The unread answers of all connections at which those with more than their own share wait, in
+/// bytes.
 const SHARED_BYTES_MAX: usize = 256 << 20;
 /// The interval at which a connection that waits for its client to read checks the limits again.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -42,7 +43,8 @@ pub(super) struct Link {
     /// The bytes read so far.
     pub(super) received: usize,
     pub(super) parser: Parser,
-    /// The bytes from `parsed` to `filled` wait for the parser. The room after them is zeroed only once.
+    /// The bytes from `parsed` to `filled` wait for the parser. The room after them is zeroed only
+    /// once.
     input: Vec<u8>,
     parsed: usize,
     filled: usize,
@@ -174,7 +176,8 @@ impl Link {
         }
     }
 
-    /// Sends answers until that is enough or none is left. Gives up a client that has stopped reading.
+    /// Sends answers until that is enough or none is left. Gives up a client that has stopped
+    /// reading.
     pub(super) async fn flush(&mut self, is_enough: fn(&Self) -> bool) {
         loop {
             let sent = poll_fn(|context| {

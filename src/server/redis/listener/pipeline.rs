@@ -17,8 +17,8 @@ use crate::redis::resp::Value;
 use crate::requests::Reply;
 use crate::served::{Answer, Command};
 
-const NO_TRANSACTIONS: &str = "ERR there are no transactions but with raft and pbft, and nothing is executed until \
-    EXEC or DISCARD: send the commands without MULTI";
+const NO_TRANSACTIONS: &str = "ERR there are no transactions but with raft and pbft, and nothing \
+    is executed until EXEC or DISCARD: send the commands without MULTI";
 
 /// A command without an answer.
 pub(super) struct Pending {
@@ -269,7 +269,8 @@ impl Connection {
         verdicts
     }
 
-    /// Executes a transaction under the session's next request id. A retry may get the reply of another protocol.
+    /// Executes a transaction under the session's next request id. A retry may get the reply of
+    /// another protocol.
     async fn execute_alone(&mut self, transactions: Vec<Transaction>) -> Verdicts {
         let batch = Batch::new(clock::now(), transactions.into());
         let outcome = match self.execute(Command::Batch(batch)).await {

@@ -1,5 +1,5 @@
-//! The requests that wait for the node. Transactions of all connections share batches: one log entry or one
-//! read, one request id, and with PBFT one signature.
+//! The requests that wait for the node. Transactions of all connections share batches: one log
+//! entry or one read, one request id, and with PBFT one signature.
 //!
 //! A request stays here until the moment at which the node takes it. Until then it can be refused
 //! with the certainty that it was not executed.
@@ -20,7 +20,8 @@ use crate::{clock, random};
 
 /// The size of a batch of several transactions, in bytes.
 pub(super) const BATCH_BYTES_MAX: usize = 256 << 10;
-/// The number of logged batches under way, and that of the others. Later transactions form the next ones.
+/// The number of logged batches under way, and that of the others. Later transactions form the next
+/// ones.
 const BATCHES_MAX: usize = 2;
 
 /// The verdicts of the first of some transactions, or the failure of all.

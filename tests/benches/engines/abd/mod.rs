@@ -1,14 +1,14 @@
-//! The register of Attiya, Bar-Noy and Dolev (JACM 42(1), 1995), after `linearizable-register.rs` of
-//! stateright's examples.
+//! The register of Attiya, Bar-Noy and Dolev (JACM 42(1), 1995), after `linearizable-register.rs`
+//! of stateright's examples.
 //!
-//! The same actors run in stateright's `ActorModel` and, as machines, in a `World`, with the same clients and
-//! the same linearizability tester. On both sides the network is a set that only grows, of which any message
-//! may arrive at any time. One rule is added to the example: a server takes each request once. Otherwise a
-//! repeated put is written again under a newer version, which is not linearizable and makes infinitely many
-//! states.
+//! The same actors run in stateright's `ActorModel` and, as machines, in a `World`, with the same
+//! clients and the same linearizability tester. On both sides the network is a set that only grows,
+//! of which any message may arrive at any time. One rule is added to the example: a server takes
+//! each request once. Otherwise a repeated put is written again under a newer version, which is not
+//! linearizable and makes infinitely many states.
 //!
-//! stateright counts more transitions: a delivery that only sends again what was sent before is a self-loop
-//! there, and no transition in a `World`.
+//! stateright counts more transitions: a delivery that only sends again what was sent before is a
+//! self-loop there, and no transition in a `World`.
 
 mod world;
 
@@ -240,8 +240,8 @@ impl Actor for Server {
     }
 }
 
-/// stateright's `ActorModel` without one field of its state: its duplicating network remembers the last
-/// delivery, which tells apart states that are otherwise equal.
+/// stateright's `ActorModel` without one field of its state: its duplicating network remembers the
+/// last delivery, which tells apart states that are otherwise equal.
 pub(crate) struct AbdModel(ActorModel<RegisterActor<Server>, (), Tester>);
 
 type ModelState = ActorModelState<RegisterActor<Server>, Tester>;
