@@ -1,4 +1,12 @@
-//! The atlas: static pages of the JSON that `quorate_checker::export` writes. It knows neither checker nor protocols.
+//! The atlas: a static site rendered from the JSON that `quorate_checker::export` writes. This
+//! crate depends on neither the checker nor the protocols.
+//!
+//! Render the pages into the folder that holds the exported JSON:
+//!
+//! ```no_run
+//! let traces = quorate_atlas::render("site".as_ref(), None).expect("the JSON was exported");
+//! println!("site/index.html lists {traces} counterexamples");
+//! ```
 
 use std::path::Path;
 
@@ -8,6 +16,7 @@ use pulldown_cmark::{BrokenLink, Event, Options, Parser, Tag, TagEnd};
 use serde_json::{Value, json};
 
 mod data;
+mod outline;
 mod source;
 mod state;
 mod steps;
@@ -19,8 +28,10 @@ macro_rules! files {
     ($($name:literal),*) => { [$(($name, include_str!(concat!("site/", $name)))),*] };
 }
 
-/// Writes the pages beside the JSON in `out`, and returns the number of traces. quorate's `repository` adds the
-/// documentation of protocols, the code of mutants, notes and real bugs.
+/// Writes the pages beside the JSON in `out`, and returns the number of traces.
+///
+/// If `repository` is the path of quorate's repository, the pages also show the documentation of
+/// protocols, the code of seeded bugs, notes and real bugs.
 ///
 /// # Errors
 ///
@@ -50,7 +61,10 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
     for listed in items(&read(&out.join("list.json"))?) {
         let sources = all_sources.of(text(&listed["name"]));
         let (mut protocol, traces) = load(out, listed, &bugs)?;
-        protocol["documentation"] = sources.documentation().into();
+        if let Some((title, documentation)) = sources.documentation() {
+            protocol["title"] = title.into();
+            protocol["documentation"] = documentation.into();
+        }
         protocol["definitions"] = all_sources.definitions(&sources);
         let folder = text(&protocol["id"]);
         let shared = minijinja::Value::from(Serde(&protocol));
@@ -58,7 +72,13 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
             let id = text(&entry["id"]);
             let run = steps::run(&trace, items(&notes["traces"][id]["steps"]))?;
             let code = sources.mutant(text(&entry["name"]));
-            let context = context! { protocol => shared.clone(), place, trace => Serde(trace), run => Serde(run), code => Serde(code) };
+            let context = context! {
+                protocol => shared.clone(),
+                place,
+                trace => Serde(trace),
+                run => Serde(run),
+                code => Serde(code),
+            };
             page(&format!("{id}.html"), "trace.html", context)?;
             ids.push(id.to_owned());
         }
@@ -111,7 +131,8 @@ fn check_citations(notes: &Value, bugs: &Value, ids: &[String]) -> Result<()> {
     }
 }
 
-/// A protocol with the list of its traces, and their counterexamples. An id is an address without its extension.
+/// Loads a protocol with the list of its traces, and their counterexamples. The id of a trace is
+/// its path in the site, without the extension.
 fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)> {
     let file_name = |named: &Value| match named["name"].as_str() {
         None | Some("" | "index") => Err(format!(
@@ -136,7 +157,9 @@ fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)>
                 .collect();
             entries.push(json!({
                 "id": id, "name": world["name"], "world": world, "bugs": bugs,
-                "property": trace["property"]["name"], "kind": trace["property"]["kind"], "steps": items(&trace["steps"]).len(),
+                "property": trace["property"]["name"],
+                "kind": trace["property"]["kind"],
+                "steps": items(&trace["steps"]).len(),
             }));
             traces.push(trace);
         }

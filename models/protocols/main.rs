@@ -4,7 +4,7 @@ use std::process::{Command, ExitCode};
 
 use quorate_models::ROOT;
 
-/// A search makes and drops many small values: a tenth of its time.
+/// A fast allocator. A search spends a tenth of its time allocating and freeing small values.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -16,8 +16,9 @@ fn main() -> ExitCode {
     registry.push(quorate_models::matrix::protocol());
     let matches = quorate_checker::cli::parser(&registry).get_matches();
     quorate_checker::cli::execute_with(&registry, &matches, |registry, out| {
-        quorate_models::export(registry, out)?;
-        // A program of its own, so that no other command waits for a template library to compile.
+        quorate_models::export(registry, out).map_err(|error| error.to_string())?;
+        // The renderer is a separate program, so that no other command waits for a template library
+        // to compile.
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["run", "-q", "--bin", "quorate-atlas", "--manifest-path"]);
         cargo.args([&format!("{ROOT}/Cargo.toml"), "--"]);

@@ -13,7 +13,7 @@ use crate::{nemesis, recordings};
 use clap::{Args, Subcommand};
 use quorate_checker::check;
 use quorate_checker::cli::{program, select};
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
 
@@ -27,7 +27,7 @@ pub enum Command {
                       cargo simulator simulate-cluster log --mutant no-flush"
     )]
     SimulateCluster(SimulateArguments),
-    /// Simulate scripted faults after which clusters once stood still.
+    /// Simulate scripted faults that stalled clusters in earlier versions.
     #[cfg(feature = "built-in")]
     #[command(after_help = "Example: cargo simulator scenario dead-spare --log")]
     Scenario {
@@ -45,22 +45,24 @@ pub enum Command {
     #[command(after_help = "Example, where `cargo build` has built the members:\n  \
                       cargo simulator nemesis raft --minutes 10")]
     Nemesis(NemesisArguments),
-    /// Replay recordings: the machines must give the recorded outputs. With --live, replay traces of the
-    /// model checker with real processes.
+    /// Replay recordings: the machines must give the recorded outputs. With --live, replay traces
+    /// of the model checker with real processes.
     #[command(after_help = "Examples:\n  cargo simulator replay n0.recording\n  \
                       cargo simulator replay --live tests/traces/register/no-write-back.txt")]
     Replay {
-        /// Files that `quorate serve --record` wrote; with --live, files of tests/traces, or names of seeded bugs.
+        /// Files that `quorate serve --record` wrote; with --live, files of tests/traces, or names
+        /// of seeded bugs.
         #[arg(required = true)]
         files: Vec<PathBuf>,
         /// Replay traces with real processes.
         #[arg(long)]
         live: bool,
     },
-    /// Cut the network of real processes for good, and measure the time without service.
+    /// Cut the network of real processes permanently, and measure the time without service.
     ///
-    /// Each cut gets a new cluster, and hits its leader, or else its first member that has a
-    /// substitute. More than five seconds without service are a violation.
+    /// Each cut is tried on a new cluster. It affects the leader or, if there is no leader, the
+    /// first member that the cluster can do without. More than five seconds without service is a
+    /// violation.
     #[cfg(feature = "built-in")]
     #[command(after_help = "Example: cargo simulator lasting-cuts store --cut 0 --rounds 20")]
     LastingCuts(CutArguments),
@@ -79,7 +81,7 @@ pub enum Command {
         #[arg(long, default_value_t = 0)]
         clock_error: u64,
     },
-    /// Runs a node of a trace. `replay --live` starts it.
+    /// Runs a node of a trace. `replay --live` starts this command.
     #[command(hide = true)]
     RunNode {
         protocol: String,
@@ -93,8 +95,8 @@ pub enum Command {
 #[derive(Args)]
 pub struct SimulateArguments {
     /// The protocols, as in `quorate serve --protocol` [default: all]
-    #[arg(value_parser = Protocol::from_name)]
-    protocols: Vec<Protocol>,
+    #[arg(value_parser = ServedProtocol::from_name)]
+    protocols: Vec<ServedProtocol>,
     /// The number of seeds [default: 1000; with --members, 3]
     #[arg(long)]
     seeds: Option<u64>,
@@ -118,16 +120,20 @@ pub struct SimulateArguments {
 #[derive(Args)]
 pub struct NemesisArguments {
     /// The protocol, as in `quorate serve --protocol`.
-    #[arg(value_parser = Protocol::from_name, default_value = Protocol::default().name())]
-    protocol: Protocol,
+    #[arg(
+        value_parser = ServedProtocol::from_name,
+        default_value = ServedProtocol::default().name()
+    )]
+    protocol: ServedProtocol,
     /// Begin no round after this many minutes.
     #[arg(long, default_value_t = 1.0)]
     minutes: f64,
     /// The number of members.
-    #[arg(long, default_value_t = Protocol::registered().next().map_or(5, Protocol::usual_size),
+    #[arg(long,
+        default_value_t = ServedProtocol::registered().next().map_or(5, ServedProtocol::usual_size),
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
     members: usize,
-    /// The number of clients of a built-in protocol. A member has places for 64.
+    /// The number of clients of a built-in protocol. A member accepts up to 64 clients.
     #[arg(long, default_value = "8")]
     clients: std::num::NonZeroUsize,
     /// The pause of a client after an answer, in milliseconds.
@@ -136,13 +142,14 @@ pub struct NemesisArguments {
     /// The seed of the first round's faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Let killed members lose their journals. This has to be found.
+    /// Let killed members lose their journals. The check is then expected to find a violation.
     #[arg(long)]
     lose_journals: bool,
     /// Run each member in a network namespace. Needs root, `ip` and `nft`.
     #[arg(long)]
     namespaces: bool,
-    /// The members' program [default: the `quorate` beside this program; for a protocol of your own, this program]
+    /// The members' program [default: the `quorate` beside this program; for a protocol of your
+    /// own, this program]
     #[arg(long)]
     program: Option<PathBuf>,
 }
@@ -151,8 +158,8 @@ pub struct NemesisArguments {
 #[derive(Args)]
 pub struct CutArguments {
     /// The protocol, as in `quorate serve --protocol`.
-    #[arg(value_parser = Protocol::from_name)]
-    protocol: Protocol,
+    #[arg(value_parser = ServedProtocol::from_name)]
+    protocol: ServedProtocol,
     /// The number of members [default: 3; for pbft 4; for membership 5]
     #[arg(long, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
     members: Option<usize>,
@@ -171,10 +178,13 @@ pub struct CutArguments {
 }
 
 impl Command {
-    /// Runs the command; `registry` has the traces that processes may replay. Exit codes: 0 for success, 1 for a
-    /// violation, 2 for anything else that went wrong. `check-history` has its own, in its help.
+    /// Runs the command; `registry` has the traces that processes may replay.
+    ///
+    /// Exit codes: 0 for success, 1 for a violation, 2 for anything else that went wrong.
+    /// `check-history` has its own exit codes, which its help lists.
     pub fn run(self, registry: &[check::Protocol]) -> ExitCode {
-        // Ends quietly when the reader of a pipe is gone, where Rust would panic. The nemesis writes to killed members.
+        // Exit quietly when the reader of a pipe is gone, where Rust would panic. Commands that
+        // kill members keep ignoring SIGPIPE, because they write to the sockets of those members.
         if !self.kills_members() {
             let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
         }
@@ -219,7 +229,10 @@ fn run(command: Command, registry: &[check::Protocol]) -> Result<ExitCode, Strin
         }
         Command::Replay { files, live: false } => {
             for file in files {
-                println!("{}", recordings::replay(&file)?);
+                println!(
+                    "{}",
+                    recordings::replay(&file).map_err(|error| error.to_string())?
+                );
             }
         }
         Command::CheckHistory { files, clock_error } => {
@@ -249,7 +262,7 @@ fn run(command: Command, registry: &[check::Protocol]) -> Result<ExitCode, Strin
 }
 
 fn check_recordings(files: &[PathBuf], clock_error_us: u64) -> Result<ExitCode, String> {
-    let checked = recordings::examine(files, clock_error_us)?;
+    let checked = recordings::examine(files, clock_error_us).map_err(|error| error.to_string())?;
     println!("{}", checked.report);
     if checked.is_vacuous {
         println!("unknown: nothing to check, since no reply could have shown a violation");
@@ -271,10 +284,10 @@ fn simulate(arguments: SimulateArguments) -> ExitCode {
     let seeds = from..from.saturating_add(seeds.unwrap_or(1_000));
 
     if protocols.is_empty() {
-        protocols.extend(Protocol::registered());
+        protocols.extend(ServedProtocol::registered());
     }
     if protocols.is_empty() {
-        protocols.extend(Protocol::ALL);
+        protocols.extend(ServedProtocol::ALL);
     }
     if mutants {
         print!("{}", cluster::mutant_table(&protocols, &seeds));
@@ -330,9 +343,9 @@ fn run_scenarios(mut scenarios: Vec<cluster::Scenario>, seed: u64, log: bool) ->
 }
 
 /// The program that the members run: the given one, or the one that serves this protocol.
-fn members_program(protocol: Protocol, given: Option<PathBuf>) -> Result<PathBuf, String> {
+fn members_program(protocol: ServedProtocol, given: Option<PathBuf>) -> Result<PathBuf, String> {
     let here = std::env::current_exe().map_err(|error| error.to_string())?;
-    let beside = if Protocol::ALL.contains(&protocol) {
+    let beside = if ServedProtocol::ALL.contains(&protocol) {
         here.with_file_name("quorate")
     } else {
         here
@@ -431,7 +444,7 @@ fn run_nemesis(arguments: NemesisArguments) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Replays the trace of this path, whose last two parts are the protocol and the mutant.
+/// Replays the trace of this path, whose last two parts are the protocol and the seeded bug.
 fn replay_trace(registry: &[check::Protocol], trace: &Path) -> Result<(), String> {
     let mutant = trace.file_stem().unwrap_or_default().to_string_lossy();
     let folder = trace.parent().and_then(Path::file_name);
@@ -455,7 +468,8 @@ fn replay_trace(registry: &[check::Protocol], trace: &Path) -> Result<(), String
         command
     };
     println!("{mutant}: {}", check.summary());
-    let count = trace_replay::replay(&script, &command, &mut |step| println!("{step}"))?;
+    let count = trace_replay::replay(&script, &command, &mut |step| println!("{step}"))
+        .map_err(|error| error.to_string())?;
     println!("{count} processes did the same, byte by byte: {property} is violated here, too");
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, value_parser};
 use quorate_protocols::membership::swim::Swim;
 use quorate_protocols::values::group::MEMBERS_MAX;
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 
 pub mod gossip;
 mod network;
@@ -18,23 +18,37 @@ pub use network::{Plan, percentile};
 #[derive(Args)]
 #[command(next_help_heading = "Many members")]
 pub(crate) struct Arguments {
-    /// Measure gossip or membership with this many members: the machines alone, without the runtime.
+    /// Measure gossip or membership with this many members: the machines alone, without the
+    /// runtime.
     #[arg(long, conflicts_with_all = ["log", "mutant", "mutants"],
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(2..=MEMBERS_MAX))]
     pub(crate) members: Option<usize>,
     /// The percentages of lost datagrams.
-    #[arg(long, requires = "members", default_value = "0,5,20", value_delimiter = ',', value_parser = value_parser!(u8).range(..100))]
+    #[arg(
+        long,
+        requires = "members",
+        default_value = "0,5,20",
+        value_delimiter = ',',
+        value_parser = value_parser!(u8).range(..100)
+    )]
     loss: Vec<u8>,
     /// The simulated time of each seed in which clients write, or before a member dies.
-    #[arg(long, requires = "members", default_value_t = 10, value_parser = value_parser!(u32).range(1..=4_000_000))]
+    #[arg(
+        long,
+        requires = "members",
+        default_value_t = 10,
+        value_parser = value_parser!(u32).range(1..=4_000_000)
+    )]
     seconds: u32,
-    /// Each second: writes of gossip [default: 10], or forced false suspicions of membership [default: 0]
+    /// Each second: writes of gossip [default: 10], or forced false suspicions of membership
+    /// [default: 0]
     #[arg(long, requires = "members", value_parser = value_parser!(u32).range(..=1_000))]
     rate: Option<u32>,
-    /// The members that die: for gossip at the start [default: 0], for membership at the end [default: 1]
+    /// The number of members that die: for gossip at the start [default: 0], for membership at the
+    /// end [default: 1]
     #[arg(long, requires = "members")]
     deaths: Option<usize>,
-    /// Cut half of the members off for that time.
+    /// Cut half of the members off for the time given by --seconds.
     #[arg(long, requires = "members")]
     cut: bool,
     /// For membership: skip from each quiet state to the next failed probe, whose time is drawn.
@@ -46,10 +60,11 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Prints a table with a row for each rate of loss. False if a write or a death did not reach all.
+    /// Prints a table with a row for each rate of loss. Returns false if some member never learned
+    /// of a write or a death.
     pub(crate) fn run(
         &self,
-        protocols: &[Protocol],
+        protocols: &[ServedProtocol],
         members: usize,
         seeds: Range<u64>,
     ) -> Result<bool, String> {
@@ -70,7 +85,7 @@ impl Arguments {
             _ if self.deaths >= Some(members) => {
                 return Err("give fewer --deaths than --members".into());
             }
-            [Protocol::Gossip] if !self.skip => {
+            [ServedProtocol::Gossip] if !self.skip => {
                 println!("{}", gossip::HEADER);
                 let reports = plans(10, 0).map(|plan| gossip::run(plan, seeds.clone()));
                 let reports: Vec<_> = reports.inspect(|report| println!("{report}")).collect();
@@ -80,7 +95,7 @@ impl Arguments {
                         .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
                 }
             }
-            [Protocol::Membership] if self.plot.is_none() => {
+            [ServedProtocol::Membership] if self.plot.is_none() => {
                 println!("{}", swim::HEADER);
                 for report in plans(0, 1).map(|plan| swim::run(plan, seeds.clone(), Swim::new)) {
                     println!("{report}");
@@ -89,7 +104,9 @@ impl Arguments {
             }
             _ => {
                 return Err(
-                    "--members takes either gossip or membership, --plot gossip, and --skip membership".into(),
+                    "--members takes either gossip or membership, --plot gossip, and --skip \
+                     membership"
+                        .into(),
                 );
             }
         }

@@ -1,14 +1,15 @@
 //! Replays the recordings of real members, and checks the history of their clients.
 //!
-//! A [`recording`] has the inputs and outputs of one boot of one member. [`replay`]
-//! runs the inputs through the machine, which must give the same outputs; a machine that signs needs its key
-//! for that. [`check_history`] does so with all recordings of a cluster, and checks across them that
+//! A [`recording`] has the inputs and outputs of one boot of one member. [`replay`] runs the inputs
+//! through the machine, which must give the same outputs; a machine that signs needs its key for
+//! that. [`check_history`] does so with all recordings of a cluster, and checks across them that
 //!
-//! - members executed the same commands in the same order, where the protocol has one order;
-//! - the replies to clients are linearizable, or, where writes are ordered without consensus, that no quorum
-//!   read returned an older value than an earlier quorum operation.
+//! - members executed the same commands in the same order, if the protocol has a total order;
+//! - the replies to clients are linearizable, or, if writes are ordered without consensus, that no
+//!   quorum read returned an older value than an earlier quorum operation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use quorate_check_history::Outcome;
 use quorate_checker::histories::Verdict;
 use quorate_machine::{CallId, NodeId, Output};
 use quorate_protocols::storage::database::Stamp;
-use quorate_server::configuration::{Cluster, LocalMember, Protocol, Settings};
+use quorate_server::configuration::{Cluster, LocalMember, ServedProtocol, Settings};
 use quorate_server::recording::{self, Entry, Recording};
 use quorate_server::served::{Answer, Command, Served, ServedVisitor, functions};
 
@@ -25,20 +26,50 @@ use crate::cluster::{Guarantee, guarantee};
 use crate::history::{ClientHistory, check_store, effect, operation};
 use crate::workload::Workload;
 
+/// The reason why recordings did not pass their check.
+#[derive(Debug, thiserror::Error)]
+pub enum RecordingsError {
+    /// No recording was given.
+    #[error("there are no recordings")]
+    Empty,
+    /// A recording, or the configuration in its header, cannot be read.
+    #[error("{path}: {error}")]
+    Open {
+        path: PathBuf,
+        error: Box<dyn Error + Send + Sync>,
+    },
+    /// The recordings are of different protocols.
+    #[error("{path}: the protocol differs from that of the first")]
+    MixedProtocols { path: PathBuf },
+    /// A recording cannot be replayed, or disagrees with the machine or with another recording.
+    #[error("{path}: {reason}")]
+    Replay { path: PathBuf, reason: String },
+    /// The clients' history violates the protocol's guarantee, or could not be checked.
+    #[error("{reason}")]
+    History {
+        protocol: ServedProtocol,
+        reason: String,
+    },
+}
+
 /// Replays a recording, and describes it in a line.
 ///
 /// # Errors
 ///
 /// If an output differs, or the recording cannot be used.
-pub fn replay(path: &Path) -> Result<String, String> {
-    let (recording, settings, cluster) = open(path)?;
+pub fn replay(path: &Path) -> Result<String, RecordingsError> {
+    let Opened {
+        recording,
+        settings,
+        cluster,
+    } = open(path)?;
     let replay = Replay {
         recording,
         settings,
         cluster: &cluster,
     };
-    let replayed =
-        (functions(cluster.protocol, Reader).replay)(replay).map_err(|why| in_file(path, &why))?;
+    let replayed = (functions(cluster.protocol, Reader).replay)(replay)
+        .map_err(|why| replay_failed(path, why))?;
     Ok(format!("{}: {replayed}", path.display()))
 }
 
@@ -56,28 +87,32 @@ pub struct Checked {
 /// # Errors
 ///
 /// As [`examine`].
-pub fn check_history(paths: &[PathBuf], clock_error_us: u64) -> Result<String, String> {
+pub fn check_history(paths: &[PathBuf], clock_error_us: u64) -> Result<String, RecordingsError> {
     examine(paths, clock_error_us).map(|checked| checked.report)
 }
 
 /// Replays all recordings of a cluster, checks the history of its clients, and describes both.
 ///
-/// The clocks of the members' machines may differ by `clock_error_us` microseconds. Calls that are closer
-/// than that are taken as concurrent.
+/// The clocks of the members' machines may differ by `clock_error_us` microseconds. Calls that are
+/// closer than that are taken as concurrent.
 ///
 /// # Errors
 ///
 /// If an output differs, a guarantee is violated, or a recording cannot be used.
-pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, String> {
+pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, RecordingsError> {
     let mut report = Vec::new();
     let mut events = Vec::new();
     let mut executed = Executed::default();
-    let mut protocol: Option<Protocol> = None;
+    let mut protocol: Option<ServedProtocol> = None;
     for (boot, path) in paths.iter().enumerate() {
         report.push(replay(path)?);
-        let (recording, settings, cluster) = open(path)?;
+        let Opened {
+            recording,
+            settings,
+            cluster,
+        } = open(path)?;
         if protocol.is_some_and(|protocol| protocol != cluster.protocol) {
-            return Err(in_file(path, "the protocol differs from that of the first"));
+            return Err(RecordingsError::MixedProtocols { path: path.clone() });
         }
         protocol = Some(cluster.protocol);
         let collect = Collect {
@@ -89,9 +124,9 @@ pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, String
             executed: &mut executed,
         };
         (functions(cluster.protocol, Reader).collect)(collect)
-            .map_err(|why| in_file(path, &why))?;
+            .map_err(|why| replay_failed(path, why))?;
     }
-    let protocol = protocol.ok_or("there are no recordings")?;
+    let protocol = protocol.ok_or(RecordingsError::Empty)?;
     // A request and a reply at the same time are concurrent.
     events.sort_by_key(|event| (event.at_us, matches!(event.kind, EventKind::Reply(..))));
     if let Some((last, _)) = executed.0.last_key_value() {
@@ -100,16 +135,17 @@ pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, String
             "all members executed the same commands at {count} positions, up to {last}"
         ));
     }
+    let in_history = |reason| RecordingsError::History { protocol, reason };
     let is_unanswered = !events.iter().any(is_answer);
     let clients = if let Some(workload) = Workload::of(protocol) {
         Checked {
-            report: client_history(events).fits(workload)?,
+            report: client_history(events).fits(workload).map_err(in_history)?,
             is_vacuous: is_unanswered,
         }
     } else if functions(protocol, Reader).has_ordered_writes {
-        check_quorum_reads(events)?
+        check_quorum_reads(events).map_err(in_history)?
     } else if guarantee(protocol) == Guarantee::Linearizable {
-        check_linearizable(paths, clock_error_us)?
+        check_linearizable(paths, clock_error_us).map_err(in_history)?
     } else {
         let name = protocol.name();
         Checked {
@@ -140,18 +176,35 @@ fn is_answer(event: &ClientEvent) -> bool {
     )
 }
 
-fn in_file(path: &Path, why: &str) -> String {
-    format!("{}: {why}", path.display())
+fn replay_failed(path: &Path, reason: String) -> RecordingsError {
+    RecordingsError::Replay {
+        path: path.to_owned(),
+        reason,
+    }
 }
 
-fn open(path: &Path) -> Result<(Recording, Settings, Cluster), String> {
-    let open = || -> Result<_, Box<dyn std::error::Error>> {
+/// A recording, with the configuration that its header holds.
+struct Opened {
+    recording: Recording,
+    settings: Settings,
+    cluster: Cluster,
+}
+
+fn open(path: &Path) -> Result<Opened, RecordingsError> {
+    let open = || -> Result<_, Box<dyn Error + Send + Sync>> {
         let recording = Recording::open(BufReader::new(File::open(path)?))?;
         let settings = recording::settings(&recording)?;
         let cluster = settings.cluster()?;
-        Ok((recording, settings, cluster))
+        Ok(Opened {
+            recording,
+            settings,
+            cluster,
+        })
     };
-    open().map_err(|error| in_file(path, &error.to_string()))
+    open().map_err(|error| RecordingsError::Open {
+        path: path.to_owned(),
+        error,
+    })
 }
 
 struct Replay<'a> {
@@ -177,13 +230,15 @@ impl Replay<'_> {
             recording::replay(&machine, &mut self.recording).map_err(|error| error.to_string())?;
         let (steps, outputs, unsent) = (replayed.steps, replayed.outputs, replayed.unsent);
         Ok(format!(
-            "{node} of {}: {steps} steps gave the {outputs} recorded outputs, and {unsent} that were never sent",
+            "{node} of {}: {steps} steps gave the {outputs} recorded outputs, and {unsent} that \
+             were never sent",
             self.cluster.protocol.name(),
         ))
     }
 }
 
-/// The commands that members executed, by their position in the common order, with the first member that did.
+/// The commands that members executed, by their position in the common order, with the first member
+/// that executed each.
 #[derive(Default)]
 struct Executed(BTreeMap<u64, (NodeId, String)>);
 
@@ -308,7 +363,8 @@ fn event<M: Served>(output: Output<M>) -> Option<M::Event> {
 
 fn check_linearizable(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, String> {
     let history =
-        quorate_check_history::read(paths, clock_error_us.try_into().unwrap_or(usize::MAX))?;
+        quorate_check_history::read(paths, clock_error_us.try_into().unwrap_or(usize::MAX))
+            .map_err(|error| error.to_string())?;
     let verdict = check_store(&history)
         .map_err(|why| why + "\n`cargo check-history --html FILE` draws the recordings")?;
     let calls = history.records.len();
@@ -360,7 +416,7 @@ fn client_history(events: Vec<ClientEvent>) -> ClientHistory {
         let id = (event.boot, event.call_id);
         match (event.kind, open.remove(&id)) {
             (EventKind::Request(command), _) => {
-                // Each key is judged by itself, so a flush is a deletion of each.
+                // Each key is checked separately, so a flush is recorded as a delete of every key.
                 let commands = if matches!(&command, Command::Call(it) if it == recording::FLUSH) {
                     let keys = keys.iter().cloned();
                     keys.map(|key| Command::Delete { key }).collect()
@@ -382,8 +438,8 @@ fn client_history(events: Vec<ClientEvent>) -> ClientHistory {
     history
 }
 
-/// Checks that each quorum read returns at least the version that any quorum operation had written or read
-/// before the read began.
+/// Checks that each quorum read returns at least the version that any quorum operation had written
+/// or read before the read began.
 fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<Checked, String> {
     let (mut writes, mut reads, mut unknown) = (0, 0, 0);
     let mut newest: BTreeMap<String, Option<Stamp>> = BTreeMap::new();

@@ -2,20 +2,21 @@
 
 use quorate_checker::histories::Operation;
 use quorate_machine::NodeSet;
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 
 /// The clients of a registered protocol. Calls and replies are JSON.
 pub struct Workload {
-    /// The members that each client calls, and the calls that it makes, over and over. None is empty.
+    /// The members that each client calls, and the calls that it makes, over and over. No script is
+    /// empty.
     pub scripts: Vec<(NodeSet, Vec<String>)>,
-    /// The members of which any one may fail for good.
+    /// The members of which any one may fail permanently.
     pub dispensable: NodeSet,
     /// Checks a history, and describes the result.
     pub check: Box<dyn Fn(&[Operation<'_, String, String>]) -> Result<String, String> + Sync>,
 }
 
 impl Workload {
-    pub(crate) fn of(protocol: Protocol) -> Option<&'static Self> {
+    pub(crate) fn of(protocol: ServedProtocol) -> Option<&'static Self> {
         protocol.attachment()
     }
 
@@ -23,7 +24,7 @@ impl Workload {
         &self.scripts[client].1
     }
 
-    /// The call of a client that has had so many replies.
+    /// The next call of a client that has received `replies` replies.
     pub(crate) fn call(&self, client: usize, replies: usize) -> &str {
         &self.script(client)[replies % self.script(client).len()]
     }
@@ -35,20 +36,20 @@ impl Workload {
 }
 
 /// True if the clients of a built-in protocol can delete keys.
-pub(crate) fn has_deletes(protocol: Protocol) -> bool {
+pub(crate) fn has_deletes(protocol: ServedProtocol) -> bool {
     match protocol {
-        Protocol::Raft
-        | Protocol::Pbft
-        | Protocol::Store
-        | Protocol::CapCp
-        | Protocol::CapAp
-        | Protocol::Gossip
-        | Protocol::Causal
-        | Protocol::Database => true,
-        Protocol::Register
-        | Protocol::Membership
-        | Protocol::Cache
-        | Protocol::Log
-        | Protocol::Registered(_) => false,
+        ServedProtocol::Raft
+        | ServedProtocol::Pbft
+        | ServedProtocol::Store
+        | ServedProtocol::CapCp
+        | ServedProtocol::CapAp
+        | ServedProtocol::Gossip
+        | ServedProtocol::Causal
+        | ServedProtocol::Database => true,
+        ServedProtocol::Register
+        | ServedProtocol::Membership
+        | ServedProtocol::Cache
+        | ServedProtocol::Log
+        | ServedProtocol::Registered(_) => false,
     }
 }

@@ -36,17 +36,18 @@
 //! retry_ms = 100
 //! ```
 //!
-//! A member with a `clients` address serves Redis clients there: see [`crate::redis::listener`]. Relative
-//! paths are relative to the file's directory. `quorate init` writes such files and the keys: see
-//! [`crate::operations::init`].
+//! A member with a `clients` address serves Redis clients there: see [`crate::redis::listener`].
+//! Relative paths are relative to the file's directory. `quorate init` writes such files and the
+//! keys: see [`crate::operations::init`].
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ParseError;
 use crate::advice::ForOperators;
 use crate::keys::{KeyError, Password, PublicKey, SecretKey};
-pub use crate::registry::Protocol;
+pub use crate::registry::ServedProtocol;
 use crate::timeouts::TimeoutError;
 use quorate_machine::{NodeId, NodeSet, QuorumError, Quorums};
 use quorate_protocols::storage::register::Reads;
@@ -68,7 +69,8 @@ pub enum Network {
     Trusted,
 }
 
-/// The address of a host name that has none at the moment. Nothing can be sent there, so its member is down.
+/// The address of a host name that has none at the moment. Nothing can be sent there, so its member
+/// is down.
 pub const UNRESOLVED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// The default of [`Settings::snapshot_entries`].
@@ -87,7 +89,7 @@ const QUOTA_BYTES_MIN: u64 = 1 << 20;
 pub struct Settings {
     /// The cluster's number.
     pub cluster: Option<u64>,
-    /// The name of a [`Protocol`].
+    /// The name of a [`ServedProtocol`].
     pub protocol: Option<String>,
     /// This node's id.
     pub id: Option<u64>,
@@ -101,7 +103,8 @@ pub struct Settings {
     pub members: Option<Vec<Member>>,
     /// The ids of members that do not belong to the initial membership and can join it later.
     pub spares: Option<Vec<u64>>,
-    /// The ids of members of Raft that were listed after the first start. Unlike `spares`, this may change.
+    /// The ids of members of Raft that were listed after the first start. Unlike `spares`, this may
+    /// change.
     pub added: Option<Vec<u64>>,
     /// The number of members that a read needs.
     pub read_quorum: Option<usize>,
@@ -126,10 +129,10 @@ pub struct Settings {
     /// setting into the log, and all members obey the log. A member needs several times as much
     /// memory: see "Capacity" in quorate's book.
     pub quota_bytes: Option<u64>,
-    /// Lets Raft's leader answer reads under a lease, without contacting a quorum. This is the maximum time
-    /// that a clock loses in `election_ms`, in milliseconds. If a clock loses more, or a process is
-    /// paused past its timers, a read may return an older value. Without it, each read contacts a majority
-    /// and does not depend on clocks.
+    /// Lets Raft's leader answer reads under a lease, without contacting a quorum. This is the
+    /// maximum time that a clock loses in `election_ms`, in milliseconds. If a clock loses more, or
+    /// a process is paused past its timers, a read may return an older value. Without it, each read
+    /// contacts a majority and does not depend on clocks.
     pub lease_drift_ms: Option<u32>,
     /// With `raft` and `pbft`, the largest difference between two members' clocks that counts as
     /// agreement, in milliseconds. A member whose clock differs more refuses commands. A key can
@@ -157,7 +160,8 @@ pub struct Member {
     pub id: u64,
     /// The host name or IP address, and the port, where the member receives datagrams.
     pub address: String,
-    /// The host name or IP address, and the port, where the member serves Redis clients, if it does.
+    /// The host name or IP address, and the port, where the member serves Redis clients, if it
+    /// does.
     #[serde(default)]
     pub clients: Option<String>,
 }
@@ -168,7 +172,7 @@ pub struct Cluster {
     /// The cluster's number.
     pub id: u64,
     /// The protocol.
-    pub protocol: Protocol,
+    pub protocol: ServedProtocol,
     /// The members' addresses for datagrams, including spares.
     pub members: BTreeMap<NodeId, SocketAddr>,
     /// The members' addresses for Redis clients.
@@ -220,7 +224,8 @@ impl Cluster {
         self.members.keys().copied().collect()
     }
 
-    /// True if it has more than 64 members. Their ids are consecutive, and their sessions opened on demand.
+    /// True if it has more than 64 members. Their ids are consecutive, and their sessions opened on
+    /// demand.
     pub fn is_large(&self) -> bool {
         self.members.len() as u64 > MEMBERS_MAX
     }
@@ -305,7 +310,7 @@ pub enum ConfigurationError {
     },
     /// The protocol does not exist; the text names those that do.
     #[error("{0}")]
-    UnknownProtocol(String),
+    UnknownProtocol(ParseError),
     /// `reads` is neither `atomic` nor `regular`.
     #[error(
         "`reads` is `{0}`: choose `atomic`, or `regular` for reads that may return an \
@@ -344,7 +349,7 @@ pub enum ConfigurationError {
     )]
     TooManySpares {
         /// The protocol.
-        protocol: Protocol,
+        protocol: ServedProtocol,
         /// The number of members that are not spares.
         count: usize,
     },
@@ -393,7 +398,7 @@ pub enum ConfigurationError {
     )]
     MemberCount {
         /// The protocol.
-        protocol: Protocol,
+        protocol: ServedProtocol,
         /// The number of members.
         count: usize,
     },
@@ -405,9 +410,9 @@ pub enum ConfigurationError {
     Key(KeyError),
     /// There are no keys, and `insecure` is not set.
     #[error(
-        "members need keys, and none are configured: create a cluster with `quorate init`, or set `key` \
-         and `public_keys` to keys made by `quorate keygen`; use --insecure only on a network where \
-         anyone who can reach it may act as any member"
+        "members need keys, and none are configured: create a cluster with `quorate init`, or set \
+         `key` and `public_keys` to keys made by `quorate keygen`; use --insecure only on a \
+         network where anyone who can reach it may act as any member"
     )]
     NoKeys,
     /// A member has no public key.
@@ -518,10 +523,10 @@ impl Settings {
             setting: "cluster",
             give: "a number that no other of your clusters has",
         })?;
-        let protocol = Protocol::from_name(
+        let protocol = ServedProtocol::from_name(
             self.protocol
                 .as_deref()
-                .unwrap_or(Protocol::default().name()),
+                .unwrap_or(ServedProtocol::default().name()),
         )
         .map_err(ConfigurationError::UnknownProtocol)?;
         let members = self.members(protocol)?;
@@ -569,7 +574,7 @@ impl Settings {
         })
     }
 
-    fn clock_tolerance_ms(&self, protocol: Protocol) -> Result<u32, ConfigurationError> {
+    fn clock_tolerance_ms(&self, protocol: ServedProtocol) -> Result<u32, ConfigurationError> {
         match self.clock_tolerance_ms {
             None => Ok(CLOCK_TOLERANCE_MS),
             Some(ms) if protocol.has_keyspace() && CLOCK_TOLERANCE_MS_MIN <= ms => Ok(ms),
@@ -577,7 +582,7 @@ impl Settings {
         }
     }
 
-    fn quota_bytes(&self, protocol: Protocol) -> Result<u64, ConfigurationError> {
+    fn quota_bytes(&self, protocol: ServedProtocol) -> Result<u64, ConfigurationError> {
         match self.quota_bytes {
             None => Ok(QUOTA_BYTES_DEFAULT),
             Some(_) if !protocol.has_keyspace() => {
@@ -588,9 +593,9 @@ impl Settings {
         }
     }
 
-    fn lease_drift_ms(&self, protocol: Protocol) -> Result<Option<u32>, ConfigurationError> {
+    fn lease_drift_ms(&self, protocol: ServedProtocol) -> Result<Option<u32>, ConfigurationError> {
         match self.lease_drift_ms {
-            Some(_) if protocol != Protocol::Raft => {
+            Some(_) if protocol != ServedProtocol::Raft => {
                 Err(ConfigurationError::NoLease(protocol.name()))
             }
             drift => Ok(drift),
@@ -599,11 +604,11 @@ impl Settings {
 
     fn added(
         &self,
-        protocol: Protocol,
+        protocol: ServedProtocol,
         members: &BTreeMap<NodeId, SocketAddr>,
     ) -> Result<NodeSet, ConfigurationError> {
         let check = |id: &u64| {
-            if protocol != Protocol::Raft {
+            if protocol != ServedProtocol::Raft {
                 Err(ConfigurationError::Unchangeable(
                     protocol.name(),
                     "list of members",
@@ -619,7 +624,7 @@ impl Settings {
 
     fn spares(
         &self,
-        protocol: Protocol,
+        protocol: ServedProtocol,
         members: &BTreeMap<NodeId, SocketAddr>,
     ) -> Result<NodeSet, ConfigurationError> {
         let spares = self.spares.as_deref().unwrap_or_default();
@@ -629,7 +634,9 @@ impl Settings {
         {
             return Err(ConfigurationError::UnknownSpare(*unknown));
         }
-        if !spares.is_empty() && !matches!(protocol, Protocol::Raft | Protocol::Database) {
+        if !spares.is_empty()
+            && !matches!(protocol, ServedProtocol::Raft | ServedProtocol::Database)
+        {
             return Err(ConfigurationError::NoSpares(protocol.name()));
         }
         Ok(spares.iter().copied().map(NodeId).collect())
@@ -716,7 +723,7 @@ impl Settings {
 
     fn members(
         &self,
-        protocol: Protocol,
+        protocol: ServedProtocol,
     ) -> Result<BTreeMap<NodeId, SocketAddr>, ConfigurationError> {
         let members = self.members.as_deref().unwrap_or_default();
         if members.is_empty() {
@@ -726,7 +733,10 @@ impl Settings {
             });
         }
         let mut addresses: BTreeMap<NodeId, SocketAddr> = BTreeMap::new();
-        let may_be_large = matches!(protocol, Protocol::Gossip | Protocol::Membership);
+        let may_be_large = matches!(
+            protocol,
+            ServedProtocol::Gossip | ServedProtocol::Membership
+        );
         let ids = if may_be_large {
             group::MEMBERS_MAX
         } else {
@@ -780,7 +790,8 @@ fn distinct(
     }
 }
 
-/// Parses an address, or resolves a host name: to its lowest address, so that all members take the same.
+/// Parses an address, or resolves a host name: to its lowest address, so that all members take the
+/// same.
 fn address(whose: &str, address: &str) -> Result<SocketAddr, ConfigurationError> {
     let is_named = address.split_once(':').is_some_and(|(host, port)| {
         host.chars()

@@ -56,7 +56,7 @@ use self::message::{Code, Failure, Message, Reply, Requester, error_line, line, 
 use self::socket::NodeNames;
 use self::stores::Stored;
 use self::workloads::{Counter, Echo, Elements, Ids};
-use crate::configuration::{Cluster, Protocol};
+use crate::configuration::{Cluster, ServedProtocol};
 use crate::keys::KeyRing;
 use crate::served::Served;
 use quorate_machine::NodeId;
@@ -68,6 +68,7 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread;
 
+use crate::ParseError;
 #[cfg(doc)]
 use crate::inline_disk::NoDisk;
 #[cfg(doc)]
@@ -139,12 +140,14 @@ impl Workload {
     /// # Errors
     ///
     /// If no workload has this name. The message lists the valid names.
-    pub fn from_name(name: &str) -> Result<Self, String> {
+    pub fn from_name(name: &str) -> Result<Self, ParseError> {
         let found = Self::ALL
             .into_iter()
             .find(|workload| workload.name() == name);
-        let names = || Self::ALL.map(Self::name).join(", ");
-        found.ok_or_else(|| format!("unknown workload `{name}`: choose one of {}", names()))
+        found.ok_or_else(|| ParseError::Workload {
+            name: name.to_owned(),
+            known: Self::ALL.map(Self::name).into(),
+        })
     }
 
     /// Maelstrom's name of the workload.
@@ -166,12 +169,18 @@ impl Workload {
 /// The options of a node.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Options {
-    /// Workload: lin-kv, txn-list-append, txn-rw-register, broadcast, g-set, pn-counter, g-counter, unique-ids or echo
+    /// Workload: lin-kv, txn-list-append, txn-rw-register, broadcast, g-set, pn-counter, g-counter,
+    /// unique-ids or echo
     #[arg(long, value_name = "NAME", value_parser = Workload::from_name)]
     pub workload: Workload,
     /// Protocol of lin-kv (raft, pbft, store or database) and of transactions (raft or pbft)
-    #[arg(long, value_name = "NAME", value_parser = Protocol::from_name, default_value = "raft")]
-    pub protocol: Protocol,
+    #[arg(
+        long,
+        value_name = "NAME",
+        value_parser = ServedProtocol::from_name,
+        default_value = "raft"
+    )]
+    pub protocol: ServedProtocol,
     /// Factor of all timeouts: 1 for each 40 ms of Maelstrom's --latency
     #[arg(long, value_name = "NUMBER", default_value = "1")]
     pub timer_factor: std::num::NonZeroU32,
@@ -199,15 +208,15 @@ impl Options {
         Ok(match self.workload {
             Workload::LinKv | Workload::TxnListAppend | Workload::TxnRwRegister => {
                 match (self.protocol, self.workload) {
-                    (Protocol::Raft, _) => self.store(names, Server::machine)?,
-                    (Protocol::Pbft, _) => self.store(names, |cluster, node| Pbft {
+                    (ServedProtocol::Raft, _) => self.store(names, Server::machine)?,
+                    (ServedProtocol::Pbft, _) => self.store(names, |cluster, node| Pbft {
                         keys: KeyRing::predictable(cluster.id, node, cluster.quorums.members()),
                         ..Pbft::machine(cluster, node)
                     })?,
-                    (Protocol::Store, Workload::LinKv) => {
+                    (ServedProtocol::Store, Workload::LinKv) => {
                         self.store(names, store::server::Server::machine)?
                     }
-                    (Protocol::Database, Workload::LinKv) => {
+                    (ServedProtocol::Database, Workload::LinKv) => {
                         self.store(names, Rebalance::machine)?
                     }
                     _ => {

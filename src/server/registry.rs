@@ -6,6 +6,8 @@ use std::sync::Mutex;
 
 use crate::locked;
 
+use crate::ParseError;
+
 struct Registration {
     name: &'static str,
     members: RangeInclusive<usize>,
@@ -16,7 +18,7 @@ static REGISTERED: Mutex<Vec<Registration>> = Mutex::new(Vec::new());
 
 /// The available protocols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Protocol {
+pub enum ServedProtocol {
     /// The quorum register (ABD).
     Register,
     /// Raft.
@@ -50,13 +52,13 @@ pub enum Protocol {
 pub struct Key(usize);
 
 /// The default is the first protocol that was registered, or the quorum register if none was.
-impl Default for Protocol {
+impl Default for ServedProtocol {
     fn default() -> Self {
         Self::registered().next().unwrap_or(Self::Register)
     }
 }
 
-impl Protocol {
+impl ServedProtocol {
     /// The built-in protocols. Serving them needs the feature `built-in`.
     pub const ALL: [Self; 12] = [
         Self::Register,
@@ -117,12 +119,12 @@ impl Protocol {
     /// # Errors
     ///
     /// If no protocol has this name. The message lists the valid names.
-    pub fn from_name(name: &str) -> Result<Self, String> {
+    pub fn from_name(name: &str) -> Result<Self, ParseError> {
         let built_in = Self::ALL.into_iter().filter(|_| cfg!(feature = "built-in"));
         let all = Self::registered().chain(built_in);
-        (all.clone().find(|protocol| protocol.name() == name)).ok_or_else(|| {
-            let names = all.map(Self::name).collect::<Vec<_>>().join(", ");
-            format!("unknown protocol `{name}`: choose one of {names}")
+        (all.clone().find(|protocol| protocol.name() == name)).ok_or_else(|| ParseError::Protocol {
+            name: name.to_owned(),
+            known: all.map(Self::name).collect(),
         })
     }
 
@@ -186,9 +188,9 @@ impl Protocol {
 
 /// True if each member of this protocol reads and writes its own copy of the data, without waiting
 /// for other members.
-pub fn answers_alone(protocol: Protocol) -> bool {
+pub fn answers_alone(protocol: ServedProtocol) -> bool {
     matches!(
         protocol,
-        Protocol::CapAp | Protocol::Gossip | Protocol::Causal
+        ServedProtocol::CapAp | ServedProtocol::Gossip | ServedProtocol::Causal
     )
 }

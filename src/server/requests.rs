@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::ParseError;
 use crate::clock::StepGuard;
 use crate::redis::resp::Value;
 use crate::served::{Answer, Command, Served};
@@ -57,7 +58,8 @@ pub enum RequestKind {
     FetchRequests,
     /// Fetches the next page, or nothing after the last.
     FetchNext,
-    /// Lists a page of keys: the first of the present state, or the one after this key in that same state.
+    /// Lists a page of keys: the first of the present state, or the one after this key in that same
+    /// state.
     Export(Option<Bytes>),
     /// Injects faults into this node's datagrams.
     Chaos(Chaos),
@@ -135,7 +137,8 @@ impl<M: Served> RequestTable<M> {
         }
     }
 
-    /// Turns a client's command into a call of this machine, in this state. None if it was answered at once.
+    /// Turns a client's command into a call of this machine, in this state. None if it was answered
+    /// at once.
     pub fn begin(
         &mut self,
         (machine, state): (&M, &State<M>),
@@ -182,8 +185,8 @@ impl<M: Served> RequestTable<M> {
         }
     }
 
-    /// The answer that an event of the machine gives, if its call still waits for one. `state` is the state
-    /// now.
+    /// The answer that an event of the machine gives, if its call still waits for one. `state` is
+    /// the state now.
     pub fn on_event(&mut self, event: M::Event, state: &State<M>) -> Option<PendingReply> {
         let call_id = M::call_id(&event)?;
         let waiting = self.waiting.remove(&call_id)?;
@@ -218,8 +221,8 @@ impl<M: Served> RequestTable<M> {
         self.next
     }
 
-    /// The client's session as hexadecimal text, with what this node's state adds to it. If a key is given,
-    /// the next command is about that key.
+    /// The client's session as hexadecimal text, with what this node's state adds to it. If a key
+    /// is given, the next command is about that key.
     pub fn session_token(
         &mut self,
         connection: u64,
@@ -239,18 +242,13 @@ impl<M: Served> RequestTable<M> {
     /// # Errors
     ///
     /// If the text is not a session. Nothing is changed.
-    pub fn resume(&mut self, connection: u64, text: &str) -> Result<(), String> {
+    pub fn resume(&mut self, connection: u64, text: &str) -> Result<(), ParseError> {
         let session = text.split('-').next().unwrap_or_default();
         let session = hex::decode(session).ok().and_then(|bytes| {
             let (session, rest) = postcard::take_from_bytes::<M::Session>(&bytes).ok()?;
             rest.is_empty().then_some(session)
         });
-        let session = session.ok_or_else(|| {
-            format!(
-                "that is no session of {}: give what SESSION printed",
-                M::NAME
-            )
-        })?;
+        let session = session.ok_or(ParseError::Session { protocol: M::NAME })?;
         self.sessions.insert(connection, session);
         Ok(())
     }
@@ -260,7 +258,11 @@ impl<M: Served> RequestTable<M> {
     /// # Errors
     ///
     /// If the protocol has no such consistency. Nothing is changed.
-    pub fn set_consistency(&mut self, connection: u64, consistency: &str) -> Result<(), String> {
+    pub fn set_consistency(
+        &mut self,
+        connection: u64,
+        consistency: &str,
+    ) -> Result<(), ParseError> {
         M::set_consistency(self.session(connection), consistency)
     }
 

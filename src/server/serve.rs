@@ -25,7 +25,9 @@ use tokio::sync::Notify;
 use tokio::task::{LocalSet, spawn_local};
 
 use crate::admin::{self, Admin};
-use crate::configuration::{Cluster, ConfigurationError, LocalMember, Network, Protocol, Settings};
+use crate::configuration::{
+    Cluster, ConfigurationError, LocalMember, Network, ServedProtocol, Settings,
+};
 use crate::connections::{Connections, EXTRA_PLACES};
 use crate::keys::SecretKey;
 use crate::member::{Member, Seeds};
@@ -93,7 +95,8 @@ impl Display for ServeError {
             ),
             Self::Recording(path, error) => write!(
                 f,
-                "cannot create the recording {} ({error}): give --record a file that can be created",
+                "cannot create the recording {} ({error}): give --record a file that can be \
+                 created",
                 path.display()
             ),
             Self::System(error) => write!(f, "cannot start: {error}"),
@@ -194,10 +197,10 @@ pub fn check(settings: &Settings) -> Result<String, ConfigurationError> {
     ))
 }
 
-/// Adds a machine to the protocols that this process serves, for clusters of so many members. Settings and
-/// [`crate::cli`] know it by its name from then on.
-pub fn register<M: Served>(name: &str, members: RangeInclusive<usize>) -> Protocol {
-    let protocol = Protocol::register(name, members);
+/// Adds a machine to the protocols that this process serves, for clusters of so many members.
+/// Settings and [`crate::cli`] know it by its name from then on.
+pub fn register<M: Served>(name: &str, members: RangeInclusive<usize>) -> ServedProtocol {
+    let protocol = ServedProtocol::register(name, members);
     protocol.attach(Checker.visit::<M>());
     protocol.attach(Server.visit::<M>());
     protocol.attach(Replacer.visit::<M>());
@@ -250,8 +253,8 @@ impl Serving<'_> {
             Network::Hostile => Some((local.secret(cluster)).map_err(ServeError::Configuration)?),
             Network::Trusted => None,
         };
-        // Bind all addresses before the journal is opened, so that a node started twice by mistake creates
-        // none.
+        // Bind all addresses before the journal is opened, so that a node started twice by mistake
+        // creates none.
         let socket = UdpSocket::bind(local.listen)
             .map_err(|error| ServeError::Listen(local.listen, error))?;
         let ports = Ports::bind(cluster, local, options)?;
@@ -331,7 +334,8 @@ impl Serving<'_> {
     }
 }
 
-/// File descriptors that connections never take: for the journal, the sockets and the standard streams.
+/// File descriptors that connections never take: for the journal, the sockets and the standard
+/// streams.
 const RESERVED_DESCRIPTORS: usize = 48;
 
 /// The TCP ports of a member.

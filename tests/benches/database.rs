@@ -4,9 +4,9 @@
 //! cargo bench -p quorate --bench database     # report the load of the machine with the results
 //! ```
 //!
-//! The first two parts measure time: that of clients of processes on loopback, and that of a function. The
-//! last part counts the messages that two machines exchange, and their encoded bytes without the frames of
-//! datagrams.
+//! The first two parts measure time: that of clients of processes on loopback, and that of a
+//! function. The last part counts the messages that two machines exchange, and their encoded bytes
+//! without the frames of datagrams.
 
 use std::collections::VecDeque;
 use std::hint::black_box;
@@ -149,8 +149,8 @@ fn table(writes: impl Iterator<Item = (usize, u64)>) -> Table {
     }
 }
 
-/// Lets the second replica compare its table with the first until both are equal. Returns the numbers of
-/// comparisons, messages and bytes.
+/// Lets the second replica compare its table with the first until both are equal. Returns the
+/// numbers of comparisons, messages and bytes.
 fn reconcile(machines: &[Database; 2], tables: [Table; 2]) -> [usize; 3] {
     let mut tables = tables.into_iter();
     let mut replicas = [0, 1].map(|at: usize| {
@@ -165,7 +165,7 @@ fn reconcile(machines: &[Database; 2], tables: [Table; 2]) -> [usize; 3] {
         compares += 1;
         let compare = Input::Timer(Timer::Compare(NodeId(0)));
         let mut waiting: VecDeque<_> = step(machines, &mut replicas, 1, compare).into();
-        while let Some((from, to, message)) = waiting.pop_front() {
+        while let Some(Sent { from, to, message }) = waiting.pop_front() {
             messages += 1;
             let encoded = postcard::to_stdvec(&message).expect("a message has an encoding");
             bytes += encoded.len();
@@ -180,20 +180,30 @@ fn reconcile(machines: &[Database; 2], tables: [Table; 2]) -> [usize; 3] {
     }
 }
 
+struct Sent {
+    from: NodeId,
+    to: NodeId,
+    message: Message,
+}
+
 /// Runs a step of one replica. Returns its messages, with sender and receiver.
 fn step(
     machines: &[Database; 2],
     replicas: &mut [State<Database>; 2],
     at: usize,
     input: Input<Database>,
-) -> Vec<(NodeId, NodeId, Message)> {
+) -> Vec<Sent> {
     let step = quorate_machine::step(&machines[at], replicas[at].clone(), input);
     replicas[at] = step.state;
     let Ok(outputs) = step
         .sealed
         .persist(|_| Ok::<(), std::convert::Infallible>(()));
     let sent = outputs.into_iter().filter_map(|output| match output {
-        Output::Send { to, message } => Some((machines[at].me, to, message)),
+        Output::Send { to, message } => Some(Sent {
+            from: machines[at].me,
+            to,
+            message,
+        }),
         Output::SetTimer(_) | Output::CancelTimer(_) | Output::Event(_) => None,
     });
     sent.collect()

@@ -5,9 +5,9 @@
 //! cargo bench -p quorate --bench detection -- 20  # with 20 trials for each rate of loss
 //! ```
 //!
-//! Five members run the machine of `quorate serve --protocol membership` on loopback. Relays between them
-//! lose some datagrams. In each trial all members run for a while, during which every suspicion is a false
-//! positive. Then one member stops, and the others detect it.
+//! Five members run the machine of `quorate serve --protocol membership` on loopback. Relays
+//! between them lose some datagrams. In each trial all members run for a while, during which every
+//! suspicion is a false positive. Then one member stops, and the others detect it.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -44,7 +44,11 @@ const STABLE: Duration = Duration::from_secs(6);
 const POLL: Duration = Duration::from_millis(20);
 
 /// An event with its time and member.
-type Observed = (Instant, NodeId, Event);
+struct Observed {
+    when: Instant,
+    observer: NodeId,
+    event: Event,
+}
 
 /// The results of all trials with one rate of loss.
 #[derive(Default)]
@@ -67,7 +71,8 @@ fn main() -> io::Result<()> {
     let machine = machine(NodeId(0));
     let bound = machine.detection_ms_max(MEMBERS - 1);
     println!(
-        "{MEMBERS} members, a period of {} ms, a suspicion of {} periods, {} helpers; {trials} trials each;",
+        "{MEMBERS} members, a period of {} ms, a suspicion of {} periods, {} helpers; {trials} \
+         trials each;",
         machine.period_ms, machine.suspicion_periods, machine.helpers
     );
     println!("without loss every member detects a failure within {bound} ms\n");
@@ -198,7 +203,12 @@ fn run_trial(loss: u64, trial: u64, results: &mut Results) -> io::Result<()> {
 fn evaluate(observed: &[Observed], stopped_at: Instant, victim: NodeId, results: &mut Results) {
     let mut dead: BTreeMap<NodeId, Instant> = BTreeMap::new();
     let mut first = None;
-    for (when, observer, event) in observed {
+    for Observed {
+        when,
+        observer,
+        event,
+    } in observed
+    {
         match event {
             Event::Suspected { .. } if *when < stopped_at => results.false_suspicions += 1,
             Event::Suspected { node, .. } if *node == victim => {
@@ -293,8 +303,12 @@ fn run(
         let (mut node, _) = booted.map_err(io::Error::other)?;
         while !stop.load(Ordering::Relaxed) {
             for event in node.run_batch([], POLL).map_err(io::Error::other)? {
-                // The receiver may be stopped_at.
-                let _ = observed.send((Instant::now(), me, event));
+                // The receiver may have stopped.
+                let _ = observed.send(Observed {
+                    when: Instant::now(),
+                    observer: me,
+                    event,
+                });
             }
         }
         Ok(node.state().volatile.number)

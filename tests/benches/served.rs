@@ -1,5 +1,5 @@
-//! The cost of tolerating Byzantine members: the same requests to four members of PBFT and to three of Raft,
-//! alternately, on loopback.
+//! The cost of tolerating Byzantine members: the same requests to four members of PBFT and to three
+//! of Raft, alternately, on loopback.
 //!
 //! ```sh
 //! cargo bench -p quorate --bench served      # report the load of the machine with the results
@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 
 #[expect(dead_code, reason = "other benchmarks need more of it")]
 mod measure;
@@ -20,14 +20,15 @@ const ROUNDS: usize = 3;
 
 /// The time that all members of PBFT have spent on signatures and digests.
 fn crypto_time(members: &Members) -> Duration {
-    if members.cluster.protocol != Protocol::Pbft {
+    if members.cluster.protocol != ServedProtocol::Pbft {
         return Duration::ZERO;
     }
     let micros = (0..members.settings.len()).map(|id| members.info(id, "crypto_micros"));
     Duration::from_micros(micros.map(|it| it.parse::<u64>().expect("a number")).sum())
 }
 
-/// Measures clients that read or write, spread over the members. Returns the columns and the throughput.
+/// Measures clients that read or write, spread over the members. Returns the columns and the
+/// throughput.
 fn measure(members: &Members, clients: usize, reads: bool) -> (String, f64) {
     let serving = members.serving();
     let before = crypto_time(members);

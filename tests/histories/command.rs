@@ -13,8 +13,16 @@ use tempfile::TempDir;
 
 use crate::generate::{self, make_stale, store_call};
 
-/// The exit status, all output, and the folder in which the command ran on the file `history`.
-pub(crate) fn run(content: impl AsRef<[u8]>, options: &str) -> (i32, String, TempDir) {
+/// The result of a command that has ended.
+pub(crate) struct Finished {
+    pub(crate) status: i32,
+    /// The standard output, followed by the standard error.
+    pub(crate) output: String,
+    pub(crate) folder: TempDir,
+}
+
+/// Runs the command on the file `history`, in a new folder.
+pub(crate) fn run(content: impl AsRef<[u8]>, options: &str) -> Finished {
     let folder = TempDir::new().unwrap();
     fs::write(folder.path().join("history"), content).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_check-history"));
@@ -24,29 +32,53 @@ pub(crate) fn run(content: impl AsRef<[u8]>, options: &str) -> (i32, String, Tem
         .args(options.split_whitespace())
         .output()
         .unwrap();
-    (
-        output.status.code().unwrap(),
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+    Finished {
+        status: output.status.code().unwrap(),
+        output: String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
         folder,
-    )
+    }
 }
 
 /// A write of 1, and then a read of `?`, in each format.
 const FORMATS: [&str; 6] = [
-    "{:type :invoke, :f :write, :value 1, :process 0}\r\n{:type :ok, :f :write, :value 1, :process 0}
-     {:type :invoke, :f :read, :value nil, :process 1}\n{:type :ok, :f :read, :value ?, :process 1}",
-    r#"[#jepsen.history.Op{:type :invoke :f :write :value [:x 1] :process 0 :time 5} ; a comment
-        {:type :info :f :start :process :nemesis :time 6 :value [:isolated {"n1" #{"n2"}} -2.5E-3 1/3]}
-        {:type :ok :f :write :value [:x 1] :process 0 :time 7 :note "\b\f\u00e9 \\b" :big 123456789012345678901N :sum 1.5M
-         :at #inst "2020-01-01T00:00:00Z" :node #object[a.B$C 0x1f "n1"] :data #:a{:b ##NaN :c #'a/b :d #"\d+\"}" :e 18446744073709551615}}
-        {:type :invoke :f :read :value [:x nil] :process 1 :time 8} {:type :ok :f :read :value [:x ?] :process 1 :time 9}]"#,
-    r#"[{"type": "invoke", "f": "write", "value": 1, "process": 0}, {"type": "ok", "f": "write", "process": 0},
-        {"type": "invoke", "f": "read", "process": 0}, {"type": "ok", "f": "read", "value": ?, "process": 0}]"#,
-    r#"{"process": "é", "f": "get", "key": "x", "result": ?, "start": 1700000000000000003, "end": 1700000000000000004}
-       {"process": "b", "f": "put", "key": "x", "value": 1, "start": 1700000000000000001, "end": 1700000000000000002}"#,
+    "{:type :invoke, :f :write, :value 1, :process 0}\r\n\
+     {:type :ok, :f :write, :value 1, :process 0}
+     {:type :invoke, :f :read, :value nil, :process 1}\n\
+     {:type :ok, :f :read, :value ?, :process 1}",
+    concat!(
+        "[#jepsen.history.Op{:type :invoke :f :write :value [:x 1] :process 0 :time 5} ",
+        "; a comment",
+        "\n",
+        "        {:type :info :f :start :process :nemesis :time 6 ",
+        r#":value [:isolated {"n1" #{"n2"}} -2.5E-3 1/3]}"#,
+        "\n",
+        "        {:type :ok :f :write :value [:x 1] :process 0 :time 7 ",
+        r#":note "\b\f\u00e9 \\b" :big 123456789012345678901N :sum 1.5M"#,
+        "\n",
+        r#"         :at #inst "2020-01-01T00:00:00Z" :node #object[a.B$C 0x1f "n1"] "#,
+        r#":data #:a{:b ##NaN :c #'a/b :d #"\d+\"}" :e 18446744073709551615}}"#,
+        "\n",
+        "        {:type :invoke :f :read :value [:x nil] :process 1 :time 8} ",
+        "{:type :ok :f :read :value [:x ?] :process 1 :time 9}]"
+    ),
+    concat!(
+        r#"[{"type": "invoke", "f": "write", "value": 1, "process": 0}, "#,
+        r#"{"type": "ok", "f": "write", "process": 0},"#,
+        "\n",
+        r#"        {"type": "invoke", "f": "read", "process": 0}, "#,
+        r#"{"type": "ok", "f": "read", "value": ?, "process": 0}]"#
+    ),
+    concat!(
+        r#"{"process": "é", "f": "get", "key": "x", "result": ?, "#,
+        r#""start": 1700000000000000003, "end": 1700000000000000004}"#,
+        "\n",
+        r#"       {"process": "b", "f": "put", "key": "x", "value": 1, "#,
+        r#""start": 1700000000000000001, "end": 1700000000000000002}"#
+    ),
     "INFO  jepsen.util - 0\t:invoke\t:write\t1\nINFO  jepsen.util - 0\t:info\t:write\t:timed-out
      INFO  jepsen.util - 1  :invoke :read   nil\nINFO  jepsen.util - 1  :ok     :read   ?\n",
-    "0 :invoke :txn [[:append :x 1]]\n0 :ok :txn [[:append :x 1]]\n1 :invoke :txn [[:r :x nil]]\n1 :ok :txn [[:r :x [?]]]",
+    "0 :invoke :txn [[:append :x 1]]\n0 :ok :txn [[:append :x 1]]\n\
+     1 :invoke :txn [[:r :x nil]]\n1 :ok :txn [[:r :x [?]]]",
 ];
 
 #[test]
@@ -60,8 +92,8 @@ fn every_format_is_told_by_its_content_with_or_without_gzip() {
         packed.write_all(text.as_bytes()).unwrap();
         let (packed, plain) = (packed.finish().unwrap(), run(&text, "--initial nil"));
         assert_eq!(plain.0, status, "{text}: {}", plain.1);
-        assert_eq!(run(&packed, "--initial nil").1, plain.1);
-        assert_eq!(run(&packed[..packed.len() - 3], "").0, 2);
+        assert_eq!(run(&packed, "--initial nil").output, plain.1);
+        assert_eq!(run(&packed[..packed.len() - 3], "").status, 2);
     }
 }
 
@@ -107,7 +139,8 @@ fn every_model_accepts_the_right_result_and_refuses_a_wrong_one() {
         (
             "kv",
             "",
-            "0 put 1; 0 append 2; 0 increment 3>15; 0 add 1; 0 get nil>16; 0 delete nil; 0 get nil>?",
+            "0 put 1; 0 append 2; 0 increment 3>15; 0 add 1; 0 get nil>16; 0 delete nil; \
+             0 get nil>?",
             "\"\"",
             "16",
         ),
@@ -192,7 +225,8 @@ fn every_model_accepts_the_right_result_and_refuses_a_wrong_one() {
         ),
     ] {
         for (value, expected) in [(right, 0), (wrong, 1)] {
-            let (status, output, _) = run(log(&operations.replace('?', value)), options);
+            let Finished { status, output, .. } =
+                run(log(&operations.replace('?', value)), options);
             let guessed = if options.contains("--model") {
                 ""
             } else {
@@ -300,14 +334,18 @@ fn bad_input_is_named_by_line_with_what_was_expected() {
         (&write, "--html history", "would overwrite"),
         (&write, "history", "one at a time"),
     ] {
-        let (status, output, _) = run(text, options);
+        let Finished { status, output, .. } = run(text, options);
         assert!(status == 2 && output.contains(expected), "{text}: {output}");
     }
 }
 
 #[track_caller]
 pub(crate) fn expect(text: &str, options: &str, status: i32, part: &str) {
-    let (found, output, _) = run(text, options);
+    let Finished {
+        status: found,
+        output,
+        ..
+    } = run(text, options);
     assert!(found == status && output.contains(part), "{text}: {output}");
 }
 
@@ -315,7 +353,8 @@ pub(crate) fn expect(text: &str, options: &str, status: i32, part: &str) {
 fn only_the_value_of_an_event_is_taken_for_an_echo_and_with_a_note() {
     let events = |field| {
         format!(
-            "{{:process 0 :type :invoke :f :append :value 1}} {{:process 0 :type :ok :f :append :{field} 1}}"
+            "{{:process 0 :type :invoke :f :append :value 1}} {{:process 0 :type :ok :f :append \
+             :{field} 1}}"
         )
     };
     let whole = "{:process 0 :f :append :value 1 :result 1 :start 0 :end 1}";
@@ -411,7 +450,10 @@ fn damaged_text_never_panics() {
             check(&history, &Options::default()).map(|report| report.html() + &report.to_string())
         }) {
             Ok(_) => accepted += 1,
-            Err(why) => assert!(why.starts_with("line") && why.contains("expected"), "{why}"),
+            Err(error) => {
+                let why = error.to_string();
+                assert!(why.starts_with("line") && why.contains("expected"), "{why}");
+            }
         }
     }
     assert!(accepted > 100, "{accepted}");
@@ -420,7 +462,7 @@ fn damaged_text_never_panics() {
 #[test]
 fn json_has_the_conflict_and_the_longest_order() {
     let stale = log("0 write 1; 1 read nil>1; 0 write 2; 1 read nil>1; 0 write 3");
-    let report: Value = serde_json::from_str(&run(&stale, "--format json").1).unwrap();
+    let report: Value = serde_json::from_str(&run(&stale, "--format json").output).unwrap();
     let finding = &report["findings"][0];
     let lines: Value = finding["operations"]
         .as_array()
@@ -432,7 +474,7 @@ fn json_has_the_conflict_and_the_longest_order() {
         json!([report["verdict"], finding["order"], lines]),
         json!(["invalid", [0, 1, 2], [[5, 6], [7, 8]]])
     );
-    let (status, output, _) = run(&stale, "--timeout 0");
+    let Finished { status, output, .. } = run(&stale, "--timeout 0");
     assert!(status == 3 && output.contains("the time limit"), "{output}");
 }
 
@@ -441,12 +483,13 @@ fn the_example_of_the_book_is_true() {
     let blocks: Vec<_> = include_str!("../../models/book/reference/histories.md")
         .split("```")
         .collect();
-    let output = run(blocks[1].trim_start_matches("json\n"), "").1;
+    let output = run(blocks[1].trim_start_matches("json\n"), "").output;
     assert!(blocks[3].ends_with(&output), "{output}");
 }
 
-/// Needs `chromium` on the path, or a browser in `CHROMIUM`. Without one it checks nothing, and says so.
+/// Needs `chromium` on the path, or a browser in `CHROMIUM`.
 #[test]
+#[ignore = "needs Chromium"]
 fn the_page_of_ten_thousand_operations_works_in_a_browser() {
     let rng = &mut Rng::with_seed(2);
     let mut history = generate::run(&Store::default(), rng, (10_000, 10, 2), |rng, number| {
@@ -455,7 +498,7 @@ fn the_page_of_ten_thousand_operations_works_in_a_browser() {
     make_stale(rng, &mut history);
     let fault =
         "{:process :nemesis :type :info :f :cut :value \"</script> n1\" :time 0}\n".to_owned();
-    let (status, _, folder) = run(fault + &generate::edn(&history), "--html page.html");
+    let Finished { status, folder, .. } = run(fault + &generate::edn(&history), "--html page.html");
     assert_eq!(status, 1);
     let page = folder.path().join("page.html");
     let html = fs::read_to_string(&page).unwrap();
@@ -467,22 +510,22 @@ fn the_page_of_ten_thousand_operations_works_in_a_browser() {
     .unwrap();
     let named = std::env::var("CHROMIUM");
     let mut browser = Command::new(named.as_deref().unwrap_or("chromium"));
-    browser.args("--headless --disable-gpu --no-first-run --disable-background-networking --disable-component-update --window-size=1400,900 --dump-dom".split(' '));
+    browser.args(
+        "--headless --disable-gpu --no-first-run --disable-background-networking \
+         --disable-component-update --window-size=1400,900 --dump-dom"
+            .split(' '),
+    );
     browser.args((page.metadata().unwrap().uid() == 0).then_some("--no-sandbox"));
-    match browser
+    let output = browser
         .arg(format!("--user-data-dir={}", folder.path().display()))
         .arg(&page)
         .output()
-    {
-        Err(error) if named.is_err() => eprintln!("the page is not tested: chromium: {error}"),
-        output => {
-            let document = String::from_utf8(output.unwrap().stdout).unwrap();
-            let title = document
-                .lines()
-                .find(|line| line.contains("<title>"))
-                .unwrap();
-            println!("{title}");
-            assert!(title.contains("<title>passed"));
-        }
-    }
+        .expect("Chromium is on the path, or CHROMIUM names a browser");
+    let document = String::from_utf8(output.stdout).unwrap();
+    let title = document
+        .lines()
+        .find(|line| line.contains("<title>"))
+        .unwrap();
+    println!("{title}");
+    assert!(title.contains("<title>passed"));
 }

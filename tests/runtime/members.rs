@@ -1,5 +1,5 @@
-//! Processes of the `quorate` command, for tests and benchmarks: single commands, and the members of a
-//! cluster.
+//! Processes of the `quorate` command, for tests and benchmarks: single commands, and the members
+//! of a cluster.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -29,12 +29,24 @@ pub(crate) fn quorate(arguments: &str) -> Command {
     command
 }
 
+/// The result of a command that has ended.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Finished {
+    pub(crate) status: i32,
+    pub(crate) output: String,
+    pub(crate) errors: String,
+}
+
 /// Runs a command without input. Returns its exit status, output and errors.
-pub(crate) fn run(command: &mut Command) -> (i32, String, String) {
+pub(crate) fn run(command: &mut Command) -> Finished {
     let output = command.stdin(Stdio::null()).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     let status = output.status.code().unwrap();
-    (status, text(output.stdout), text(output.stderr))
+    Finished {
+        status,
+        output: text(output.stdout),
+        errors: text(output.stderr),
+    }
 }
 
 /// Sends a command, its words separated by spaces. Returns the reply as text.
@@ -62,9 +74,11 @@ pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// A [`LocalCluster`] in a temporary directory, with methods that panic instead of returning errors.
+/// A [`LocalCluster`] in a temporary directory, with methods that panic instead of returning
+/// errors.
 pub(crate) struct Members {
-    /// Declared before the directory, so that the members are killed before their files are removed.
+    /// Declared before the directory, so that the members are killed before their files are
+    /// removed.
     local: LocalCluster,
     pub(crate) directory: TempDir,
     /// The arguments of `ulimit` for members that start from now on.
@@ -144,7 +158,8 @@ impl Members {
         ready
     }
 
-    /// The command line of a member, with the cluster's options and limit, and these further options.
+    /// The command line of a member, with the cluster's options and limit, and these further
+    /// options.
     fn launch_with(&self, id: usize, options: &str) -> Launch {
         let shared = self.options.split_whitespace();
         let mut launch = self
@@ -225,7 +240,7 @@ impl Members {
     }
 
     /// Runs `quorate client` with the cluster's settings and these arguments.
-    pub(crate) fn client(&self, arguments: &str) -> (i32, String, String) {
+    pub(crate) fn client(&self, arguments: &str) -> Finished {
         let mut command = quorate("client --config");
         command.arg(&self.settings[0]);
         run(command.args(arguments.split_whitespace()))

@@ -12,7 +12,7 @@ use quorate_server::redis::resp::Value;
 use quorate_simulator::recordings::{check_history, examine};
 
 use crate::SetOnDrop;
-use crate::members::{Members, eventually, quorate, run};
+use crate::members::{Finished, Members, eventually, quorate, run};
 
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -23,8 +23,8 @@ struct Increments {
     unknown: i64,
 }
 
-/// Increments `key` at one member until that fails, then at the next. Reads the key of another client after
-/// each increment.
+/// Increments `key` at one member until that fails, then at the next. Reads the key of another
+/// client after each increment.
 fn increment(
     members: &[SocketAddr],
     [key, other]: [&str; 2],
@@ -61,8 +61,8 @@ fn increment(
     increments
 }
 
-/// Kills the leader of three members `kills` times while clients increment, and checks all histories.
-/// Returns the last leader's `INFO`.
+/// Kills the leader of three members `kills` times while clients increment, and checks all
+/// histories. Returns the last leader's `INFO`.
 fn kill_leaders(kills: usize, options: &str) -> String {
     let mut members = Members::prepare("raft", 3, options)
         .recorded()
@@ -140,8 +140,8 @@ fn inject_fault(members: &mut Members, rng: &mut Rng, count: usize) {
     members.serve(id, "");
 }
 
-/// Lets eight clients do `operations` operations at the first `servers` members, while `fault` injects
-/// faults.
+/// Lets eight clients do `operations` operations at the first `servers` members, while `fault`
+/// injects faults.
 fn run_clients(
     members: &mut Members,
     servers: usize,
@@ -223,7 +223,8 @@ fn the_database_loses_no_quorum_write_in_ten_thousand_operations() {
     assert!(8 < boots, "{boots} boots");
 }
 
-/// Member 5 joins the ring and leaves it again. Member 0, which orders the steps, is killed like the others.
+/// Member 5 joins the ring and leaves it again. Member 0, which orders the steps, is killed like
+/// the others.
 #[test]
 fn the_database_loses_no_quorum_write_while_its_ring_changes() {
     let mut rng = Rng::with_seed(6);
@@ -261,7 +262,7 @@ fn a_read_of_an_older_version_is_found() {
     assert_eq!(one.ask(0, "SET k v"), "OK");
     assert_eq!(other.ask(0, "GET k"), "(nothing)");
     let recordings: Vec<PathBuf> = [one.stop_recording(), other.stop_recording()].concat();
-    let violation = check_history(&recordings, 0).unwrap_err();
+    let violation = check_history(&recordings, 0).unwrap_err().to_string();
     let expected = "n0 read k as None, version None, after ";
     assert!(violation.starts_with(expected), "{violation}");
 }
@@ -287,7 +288,7 @@ fn a_recording_never_replaces_a_file() {
     std::fs::write(&file, "something else").unwrap();
     let mut command = quorate("serve --bootstrap --config");
     command.arg(&members.settings[0]).arg("--record").arg(&file);
-    let (status, _, errors) = run(&mut command);
+    let Finished { status, errors, .. } = run(&mut command);
     assert_eq!(status, 2);
     assert!(errors.contains("give --record a new file"), "{errors}");
     assert_eq!(std::fs::read(&file).unwrap(), b"something else");

@@ -20,14 +20,15 @@ use quorate_server::redis::remote::display;
 use quorate_server::redis::resp::Value;
 use quorate_server::served::Served as _;
 
-use crate::members::{Members, TIMEOUT, eventually};
+use crate::members::{Finished, Members, TIMEOUT, eventually};
 use crate::{SetOnDrop, store};
 
 fn start() -> Members {
     Members::start("register", 3, "--insecure")
 }
 
-/// A caller whose attempts are short, because a write through a killed member waits for its whole attempt.
+/// A caller whose attempts are short, because a write through a killed member waits for its whole
+/// attempt.
 fn caller(members: &Members) -> Caller {
     let policy = Policy::of(members.cluster.protocol, Duration::from_secs(4));
     Caller::start(&members.cluster, policy).unwrap()
@@ -56,7 +57,8 @@ fn call(key: &str, call: CasCall<Option<String>>) -> Call {
     KeyValueCall { key, call }
 }
 
-/// Writes and reads three keys until `stop` is set. Records each call before it starts and after it returns.
+/// Writes and reads three keys until `stop` is set. Records each call before it starts and after it
+/// returns.
 fn run_client(
     number: u32,
     caller: &Caller,
@@ -126,7 +128,8 @@ fn the_register_is_linearizable_while_members_restart() {
     linearizable(&KeyValue::default(), &history).unwrap();
 }
 
-/// Members without their journals must not restart as new ones: only one that knew their disks could notice.
+/// Members without their journals must not restart as new ones: only one that knew their disks
+/// could notice.
 #[test]
 fn the_register_is_not_linearizable_if_a_majority_loses_its_journals() {
     let mut members = start();
@@ -292,24 +295,28 @@ fn the_client_command_reports_values_and_unknown_outcomes() {
     let read = client(&members, "get nothing");
     assert_eq!(read, (1, nothing(), absent.into()));
     let long = format!("put key {}", "v".repeat(769));
-    let (status, _, errors) = client(&members, &long);
+    let Finished { status, errors, .. } = client(&members, &long);
     assert_eq!(status, 2);
     assert!(errors.contains("and a value 768"), "{errors}");
     for command in ["cas key old new", "incr key"] {
-        let (status, _, errors) = client(&members, command);
+        let Finished { status, errors, .. } = client(&members, command);
         assert_eq!(status, 2);
         assert!(errors.contains("(Herlihy 1991"), "{errors}");
     }
     members.kill(0);
-    assert_eq!(client(&members, "get key").1, "-value\n");
+    assert_eq!(client(&members, "get key").output, "-value\n");
     members.kill(1);
-    let (status, _, errors) = client(&members, "--timeout=0.3 put key other");
+    let Finished { status, errors, .. } = client(&members, "--timeout=0.3 put key other");
     assert_eq!(status, 3);
     let expected = "quorate: unknown outcome: ";
     assert!(errors.starts_with(expected), "{errors}");
     let expected = "may or may not take effect, now or later";
     assert!(errors.contains(expected), "{errors}");
-    let (status, output, errors) = client(&members, "--timeout=0.3 get key");
+    let Finished {
+        status,
+        output,
+        errors,
+    } = client(&members, "--timeout=0.3 get key");
     assert_eq!((status, output), (3, nothing()));
     let expected = "quorate: unknown outcome: no reply in time";
     assert!(errors.starts_with(expected), "{errors}");

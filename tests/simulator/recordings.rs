@@ -1,4 +1,5 @@
-//! `check-history` reads recordings without the runtime's types: both must number the variants alike.
+//! `check-history` reads recordings without the runtime's types: both must number the variants
+//! alike.
 
 use std::time::{Duration, Instant};
 
@@ -35,7 +36,7 @@ fn read(bytes: &[u8]) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, bytes).unwrap();
     quorate_check_history::read(&[file.path().into()], 10).map_or_else(
-        |why| why,
+        |why| why.to_string(),
         |history| {
             let calls = history.records.iter().map(|call| {
                 format!(

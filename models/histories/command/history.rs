@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
+use crate::error::Error;
 use crate::value::Value;
 
 /// The end of an operation.
@@ -10,7 +11,8 @@ use crate::value::Value;
 pub enum Outcome {
     /// The operation took effect, with this result.
     Ok(Value),
-    /// The operation took effect, and its event repeats the argument, as Jepsen does if there is no other result.
+    /// The operation took effect, and its event repeats the argument, as Jepsen does if there is no
+    /// other result.
     Echo,
     /// The operation has no effect, and never will.
     Failed,
@@ -106,12 +108,13 @@ impl History {
         *self.notes.entry(note).or_default() += 1;
     }
 
-    /// Takes each argument and result as a pair of key and value, as `jepsen.independent` writes them.
+    /// Takes each argument and result as a pair of key and value, as `jepsen.independent` writes
+    /// them.
     ///
     /// # Errors
     ///
     /// The line of a value that is no such pair.
-    pub fn split_keys(&mut self) -> Result<(), String> {
+    pub fn split_keys(&mut self) -> Result<(), Error> {
         for record in self
             .records
             .iter_mut()
@@ -122,7 +125,7 @@ impl History {
                 value
                     .tuple("[key value]")
                     .cloned()
-                    .map_err(|why| format!("line {line}: {why}"))
+                    .map_err(|reason| Error::Line { line, reason })
             };
             match &record.outcome {
                 // A read that has no line for its call shows its key only in the result.
@@ -138,7 +141,10 @@ impl History {
             {
                 let [key, result] = pair(result, end)?;
                 if key != record.key {
-                    return Err(format!("line {end}: {}", key.is_not("the key of the call")));
+                    return Err(Error::Line {
+                        line: end,
+                        reason: key.is_not("the key of the call"),
+                    });
                 }
                 record.outcome = Outcome::Ok(result);
             }

@@ -5,15 +5,16 @@ use quorate_protocols::storage::cap::{Cap, Epoch, Event, Message, Role, Setting}
 use super::history::Detail;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{LINEARIZABLE, of_ap};
+use super::script::Op::{Delete, Put};
 use super::{KEY, Model, State, call, recovering, world};
 use crate::prelude::*;
 
-/// Under every cut of one node or one link, every operation ends, the epochs come to rest, and a
+/// Under every cut of one node or one link, every operation ends, the epochs stop changing, and a
 /// node that is connected to a majority acknowledges the next put.
 const SERVES: &str = "serves while a cut lasts";
-/// Under every such cut, each version reaches every node to which a path leads.
+/// Under every cut of one node or one link, each version reaches every node to which a path leads.
 const SPREADS: &str = "versions spread while a cut lasts";
-/// Once faults have ended, no operation stays pending, also with a minority down for good.
+/// Once faults have ended, no operation stays pending, even if a minority stays down.
 const FREED: &str = "pending operations are freed";
 
 const BOUND: Duration = Duration::from_secs(5);
@@ -27,9 +28,10 @@ fn epochs(state: &State<'_>) -> Vec<Epoch> {
     state.disks().map(|(_, disk)| disk.epoch).collect()
 }
 
-/// The nodes up to the first one that is connected to a majority. So only that one can serve the
-/// new put, and a deaf n0 has just claimed an epoch. As the cuts vary, the serving node is at
-/// either end of a broken link, and away from it.
+/// The nodes at which the new put is tried: all nodes up to the first one that is connected to a
+/// majority. Only the last of them can serve the put, and if n0 cannot receive, n0 has just claimed
+/// an epoch. Across all cuts, this tests a serving node at either end of a broken link, and one
+/// away from that link.
 fn contacts(all: NodeSet, cut: &Cut) -> NodeSet {
     let first = cut.with_majority(all).iter().next();
     all.iter().filter(|node| Some(*node) <= first).collect()
@@ -53,18 +55,18 @@ fn cp(nodes: usize, make: Make<'_, Cap>) -> Model {
                 recovery
                     .without_history()
                     .then_keeps(BOUND, epochs)
-                    .then_serves(contacts(all, cut), call('Z', 999, KEY), |event| {
+                    .then_serves(contacts(all, cut), call(Put("Z"), 999, KEY), |event| {
                         matches!(event, Event::Done { .. })
                     })
             },
         )
 }
 
-/// n0 leads, and has a put under way. Then n1 is called, and claims an epoch.
+/// n0 leads, and has a put in progress. Then n1 is called, and claims an epoch.
 fn rivals(make: Make<'_, Cap>) -> Model {
     cp(3, make)
-        .client_at(NodeId(0), [call('A', 0, KEY)])
-        .client_at(NodeId(1), [call('B', 1, KEY)])
+        .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
+        .client_at(NodeId(1), [call(Put("B"), 1, KEY)])
         .begins_after(&[
             "client 0 calls n0",
             "n2 receives from n0: Query",
@@ -73,7 +75,7 @@ fn rivals(make: Make<'_, Cap>) -> Model {
         ])
 }
 
-/// True if no node has an earlier version than a node that it hears.
+/// True if no node has an earlier version than a node from which it can receive.
 fn has_spread(state: &State<'_>, cut: &Cut) -> bool {
     state.disks().all(|(from, sender)| {
         state.disks().all(|(to, receiver)| {
@@ -85,8 +87,8 @@ fn has_spread(state: &State<'_>, cut: &Cut) -> bool {
 fn ap(make: Make<'_, Cap>) -> Model {
     let all = NodeSet::first(3);
     of_ap(world(3, Setting::AP, &[], Detail::Order, make))
-        .client_at(NodeId(0), [call('A', 0, KEY)])
-        .client_at(NodeId(2), [call('-', 1, KEY)])
+        .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
+        .client_at(NodeId(2), [call(Delete, 1, KEY)])
         .tolerates_cuts(
             SPREADS,
             BOUND,
@@ -95,7 +97,7 @@ fn ap(make: Make<'_, Cap>) -> Model {
             |recovery, _| {
                 recovery.without_history().then_serves(
                     NodeSet::first(1),
-                    call('Z', 999, KEY),
+                    call(Put("Z"), 999, KEY),
                     |event| matches!(event, Event::Done { .. }),
                 )
             },
@@ -120,7 +122,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(89, 355, || {
             cp(5, &Variant::correct)
-                .client_at(NodeId(1), [call('A', 0, KEY)])
+                .client_at(NodeId(1), [call(Put("A"), 0, KEY)])
                 .begins_after(&[
                     "client 0 calls n1",
                     "n0 receives from n1: Query",

@@ -1,7 +1,7 @@
 //! Model of [`quorate_protocols::storage::database`].
 //!
-//! Here are the worlds of reads and writes at consistency levels. `repair`, `transactions`, `request_ids` and
-//! `sessions` have those of their subjects.
+//! This file has the worlds of reads and writes at consistency levels. Further worlds are in the
+//! modules `repair`, `transactions`, `request_ids` and `sessions`.
 
 use quorate_protocols::storage::database::{
     Call, Conflicts, Database, Event, Hints, Level, Limits, Placement, Promises, QuorumMode,
@@ -16,6 +16,7 @@ pub(crate) mod obsolete;
 pub(crate) mod properties;
 mod repair;
 mod request_ids;
+pub(crate) mod script;
 mod sessions;
 pub(crate) mod transactions;
 
@@ -29,21 +30,24 @@ use properties::{
 };
 
 use crate::prelude::*;
+use script::Op::{Delete, Read, SetClockBack, SuspectFirst, Write, WriteBothKeys};
+use script::Script;
 
 /// The key of most worlds.
 pub(crate) const KEY: &str = "x";
 
-/// The most timers that fire in a recovery: a few for each pair of nodes.
+/// The maximum number of timers that fire in a recovery: a few for each pair of nodes.
 const ROUNDS: u32 = 30;
 
 /// A cluster, and the levels of its clients.
 #[derive(Clone, Copy)]
 struct Cluster {
-    /// Replicas of all keys.
+    /// The number of nodes that replicate all keys.
     replicas: usize,
-    /// Nodes that replicate nothing. If there are any, clients call them alone.
+    /// The number of nodes that replicate nothing. If there are any, clients call only these nodes.
     coordinators: usize,
-    /// The last replicas, in a second data centre. Of two coordinators, the second one is there too.
+    /// The number of replicas, counted from the last, that are in a second data centre. If there
+    /// are two coordinators, the second one is in that data centre too.
     remote: usize,
     read: Level,
     write: Level,
@@ -155,57 +159,61 @@ impl Cluster {
     }
 }
 
-/// The calls of each client. A capital letter writes itself, `-` deletes, `r` reads. A small letter from `a`
-/// to `e` writes itself under the key `y`, too, as a batch. A digit says that so many replicas are suspected,
-/// the first ones. The client's clock shows 10 at its first call, 20 at its second, and so on; `<` sets it
-/// back to 1.
-fn scripts(clients: &[&str], cluster: Cluster) -> Vec<Vec<Call>> {
+/// Translates scripts into the calls of each client. A client's clock shows 10 at its first call,
+/// 20 at its second, and so on.
+fn scripts(clients: &[Script], cluster: Cluster) -> Vec<Vec<Call>> {
     let mut call_ids = 0;
-    let scripts = clients.iter().map(|letters| {
+    let scripts = clients.iter().map(|ops| {
         let mut now = 10;
         let mut calls = Vec::new();
-        for letter in letters.chars() {
-            if letter == '<' {
-                now = 1;
-            } else if let Some(count) = letter.to_digit(10) {
-                let nodes = NodeSet::first(count as usize);
-                calls.push(Call::Suspect { nodes });
-            } else {
-                calls.push(call(letter, cluster, call_ids, now));
-                call_ids += 1;
-                now += 10;
-            }
+        for &op in *ops {
+            let write = |writes| write_call(writes, cluster, call_ids, now);
+            let cell = |key: &str, value: &str| (key.to_owned(), Some(value.to_owned()));
+            let call = match op {
+                SetClockBack => {
+                    now = 1;
+                    continue;
+                }
+                SuspectFirst(count) => {
+                    let nodes = NodeSet::first(count);
+                    calls.push(Call::Suspect { nodes });
+                    continue;
+                }
+                Read => Call::Read {
+                    call_id: call_ids,
+                    key: KEY.to_owned(),
+                    level: cluster.read,
+                    token: Token::default(),
+                },
+                Write(value) => write(vec![cell(KEY, value)]),
+                WriteBothKeys(value) => write(vec![cell(KEY, value), cell("y", value)]),
+                Delete => write(vec![(KEY.to_owned(), None)]),
+            };
+            calls.push(call);
+            call_ids += 1;
+            now += 10;
         }
         calls
     });
     scripts.collect()
 }
 
-fn call(letter: char, cluster: Cluster, call_id: CallId, now: u64) -> Call {
-    let (key, value, token) = (KEY.to_owned(), Some(letter.to_string()), Token::default());
-    let writes = match letter {
-        'r' => {
-            return Call::Read {
-                call_id,
-                key,
-                level: cluster.read,
-                token,
-            };
-        }
-        '-' => vec![(key, None)],
-        'a'..='e' => vec![(key, value.clone()), ("y".to_owned(), value)],
-        _ => vec![(key, value)],
-    };
+fn write_call(
+    writes: Vec<(String, Option<String>)>,
+    cluster: Cluster,
+    call_id: CallId,
+    now: u64,
+) -> Call {
     Call::Write {
         call_id,
         now,
         writes,
         level: cluster.write,
-        token,
+        token: Token::default(),
     }
 }
 
-/// The id of a call that is answered.
+/// The id of a call, or `None` if the call gets no answer.
 fn call_id(call: &Call) -> Option<CallId> {
     match call {
         Call::Write { call_id, .. }
@@ -228,15 +236,17 @@ fn answered_call(event: &Event) -> CallId {
 
 type Model<G = History> = World<Variant<Database>, G>;
 
-/// The id of the call after a recovery, and its clock reading: beyond those of all scripts.
+/// The id of the call after a recovery, and its clock reading. The value is larger than any that a
+/// script uses.
 const NEW_CALL: u64 = 2_000;
 
 /// A write after a recovery.
 pub(crate) fn new_write() -> Call {
-    call('Z', QUORUM, NEW_CALL, NEW_CALL)
+    let writes = vec![(KEY.to_owned(), Some("Z".to_owned()))];
+    write_call(writes, QUORUM, NEW_CALL, NEW_CALL)
 }
 
-/// True of the answer to a call after a recovery, if it succeeded.
+/// True for the answer to a call after a recovery, if it succeeded.
 pub(crate) fn is_served(event: &Event) -> bool {
     answered_call(event) == NEW_CALL
         && matches!(
@@ -250,7 +260,7 @@ pub(crate) fn is_served(event: &Event) -> bool {
         )
 }
 
-/// Adds *new calls are served*: the calls under way return, and then this one succeeds.
+/// Adds *new calls are served*: the calls in progress return, and then `call` succeeds.
 fn serving<G: Ghost<Variant<Database>>>(world: Model<G>, cluster: Cluster, call: Call) -> Model<G> {
     serving_in(world, cluster, call, |volatile| volatile)
 }
@@ -288,22 +298,22 @@ fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
 fn clients<G: Ghost<Variant<Database>>>(
     name: &str,
     cluster: Cluster,
-    letters: &[&str],
+    ops: &[Script],
     ghost: G,
     make: Make<'_, Database>,
 ) -> Model<G> {
     let world = World::new(name, cluster.machines(make), ghost);
-    let scripts = scripts(letters, cluster).into_iter();
+    let scripts = scripts(ops, cluster).into_iter();
     let world = scripts.fold(world, World::client);
     serving(world.contacts(cluster.contacts()), cluster, new_write())
 }
 
 /// A world of reads and writes.
-fn world(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database>) -> Model {
+fn world(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
     let observed = [REGULAR, MONOTONIC, RETURN_ONCE].into_iter();
     observed
         .fold(
-            clients(name, cluster, letters, History::default(), make),
+            clients(name, cluster, ops, History::default(), make),
             |world, property| {
                 world.always_observed(property, move |seen| !seen.ghost.violations.of(property))
             },
@@ -313,10 +323,10 @@ fn world(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database
         .always_of_nodes(PLACEMENT, move |nodes| {
             only_replicas_have_it(nodes, cluster)
         })
-        // Each call under way needs its own retry timer, once.
+        // Each call in progress needs its own retry timer, once.
         .recovers_for_clients(
             CALLS_RETURN,
-            letters.len().try_into().unwrap_or(u32::MAX),
+            ops.len().try_into().unwrap_or(u32::MAX),
             nobody_waits,
         )
         .sometimes_observed("a read finds a write", |seen| seen.ghost.is_found)
@@ -326,10 +336,11 @@ fn world(name: &str, cluster: Cluster, letters: &[&str], make: Make<'_, Database
 }
 
 /// A world of the correct machine.
-fn correct(name: &str, cluster: Cluster, letters: &[&str]) -> Model {
-    let world = world(name, cluster, letters, &Variant::correct)
+fn correct(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
+    let world = world(name, cluster, ops, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        // Retries are in the network already: they matter to *calls return* alone.
+        // A retry only repeats messages that are already in the network, so retries matter only to
+        // *calls return*.
         .never("fire Retry");
     match cluster.read_repair {
         ReadRepair::Blocking => world,
@@ -354,7 +365,7 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
         ..QUORUM
     };
     let replicas = cluster.replicas();
-    world(name, cluster, &["A", "r"], make)
+    world(name, cluster, &[&[Write("A")], &[Read]], make)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .contacts(NodeSet::first(2))
         .tolerates_cuts(
@@ -374,12 +385,13 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
         )
 }
 
-/// A world of a mutant. It keeps obsolete messages, since they may matter to the mutant.
-fn mutant(cluster: Cluster, letters: &[&str], bug: Mutant) -> Model {
-    world(&name_of(bug), cluster, letters, &with(bug))
+/// A world with a seeded bug. It keeps obsolete messages, since they may matter to the buggy
+/// machine.
+fn mutant(cluster: Cluster, ops: &[Script], bug: Mutant) -> Model {
+    world(&name_of(bug), cluster, ops, &with(bug))
 }
 
-/// The database, its worlds and its mutants.
+/// The database, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     let worlds = [
         worlds(),
@@ -415,21 +427,25 @@ pub fn protocol() -> Protocol {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(17_200, 85_689, || {
-            correct("quorum", QUORUM, &["A", "rr"])
+            correct("quorum", QUORUM, &[&[Write("A")], &[Read, Read]])
                 .describe("one client writes, another reads twice, all at QUORUM")
                 .symmetric(QUORUM.replicas())
         }),
         Check::holds_by_subsumption(27_459, 28_371, || {
-            correct("two-writers", QUORUM, &["A", "B", "r"])
-                .describe("two clients write, a third reads, all at QUORUM")
-                .symmetric(QUORUM.replicas())
+            correct(
+                "two-writers",
+                QUORUM,
+                &[&[Write("A")], &[Write("B")], &[Read]],
+            )
+            .describe("two clients write, a third reads, all at QUORUM")
+            .symmetric(QUORUM.replicas())
         }),
         Check::holds(1_729, 6_031, || {
             let replicas = Cluster {
                 coordinators: 0,
                 ..QUORUM
             };
-            correct("replicas-coordinate", replicas, &["A", "r"])
+            correct("replicas-coordinate", replicas, &[&[Write("A")], &[Read]])
                 .describe("one client writes, another reads, both called at replicas")
                 .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
         })
@@ -440,7 +456,7 @@ fn worlds() -> Vec<Check> {
                 .describe("a cut begins during a write and a read, and a transaction follows")
         }),
         Check::holds_by_subsumption(19_086, 20_328, || {
-            correct("crash", QUORUM, &["A", "rr"])
+            correct("crash", QUORUM, &[&[Write("A")], &[Read, Read]])
                 .describe("one client writes, another reads twice; any one node crashes")
                 .symmetric(QUORUM.replicas())
                 .crashes(QUORUM.nodes(), 1)
@@ -451,7 +467,7 @@ fn worlds() -> Vec<Check> {
                 write: Level::All,
                 ..QUORUM
             };
-            correct("one-and-all", levels, &["A", "rr"])
+            correct("one-and-all", levels, &[&[Write("A")], &[Read, Read]])
                 .describe("one client writes at ALL, another reads twice at ONE")
                 // The second read may ask another replica.
                 .except(MONOTONIC)
@@ -463,7 +479,7 @@ fn worlds() -> Vec<Check> {
                 write: Level::One,
                 ..QUORUM
             };
-            correct("all-and-one", levels, &["A", "rr"])
+            correct("all-and-one", levels, &[&[Write("A")], &[Read, Read]])
                 .describe("one client writes at ONE, another reads twice at ALL")
                 .symmetric(QUORUM.replicas())
         }),
@@ -473,19 +489,27 @@ fn worlds() -> Vec<Check> {
                 write: Level::Two,
                 ..QUORUM
             };
-            correct("two-and-two", levels, &["AB", "r"])
+            correct("two-and-two", levels, &[&[Write("A"), Write("B")], &[Read]])
                 .describe("one client writes twice, another reads, all at TWO")
                 .symmetric(QUORUM.replicas())
         }),
         Check::holds(13_730, 69_359, || {
-            correct("no-read-repair", NO_READ_REPAIR, &["A", "rr"])
-                .describe("reads repair nothing, and are still regular")
-                .symmetric(QUORUM.replicas())
+            correct(
+                "no-read-repair",
+                NO_READ_REPAIR,
+                &[&[Write("A")], &[Read, Read]],
+            )
+            .describe("reads repair nothing, and are still regular")
+            .symmetric(QUORUM.replicas())
         }),
         Check::holds(14_301, 81_016, || {
-            correct("suspicions", ONE_COORDINATOR, &["A", "r", "13"])
-                .describe("a failure detector suspects one replica, then all three, and is wrong")
-                .sometimes_observed("a call is refused", |seen| seen.ghost.is_refused)
+            correct(
+                "suspicions",
+                ONE_COORDINATOR,
+                &[&[Write("A")], &[Read], &[SuspectFirst(1), SuspectFirst(3)]],
+            )
+            .describe("a failure detector suspects one replica, then all three, and is wrong")
+            .sometimes_observed("a call is refused", |seen| seen.ghost.is_refused)
         }),
         Check::holds(12_386, 83_546, || {
             let local = Cluster {
@@ -496,7 +520,7 @@ fn worlds() -> Vec<Check> {
                 write: Level::LocalQuorum,
                 ..QUORUM
             };
-            correct("local-quorum", local, &["A", "r"])
+            correct("local-quorum", local, &[&[Write("A")], &[Read]])
                 .describe("four replicas, one of them in another data centre; all at LOCAL_QUORUM")
                 .symmetric(NodeSet::first(3))
         }),
@@ -505,11 +529,16 @@ fn worlds() -> Vec<Check> {
                 retries_max: Some(1),
                 ..ONE_COORDINATOR
             };
-            world("timeout", impatient, &["A", "r"], &Variant::correct)
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                .describe("a call fails after one retry")
-                .symmetric(QUORUM.replicas())
-                .sometimes_observed("a call is given up", |seen| seen.ghost.is_failed)
+            world(
+                "timeout",
+                impatient,
+                &[&[Write("A")], &[Read]],
+                &Variant::correct,
+            )
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            .describe("a call fails after one retry")
+            .symmetric(QUORUM.replicas())
+            .sometimes_observed("a call is given up", |seen| seen.ghost.is_failed)
         })
         .cross_checked(),
     ]
@@ -519,48 +548,72 @@ fn worlds() -> Vec<Check> {
 fn mutants() -> Vec<Check> {
     vec![
         Check::violates(ONE_VERSION, 2, || {
-            mutant(QUORUM, &["A"], Mutant::StampPerReplica)
+            mutant(QUORUM, &[&[Write("A")]], Mutant::StampPerReplica)
                 .describe("each replica gives a write its own stamp")
         }),
         Check::violates(REGULAR, 17, || {
-            mutant(ONE_COORDINATOR, &["ABr"], Mutant::StampPerReplica)
-                .named("stamp-per-replica-loses-write")
-                .describe("each replica gives a write its own stamp, and a later write is lost")
+            mutant(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Write("B"), Read]],
+                Mutant::StampPerReplica,
+            )
+            .named("stamp-per-replica-loses-write")
+            .describe("each replica gives a write its own stamp, and a later write is lost")
         }),
         Check::violates(PLACEMENT, 3, || {
             let two = Cluster {
                 replicas: 2,
                 ..ONE_COORDINATOR
             };
-            mutant(two, &["A"], Mutant::ForwardsToAllNodes)
+            mutant(two, &[&[Write("A")]], Mutant::ForwardsToAllNodes)
                 .describe("each replica forwards a write to all nodes, and they store it")
         }),
         Check::violates(CALLS_RETURN, 0, || {
-            mutant(ONE_COORDINATOR, &["r"], Mutant::IgnoresEmptyReplies)
+            mutant(ONE_COORDINATOR, &[&[Read]], Mutant::IgnoresEmptyReplies)
                 .describe("an answer without a value does not count")
         }),
         Check::violates(REGULAR, 9, || {
-            mutant(QUORUM, &["2Ar"], Mutant::QuorumOfTheUnsuspected)
-                .describe("quorums are counted from the nodes that are not suspected")
+            mutant(
+                QUORUM,
+                &[&[SuspectFirst(2), Write("A"), Read]],
+                Mutant::QuorumOfTheUnsuspected,
+            )
+            .describe("quorums are counted from the nodes that are not suspected")
         }),
         Check::violates(MONOTONIC, 12, || {
-            mutant(QUORUM, &["A", "rr"], Mutant::RepairAfterTheAnswer)
-                .describe("a read returns first and repairs afterwards")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(
+                QUORUM,
+                &[&[Write("A")], &[Read, Read]],
+                Mutant::RepairAfterTheAnswer,
+            )
+            .describe("a read returns first and repairs afterwards")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(REGULAR, 8, || {
-            mutant(ONE_COORDINATOR, &["Ar"], Mutant::ReplyCountedTwice)
-                .describe("a repeated answer counts again")
+            mutant(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Read]],
+                Mutant::ReplyCountedTwice,
+            )
+            .describe("a repeated answer counts again")
         }),
         Check::violates(REGULAR, 16, || {
-            mutant(ONE_COORDINATOR, &["ABr"], Mutant::StoreUnconditionally)
-                .named("unconditional-store")
-                .describe("a replica stores the cell that arrives last, whatever its stamp")
+            mutant(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Write("B"), Read]],
+                Mutant::StoreUnconditionally,
+            )
+            .named("unconditional-store")
+            .describe("a replica stores the cell that arrives last, whatever its stamp")
         }),
         Check::violates(REGULAR, 13, || {
-            mutant(ONE_COORDINATOR, &["ABr"], Mutant::IncarnationForgotten)
-                .describe("after a restart, operation numbers begin anew")
-                .crashes(ONE_COORDINATOR.nodes(), 1)
+            mutant(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Write("B"), Read]],
+                Mutant::IncarnationForgotten,
+            )
+            .describe("after a restart, operation numbers begin anew")
+            .crashes(ONE_COORDINATOR.nodes(), 1)
         }),
         Check::violates(SERVED, 3, || {
             let replicas = Cluster {
@@ -570,17 +623,19 @@ fn mutants() -> Vec<Check> {
             world(
                 "coordinator-not-repaired",
                 replicas,
-                &["A", "r"],
+                &[&[Write("A")], &[Read]],
                 &with(CoordinatorNotRepaired),
             )
             .describe("a read repairs every stale replica but the one that coordinates it")
         }),
         Check::violates(RETURN_ON_FAIR_RUNS, 4, || {
-            mutant(ONE_COORDINATOR, &["r"], Mutant::IgnoresEmptyReplies).named("read-never-returns")
-            .describe(
-                "an answer without a value does not count, so a fair run ends with a read waiting",
-            )
-            .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
+            mutant(ONE_COORDINATOR, &[&[Read]], Mutant::IgnoresEmptyReplies)
+                .named("read-never-returns")
+                .describe(
+                    "an answer without a value does not count, so a fair run ends with a \
+                     read waiting",
+                )
+                .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
         }),
         Check::violates(SERVES_UNDER_CUTS, 1, || {
             under_cuts("writes-wait-for-all", &with(Mutant::WritesWaitForAll))
@@ -588,27 +643,31 @@ fn mutants() -> Vec<Check> {
                 .describe("a write at QUORUM waits for all replicas")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(ONE_COORDINATOR, &["A"], Mutant::NoRetries)
+            mutant(ONE_COORDINATOR, &[&[Write("A")]], Mutant::NoRetries)
                 .describe("lost messages are not sent again")
         }),
     ]
 }
 
-/// Worlds of the correct machine that take away something it assumes or has.
+/// Worlds in which the correct machine fails, because an assumption or a feature is removed.
 fn weakened() -> Vec<Check> {
-    let weak = |name, cluster, letters: &[&str]| world(name, cluster, letters, &Variant::correct);
+    let weak = |name, cluster, ops: &[Script]| world(name, cluster, ops, &Variant::correct);
     vec![
         Check::violates(MONOTONIC, 12, move || {
-            weak("unrepaired", NO_READ_REPAIR, &["A", "rr"])
-                .describe("reads repair nothing")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            weak(
+                "unrepaired",
+                NO_READ_REPAIR,
+                &[&[Write("A")], &[Read, Read]],
+            )
+            .describe("reads repair nothing")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(REGULAR, 8, move || {
             let levels = Cluster {
                 read: Level::One,
                 ..ONE_COORDINATOR
             };
-            weak("quorum-and-one", levels, &["Ar"])
+            weak("quorum-and-one", levels, &[&[Write("A"), Read]])
                 .describe("writes at QUORUM and reads at ONE need not intersect")
         }),
         Check::violates(VISIBLE, 4, move || {
@@ -616,11 +675,11 @@ fn weakened() -> Vec<Check> {
                 coordinators: 1,
                 ..SLOPPY
             };
-            weak("sloppy", sloppy, &["A"])
+            weak("sloppy", sloppy, &[&[Write("A")]])
                 .describe("in a sloppy quorum, a hint counts as an acknowledgement")
         }),
         Check::violates(REGULAR, 9, move || {
-            weak("sloppy-and-read", SLOPPY, &["A", "r"])
+            weak("sloppy-and-read", SLOPPY, &[&[Write("A")], &[Read]])
                 .describe("a read at QUORUM misses a write with a sloppy quorum")
         }),
         Check::violates(REGULAR, 6, move || {
@@ -631,68 +690,79 @@ fn weakened() -> Vec<Check> {
                 write: Level::LocalQuorum,
                 ..QUORUM
             };
-            weak("two-data-centres", local, &["Ar"]).describe(
+            weak("two-data-centres", local, &[&[Write("A"), Read]]).describe(
                 "a client writes at LOCAL_QUORUM in one data centre and reads so in another",
             )
         }),
         Check::violates(VISIBLE, 7, move || {
-            weak("lying-disk", ONE_COORDINATOR, &["A"])
+            weak("lying-disk", ONE_COORDINATOR, &[&[Write("A")]])
                 .describe("a disk loses what it acknowledged")
                 .crashes(ONE_COORDINATOR.nodes(), 1)
                 .disk(Disk::Lying)
         }),
         Check::violates(NEWER_WINS, 10, move || {
-            weak("slow-clock", QUORUM, &["A", "<B"])
-                .describe("the second of two writers has a slow clock and has read nothing")
-                .always_observed(NEWER_WINS, |seen| !seen.ghost.violations.of(NEWER_WINS))
+            weak(
+                "slow-clock",
+                QUORUM,
+                &[&[Write("A")], &[SetClockBack, Write("B")]],
+            )
+            .describe("the second of two writers has a slow clock and has read nothing")
+            .always_observed(NEWER_WINS, |seen| !seen.ghost.violations.of(NEWER_WINS))
         }),
     ]
 }
 
-/// The obligations of the reductions that the worlds use, in small ones. A stamp names its writer and breaks
-/// ties by it, so nodes that clients call are not symmetric.
+/// The obligations of the reductions that the worlds use, checked in small worlds. A stamp names
+/// its writer and breaks ties by node id, so nodes that clients call are not symmetric.
 fn obligations() -> Vec<Obligation> {
     let two = |cluster: Cluster| Cluster {
         replicas: 2,
         coordinators: 1,
         ..cluster
     };
-    let symmetric = |name, cluster: Cluster, letters: &'static [&'static str]| {
+    let symmetric = |name, cluster: Cluster, ops: &'static [Script]| {
         Obligation::symmetric(name, move || {
-            correct("", cluster, letters).symmetric(cluster.replicas())
+            correct("", cluster, ops).symmetric(cluster.replicas())
         })
     };
-    let obsolete = |name, letters: &'static [&'static str], bug| {
+    let obsolete = |name, ops: &'static [Script], bug| {
         Obligation::obsolete(name, move || {
-            mutant(two(QUORUM), letters, bug)
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            mutant(two(QUORUM), ops, bug).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
     vec![
         Obligation::obsolete("obsolete reads and writes", move || {
-            correct("", two(QUORUM), &["A", "r"])
+            correct("", two(QUORUM), &[&[Write("A")], &[Read]])
         }),
         Obligation::obsolete("obsolete without read repair", move || {
-            correct("", two(NO_READ_REPAIR), &["A", "r"])
+            correct("", two(NO_READ_REPAIR), &[&[Write("A")], &[Read]])
         }),
         Obligation::obsolete("obsolete with a crash", move || {
-            correct("", two(LEVEL_ONE), &["A", "r"]).crashes(NodeSet::first(3), 1)
+            correct("", two(LEVEL_ONE), &[&[Write("A")], &[Read]]).crashes(NodeSet::first(3), 1)
         }),
-        obsolete("obsolete repair", &["A", "r"], Mutant::RepairAfterTheAnswer),
+        obsolete(
+            "obsolete repair",
+            &[&[Write("A")], &[Read]],
+            Mutant::RepairAfterTheAnswer,
+        ),
         obsolete(
             "unconditional stores are obsolete",
-            &["A", "B"],
+            &[&[Write("A")], &[Write("B")]],
             Mutant::StoreUnconditionally,
         )
         .refuted(),
-        symmetric("symmetric replicas", ONE_COORDINATOR, &["A", "r"]),
+        symmetric(
+            "symmetric replicas",
+            ONE_COORDINATOR,
+            &[&[Write("A")], &[Read]],
+        ),
         symmetric(
             "two symmetric replicas",
             Cluster {
                 replicas: 2,
                 ..QUORUM
             },
-            &["A", "B", "r"],
+            &[&[Write("A")], &[Write("B")], &[Read]],
         ),
         symmetric(
             "symmetric coordinators",
@@ -701,7 +771,7 @@ fn obligations() -> Vec<Obligation> {
                 coordinators: 0,
                 ..QUORUM
             },
-            &["A", "B"],
+            &[&[Write("A")], &[Write("B")]],
         )
         .refuted(),
     ]

@@ -12,6 +12,8 @@ use quorate_protocols::values::clock::{Dot, Vector};
 use super::history::History;
 pub(super) use super::history::{CLIENT_NOT_BACK, EFFECTS_WIN, NOT_BACK};
 use super::mutants::edit;
+use super::script::Op::{Delete, Get, Put, PutOwnKey};
+use super::script::Script;
 use super::{KEY, Model, ROUNDS, call};
 
 /// The answers of a node are a function of the writes that it has received.
@@ -22,19 +24,22 @@ pub(super) const NOTHING_LOST: &str = "nothing is lost";
 pub(super) const NO_RESURRECTION: &str = "no resurrection";
 /// No call waits.
 pub(super) const AT_ONCE: &str = "answers at once";
-/// Once faults have ended, all nodes have seen and store the same, without tombstones.
+/// Once faults have ended, all nodes have seen the same writes and store the same values, without
+/// tombstones.
 pub(super) const RECOVERY: &str = "recovery";
 
-/// Without anti-entropy, a new write reaches all running nodes, with the earlier ones of its origin.
+/// Without anti-entropy, a new write reaches all running nodes, with the earlier ones of its
+/// origin.
 pub(super) const REPAIRS: &str = "the tree repairs itself";
 
 /// A node with a partial view bypasses no more children than its limit.
 pub(super) const BOUNDED_VIEWS: &str = "views are bounded";
 
-/// While a cut lasts, the members that a path joins agree, and get a new write of one of them.
+/// While a cut lasts, the members that are still connected by a path agree, and a new write at one
+/// of them reaches the others.
 pub(super) const SERVES: &str = "serves while a cut lasts";
-/// While a cut lasts that leaves a path between any two members, all drop their tombstones and
-/// their tallies.
+/// While a cut lasts that leaves a path between any two members, all members drop their tombstones
+/// and their tallies.
 pub(super) const FREED: &str = "tombstones are freed";
 
 pub(super) const SPREADS: &str = "a write reaches another node";
@@ -44,9 +49,10 @@ pub(super) const COEXIST: &str = "siblings coexist";
 type Disks<'a> = WithoutMessages<'a, Variant<Gossip>, History>;
 type State<'a> = Snapshot<'a, Variant<Gossip>, History>;
 
-/// Adds the properties. Those of gets and deletes need such calls.
-pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[&str]) -> Model {
-    let has = |letter| scripts.iter().any(|script| script.contains(letter));
+/// Adds all properties. The properties of gets and deletes are added only if `scripts` has such
+/// calls.
+pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Model {
+    let has = |op| scripts.iter().any(|script| script.contains(&op));
     let all = NodeSet::first(world.len());
     let is_partial = world.machines().any(|it| it.machine().is_partial);
     // All nodes but two may fail, unless there are too many such sets to try.
@@ -90,14 +96,14 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[&str]) -> Model
                 others.any(|(_, disk)| disk.cell(KEY).versions().contains(write))
             })
         });
-    if has('?') {
+    if has(Get) {
         world = world
             .always_observed(NOT_BACK, |seen| !seen.ghost.violates(NOT_BACK))
             .always_observed(CLIENT_NOT_BACK, |seen| {
                 !seen.ghost.violates(CLIENT_NOT_BACK)
             });
     }
-    if has('-') {
+    if has(Delete) {
         world = world.sometimes_without_messages(COLLECTED, |state| {
             let deletes = state.ghost.writes.iter().filter(|it| it.value.is_none());
             let deletes: Vec<Dot> = deletes.map(|write| write.dot).collect();
@@ -115,8 +121,8 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[&str]) -> Model
     world
 }
 
-/// Adds [`RECOVERY`] within so many timers, also with so many `failures` among the nodes that
-/// may fail.
+/// Adds [`RECOVERY`], which must succeed within `timers` timers, even if `failures` of the nodes in
+/// `may_fail` stay down.
 pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: NodeSet) -> Model {
     let gossip = world.machines().next().expect("a node").machine().clone();
     let goal = move |state: &State<'_>| {
@@ -132,7 +138,8 @@ pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: Nod
     })
 }
 
-/// Asks for [`REPAIRS`] in place of [`RECOVERY`], whichever of the nodes but the first are down for good.
+/// Replaces [`RECOVERY`] with [`REPAIRS`], which must hold even if nodes other than the first stay
+/// down.
 pub(super) fn repairs(world: Model) -> Model {
     let (first, count) = (NodeSet::first(1), world.len());
     let agree = |nodes: &[&Node<Variant<Gossip>>]| {
@@ -146,7 +153,7 @@ pub(super) fn repairs(world: Model) -> Model {
         |recovery| {
             recovery
                 .despite(count - 2, NodeSet::first(count).difference(first))
-                .then_reaches(first, call('N', 99), agree)
+                .then_reaches(first, call(Put("N"), 99), agree)
         },
     )
 }
@@ -187,13 +194,15 @@ pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Du
         .tolerates_cuts(SERVES, serves_within, cuts, agree, |recovery, cut| {
             let joined = joined(cut, all);
             let writer = joined.iter().take(1).collect();
-            recovery
-                .without_history()
-                .then_reaches(writer, call('9', 99), move |nodes| {
+            recovery.without_history().then_reaches(
+                writer,
+                call(PutOwnKey("9"), 99),
+                move |nodes| {
                     let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
                     let mut disks = nodes.map(|(_, node)| node.durable());
                     disks.all(|disk| disk.is_some_and(|disk| disk.values("9") == ["9"]))
-                })
+                },
+            )
         })
         .tolerates_cuts(FREED, freed_within, with_paths, is_clean, |recovery, _| {
             recovery.without_history()
@@ -211,7 +220,8 @@ fn values(disk: &Durable) -> Vec<String> {
     values
 }
 
-/// True if the nodes that run return the same values. Tombstones wait for the others.
+/// True if the running nodes return the same values. Tombstones are ignored, because collecting
+/// them needs the failed nodes.
 fn survivors_agree(state: &State<'_>) -> bool {
     let returned: Vec<_> = state
         .running()
@@ -227,7 +237,8 @@ fn returns_all(state: &State<'_>) -> bool {
     nodes.all(|node| (node.up()).is_some_and(|state| values(&state.durable) == remaining))
 }
 
-/// True if all disks are equal, without tombstones. Where the last writer wins, pasts are local bookkeeping.
+/// True if all disks are equal, without tombstones. Where the last writer wins, the `past` of a
+/// version is local bookkeeping and is not compared.
 fn is_equal_and_clean(state: &State<'_>, conflicts: Conflicts) -> bool {
     let mut disks: Vec<Durable> = state.disks().map(|(_, disk)| disk.clone()).collect();
     if conflicts == Conflicts::LastWriterWins {

@@ -1,6 +1,6 @@
 //! The worlds whose machines come from [`Gossip::new`], as those of `quorate serve` do.
 //!
-//! Only sizes are scaled down. The number of members is one of them: a world with partial views
+//! Only sizes are scaled down. The number of members is such a size: a world with partial views
 //! takes the settings of a cluster of [`LARGE`] members.
 
 use std::collections::VecDeque;
@@ -16,14 +16,17 @@ use super::properties::{
     self, BOUNDED_VIEWS, CLIENT_NOT_BACK, COEXIST, COLLECTED, FREED, RECOVERY, SERVES, SPREADS,
 };
 use super::rules::{self, FETCHES, IGNORED, PUSHES, RULES, SWEEPS, TIMERS, TRUTHFUL, latest};
+use super::script::Op::{BlindPut, Delete, Get, Put, PutOwnKey};
+use super::script::Script;
 use super::{Model, call, late_exchanges};
 use crate::prelude::*;
 use crate::trials::steps::{CutOff, Inputs, NodeState, Step, unbounded, with_rules};
 
 /// After one exchange without a loss, two nodes have seen the same writes.
 const ONE_EXCHANGE: &str = "one exchange suffices";
-/// Every member has seen all writes up to the time that some node takes for stable. And a node
-/// has seen all that the members of a side will ever write up to the time at which it is closed.
+/// Every member has seen all writes up to the time that some node considers stable. Also, if a node
+/// considers a side of the sweep tree closed up to some time, it has seen everything that the
+/// members of that side will ever write up to that time.
 const STABLE: &str = "stable times are true";
 /// Without a loss, a write reaches all N members by N − 1 pushes.
 const ONE_PUSH_EACH: &str = "a write takes one push for each member";
@@ -36,20 +39,20 @@ const LARGE: usize = 65;
 struct Scenario {
     machine: fn(NodeId) -> Gossip,
     /// The [calls](call) of the client at n0, of the client at n1, and so on. May be empty.
-    scripts: &'static [&'static str],
+    scripts: &'static [Script],
     /// The number of times that each value repeats its letter.
     value_bytes: usize,
-    /// True if the rules are asked of the messages of the world.
+    /// True if the rules are also checked for the messages of the world.
     has_message_rules: bool,
 }
 
-/// Two members that give a peer up after one retry.
+/// Two members that give up on a peer after one retry.
 const TWO: Scenario = Scenario {
     machine: |me| Gossip {
         retries_max: 1,
         ..Gossip::new(me, Group::first(2))
     },
-    scripts: &["A", "B"],
+    scripts: &[&[Put("A")], &[Put("B")]],
     value_bytes: 1,
     has_message_rules: true,
 };
@@ -73,7 +76,7 @@ const PARTIAL: Scenario = Scenario {
             members: Group::first(4),
             radix: 2,
             retries_max: 0,
-            // One child in place of four.
+            // A node may bypass one child instead of the deployed four.
             bypassed_max: large.bypassed_max / 4,
             ..large
         }
@@ -87,9 +90,36 @@ const DEEP_TREE: Scenario = Scenario {
         members: Group::first(8),
         ..(PARTIAL.machine)(me)
     },
-    scripts: &["AB"],
+    scripts: &[&[Put("A"), Put("B")]],
     ..TWO
 };
+
+/// Seventeen siblings and four other keys, then a put that replaces the siblings, and a delete.
+const MANY_WRITES: Script = &[
+    BlindPut("a"),
+    BlindPut("b"),
+    BlindPut("c"),
+    BlindPut("d"),
+    BlindPut("e"),
+    BlindPut("f"),
+    BlindPut("g"),
+    BlindPut("h"),
+    BlindPut("i"),
+    BlindPut("j"),
+    BlindPut("k"),
+    BlindPut("l"),
+    BlindPut("m"),
+    BlindPut("n"),
+    BlindPut("o"),
+    BlindPut("p"),
+    BlindPut("q"),
+    PutOwnKey("1"),
+    PutOwnKey("2"),
+    PutOwnKey("3"),
+    PutOwnKey("4"),
+    Put("A"),
+    Delete,
+];
 
 /// A world with all properties.
 fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
@@ -99,8 +129,8 @@ fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
     let mut world = World::new(name, machines, History::new(first.conflicts));
     let mut call_ids = 0..;
     for (contact, script) in (0..).map(NodeId).zip(scenario.scripts) {
-        let calls = script.chars().zip(call_ids.by_ref());
-        let mut calls: Vec<Call> = calls.map(|(letter, id)| call(letter, id)).collect();
+        let calls = script.iter().copied().zip(call_ids.by_ref());
+        let mut calls: Vec<Call> = calls.map(|(op, id)| call(op, id)).collect();
         for call in &mut calls {
             if let Call::Put { value, .. } = call {
                 *value = value.repeat(scenario.value_bytes);
@@ -149,7 +179,7 @@ fn towards(gossip: &Gossip, from: NodeId, to: NodeId) -> NodeId {
     below.or(parent(&from)).unwrap_or(from)
 }
 
-/// A world of the correct machine, with so many crashes of any nodes.
+/// A world of the correct machine, with up to `crashes` crashes of any nodes.
 fn correct(name: &str, scenario: Scenario, crashes: u32) -> Model {
     let gossip = (scenario.machine)(NodeId(0));
     let nodes = NodeSet::first(gossip.members.ids().len());
@@ -171,7 +201,7 @@ fn cut_off(name: &str, scenario: Scenario) -> Model {
 }
 
 /// Delivers all messages that a step causes and that `arrives` lets pass, and returns the steps.
-/// `states` are those of all nodes, and follow the steps.
+/// `states` holds the states of all nodes, and is updated by each step.
 fn settle<'a>(
     machines: &'a [Variant<Gossip>],
     states: &mut [NodeState<Gossip>],
@@ -224,7 +254,7 @@ fn exchange_suffices(
         repairs.any(|repair| repair.cursor.is_some())
     };
     if is_receiving(before) {
-        return true; // The node follows an earlier answer until it gives that up.
+        return true; // The node follows an earlier answer until it abandons that answer.
     }
     let mut after = before.to_vec();
     let timer = Input::Timer(Timer::Gossip(NodeId(other as u64)));
@@ -238,7 +268,7 @@ fn exchange_suffices(
     all_seen.merge(&before[other].durable.seen);
     let values = |node: usize, key: &str| after[node].durable.values(key);
     let mut keys = (after[one].durable.cells.keys()).chain(after[other].durable.cells.keys());
-    // Strays are compared only between nodes that have seen the same.
+    // Strays are compared only between nodes that have seen the same writes.
     let has_same_values = before[one].durable.seen != before[other].durable.seen
         || keys.all(|key| values(one, key) == values(other, key));
     let messages = steps.len() - 1;
@@ -256,7 +286,7 @@ fn with_broadcast(world: Model) -> Model {
     let origin = NodeId(machines.len() as u64 - 1);
     world.always_of_nodes(ONE_PUSH_EACH, move |nodes| {
         states_of(nodes).is_none_or(|mut states| {
-            let put = Input::Call(call('9', 0));
+            let put = Input::Call(call(PutOwnKey("9"), 0));
             let steps = settle(&machines, &mut states, (origin, put), |_| true);
             let is_push =
                 |step: &&Step<'_, Gossip>| matches!(step.message(), Some((_, Message::Push(_))));
@@ -270,7 +300,7 @@ fn with_broadcast(world: Model) -> Model {
     })
 }
 
-/// Asks for the recovery of a large world with only these nodes failing, one at a time.
+/// Requires the recovery of a large world with only these nodes failing, one at a time.
 fn recovers_despite(world: Model, timers: u32, may_fail: &[u64]) -> Model {
     let may_fail = may_fail.iter().copied().map(NodeId).collect();
     properties::recovers(world.except(RECOVERY), timers, 1, may_fail)
@@ -291,7 +321,7 @@ fn without_sweeps(world: Model) -> Model {
         .except(COLLECTED)
 }
 
-/// Asks for progress under lasting cuts, of members with full views.
+/// Requires progress under lasting cuts, with time limits that suit members with full views.
 fn under_cuts(world: Model) -> Model {
     properties::under_cuts(world, Duration::from_secs(3), Duration::from_secs(10))
 }
@@ -324,7 +354,7 @@ fn polling(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
         .except(COEXIST)
 }
 
-/// Such a world of the correct machine.
+/// A [`polling`] world of the correct machine.
 fn correct_polling(name: &str, scenario: Scenario) -> Model {
     polling(name, scenario, &Variant::correct).drop_obsolete(
         |_, _| true,
@@ -343,18 +373,23 @@ pub(super) fn worlds() -> Vec<Check> {
                 vec![Variant::correct(gossip.clone())],
                 history,
             )
-            .client("A?-?".chars().zip(0..).map(|(letter, id)| call(letter, id)))
+            .client(
+                [Put("A"), Get, Delete, Get]
+                    .into_iter()
+                    .zip(0..)
+                    .map(|(op, id)| call(op, id)),
+            )
             .fires_only_in_recovery(|timer| *timer == Timer::Overdue)
             .crashes(NodeId(0), 1);
             // The rules of steps need a peer.
-            properties::all(world, gossip.conflicts, &["A?-?"])
+            properties::all(world, gossip.conflicts, &[&[Put("A"), Get, Delete, Get]])
                 .except(SPREADS)
                 .except(COEXIST)
                 .describe("a cluster of one member, one crash; a client puts, deletes and gets")
         }),
         Check::holds_by_subsumption(605, 892, || {
             let scenario = Scenario {
-                scripts: &["A-", "B"],
+                scripts: &[&[Put("A"), Delete], &[Put("B")]],
                 has_message_rules: false,
                 ..TWO
             };
@@ -363,7 +398,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(1_358, 1_819, || {
             let scenario = Scenario {
-                scripts: &["-?", "B"],
+                scripts: &[&[Delete, Get], &[Put("B")]],
                 has_message_rules: false,
                 ..TWO
             };
@@ -376,7 +411,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(637, 1_613, || {
             let scenario = Scenario {
-                scripts: &["-", "B"],
+                scripts: &[&[Delete], &[Put("B")]],
                 ..TWO
             };
             late_exchanges(correct("served-reports", scenario, 0))
@@ -388,7 +423,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(472, 1_112, || {
             let scenario = Scenario {
-                scripts: &["A", "B"],
+                scripts: &[&[Put("A")], &[Put("B")]],
                 has_message_rules: false,
                 ..THREE
             };
@@ -397,7 +432,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(521, 1_430, || {
             let scenario = Scenario {
-                scripts: &["-"],
+                scripts: &[&[Delete]],
                 ..THREE
             };
             under_cuts(late_exchanges(correct("served-sweep", scenario, 0)))
@@ -408,7 +443,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(160, 447, || {
             let scenario = Scenario {
-                scripts: &["A-"],
+                scripts: &[&[Put("A"), Delete]],
                 has_message_rules: false,
                 ..THREE
             };
@@ -422,7 +457,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(3, 3, || {
             let scenario = Scenario {
-                scripts: &["A-"],
+                scripts: &[&[Put("A"), Delete]],
                 has_message_rules: false,
                 ..PARTIAL
             };
@@ -434,7 +469,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(500, 1_003, || {
             let scenario = Scenario {
-                scripts: &["-"],
+                scripts: &[&[Delete]],
                 ..TWO
             };
             correct_polling("served-polls", scenario)
@@ -443,7 +478,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(1_084, 1_708, || {
             let scenario = Scenario {
-                scripts: &["-", "B"],
+                scripts: &[&[Delete], &[Put("B")]],
                 has_message_rules: false,
                 ..TWO
             };
@@ -454,7 +489,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(878, 1_486, || {
             let scenario = Scenario {
-                scripts: &["-", "", "B"],
+                scripts: &[&[Delete], &[], &[Put("B")]],
                 has_message_rules: false,
                 ..THREE
             };
@@ -484,7 +519,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(199, 605, || {
             let scenario = Scenario {
-                scripts: &["", "", "1A2"],
+                scripts: &[&[], &[], &[PutOwnKey("1"), Put("A"), PutOwnKey("2")]],
                 ..THREE
             };
             let world = correct("served-strays", scenario, 0).except(COEXIST);
@@ -499,7 +534,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     batch_max: 1,
                     ..(TWO.machine)(me)
                 },
-                scripts: &["1A2"],
+                scripts: &[&[PutOwnKey("1"), Put("A"), PutOwnKey("2")]],
                 ..TWO
             };
             late_exchanges(correct("served-batches", scenario, 0))
@@ -511,7 +546,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(24, 24, || {
             let scenario = Scenario {
-                scripts: &["abcdefghijklmnopq1234A-"],
+                scripts: &[MANY_WRITES],
                 value_bytes: VALUE_BYTES_MAX,
                 ..TWO
             };
@@ -523,7 +558,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(2, 2, || {
             let scenario = Scenario {
                 machine: |me| Gossip::new(me, Group::first(43)),
-                scripts: &["-"],
+                scripts: &[&[Delete]],
                 ..TWO
             };
             let world = only_writes(cut_off("served-forty-three", scenario)).except(COEXIST);
@@ -542,7 +577,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(1_995, 9_290, || {
             let scenario = Scenario {
-                scripts: &["A", "", "", "B-"],
+                scripts: &[&[Put("A")], &[], &[], &[Put("B"), Delete]],
                 ..PARTIAL
             };
             without_sweeps(correct("served-partial", scenario, 1))
@@ -563,7 +598,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(19_542, 20_808, || {
             let scenario = Scenario {
-                scripts: &["A", "", "", "-"],
+                scripts: &[&[Put("A")], &[], &[], &[Delete]],
                 has_message_rules: false,
                 ..PARTIAL
             };
@@ -577,7 +612,7 @@ pub(super) fn worlds() -> Vec<Check> {
         .deep(),
         Check::holds(8_070, 35_739, || {
             let scenario = Scenario {
-                scripts: &["-"],
+                scripts: &[&[Delete]],
                 has_message_rules: false,
                 ..PARTIAL
             };
@@ -591,7 +626,7 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(name: &str, mutant: Mutant, scenario: Scenario, scripts: &'static [&str]) -> Model {
+fn mutant(name: &str, mutant: Mutant, scenario: Scenario, scripts: &'static [Script]) -> Model {
     let scenario = Scenario {
         scripts,
         ..scenario
@@ -603,31 +638,56 @@ fn mutant(name: &str, mutant: Mutant, scenario: Scenario, scripts: &'static [&st
 pub(super) fn mutants() -> Vec<Check> {
     vec![
         Check::violates(TRUTHFUL, 0, || {
-            mutant("cuts-long-values", Mutant::CutsLongValues, TWO, &["A"])
-                .describe("a value that is too long is cut short and acknowledged")
+            mutant(
+                "cuts-long-values",
+                Mutant::CutsLongValues,
+                TWO,
+                &[&[Put("A")]],
+            )
+            .describe("a value that is too long is cut short and acknowledged")
         }),
         Check::violates(IGNORED, 0, || {
-            mutant("trusts-outsiders", Mutant::TrustsOutsiders, TWO, &["A"])
-                .describe("a push of a node that is no member is stored")
+            mutant(
+                "trusts-outsiders",
+                Mutant::TrustsOutsiders,
+                TWO,
+                &[&[Put("A")]],
+            )
+            .describe("a push of a node that is no member is stored")
         }),
         Check::violates(TIMERS, 3, || {
-            mutant("repair-stalls", Mutant::NoLazyRepair, TWO, &["A1"])
-                .describe("a repair stays in progress after its timer has done nothing")
+            mutant(
+                "repair-stalls",
+                Mutant::NoLazyRepair,
+                TWO,
+                &[&[Put("A"), PutOwnKey("1")]],
+            )
+            .describe("a repair stays in progress after its timer has done nothing")
         }),
         Check::violates(PUSHES, 0, || {
-            mutant("gap-not-noticed", Mutant::SkipsGaps, TWO, &["A1"])
-                .describe("a push that skips a write starts no repair")
+            mutant(
+                "gap-not-noticed",
+                Mutant::SkipsGaps,
+                TWO,
+                &[&[Put("A"), PutOwnKey("1")]],
+            )
+            .describe("a push that skips a write starts no repair")
         }),
         Check::violates(FETCHES, 3, || {
-            mutant("retries-not-counted", Mutant::NeverGivesUp, TWO, &["A1"])
-                .describe("the retries of a repair are not counted")
+            mutant(
+                "retries-not-counted",
+                Mutant::NeverGivesUp,
+                TWO,
+                &[&[Put("A"), PutOwnKey("1")]],
+            )
+            .describe("the retries of a repair are not counted")
         }),
         Check::violates(SWEEPS, 0, || {
-            mutant("sweep-not-joined", Mutant::SweepsOwnOnly, TWO, &["-"])
+            mutant("sweep-not-joined", Mutant::SweepsOwnOnly, TWO, &[&[Delete]])
                 .describe("a node ignores the tombstone that its neighbour waits for")
         }),
         Check::violates(STABLE, 5, || {
-            let scripts = &["-", "B"];
+            let scripts: &[Script] = &[&[Delete], &[Put("B")]];
             late_exchanges(mutant(
                 "stable-too-early",
                 Mutant::TrustsReports,
@@ -641,7 +701,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 "sweeps-by-tree-alone",
                 Mutant::SweepsByTreeAlone,
                 THREE,
-                &["-"],
+                &[&[Delete]],
             );
             // The rules would notice that the timer has no effect.
             under_cuts(only_writes(world)).except(TIMERS).describe(
@@ -653,7 +713,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 "serves-own-writes-only",
                 Mutant::ServesOwnWritesOnly,
                 THREE,
-                &["A"],
+                &[&[Put("A")]],
             );
             under_cuts(only_writes(world))
                 .except(FETCHES)
@@ -662,14 +722,14 @@ pub(super) fn mutants() -> Vec<Check> {
         }),
         Check::violates(STABLE, 10, || {
             let scenario = Scenario {
-                scripts: &["-", "B"],
+                scripts: &[&[Delete], &[Put("B")]],
                 ..TWO
             };
             polling("trusts-tallies", scenario, &with(Mutant::TrustsTallies))
                 .describe("a member counts as closed before its writes have arrived")
         }),
         Check::violates(ONE_EXCHANGE, 1, || {
-            let scripts = &["", "", "A"];
+            let scripts: &[Script] = &[&[], &[], &[Put("A")]];
             let world = mutant(
                 "second-block-skipped",
                 Mutant::FirstBlockOnly,
@@ -683,7 +743,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 "no-forwarding",
                 Mutant::NoForwarding,
                 PARTIAL,
-                &["A"],
+                &[&[Put("A")]],
             ))
             .describe("a node stores a push, and does not pass it on to its children")
         }),

@@ -1,8 +1,9 @@
 //! The model of [`quorate_protocols::membership::lease`].
 //!
-//! The terms of leases are [timed](quorate_checker::timed): a tick is a millisecond, and a term has three.
-//! Clocks may drift by any amount. The [history](History) notes when they drift past the bound; from then on
-//! *one holder at a time* is not required, and all other properties are.
+//! The terms of leases are [timed](quorate_checker::timed): a tick is a millisecond, and a term
+//! lasts three ticks. Clocks may drift by any amount. The [history](History) notes when they drift
+//! past the bound; from then on *one holder at a time* is not required, but all other properties
+//! still are.
 
 use quorate_checker::state::Client;
 use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
@@ -11,16 +12,19 @@ use quorate_protocols::membership::lease::{Call, Event, Lease, Timer};
 mod history;
 mod mutants;
 mod rules;
+mod script;
 
 use history::History;
 use mutants::Mutant;
 pub(crate) use rules::timers_of;
 
 use crate::prelude::*;
+use script::Op::{Acquire, Renew, Write};
+use script::{Op, Script};
 
-/// No two nodes hold at once, as long as clocks drift within the bound.
+/// No two nodes hold the lease at once, as long as clocks drift within the bound.
 const ONE_HOLDER: &str = "one holder at a time";
-/// Each lease begins with a larger token than all before.
+/// Each lease begins with a larger token than all earlier leases.
 const LARGER: &str = "each lease has a larger token";
 /// The resource never accepts a smaller token than one that it has accepted.
 const NEVER_FALL: &str = "accepted tokens never decrease";
@@ -32,7 +36,8 @@ const ONLY_DEPOSED: &str = "only stale tokens are refused";
 const PASSES_ON: &str = "a lease passes on";
 /// In a recovery, every call at a running node returns.
 const CALLS_RETURN: &str = "calls return";
-/// While a cut lasts, all calls and leases end, and a node that reaches the authority acquires.
+/// While a cut lasts, all calls and leases end, and a node that reaches the authority acquires the
+/// lease.
 const SERVES: &str = "serves while a cut lasts";
 
 type Node = Timed<Variant<Lease>, Terms>;
@@ -41,29 +46,29 @@ type Model = World<Node, History>;
 const HOLDERS: usize = 2;
 const AUTHORITY: NodeId = NodeId(2);
 const RESOURCE: NodeId = NodeId(3);
-/// The ticks of a term.
+/// The length of a lease term, in ticks.
 const TERM: u64 = 3;
-/// The most ticks that a holder's clock may lose in a term.
+/// The maximum number of ticks that a holder's clock may lose in a term.
 const DRIFT: u64 = 1;
-/// The call of the successor: a last client, which acquires in a recovery.
+/// The call id of the successor, an extra client that acquires the lease in a recovery.
 const SUCCESSOR: CallId = 1000;
-/// The most timers that fire in a recovery, ticks included.
+/// The maximum number of timers that fire in a recovery, ticks included.
 const ROUNDS: u32 = 80;
 
 /// The bounds of a world.
 #[derive(Clone, Copy)]
 struct Bounds {
-    /// The calls of each client: *A*cquire, *R*enew, *W*rite.
-    clients: &'static [&'static str],
-    /// The most requests of one call to acquire.
+    /// The calls of each client.
+    clients: &'static [Script],
+    /// The maximum number of requests that one call to acquire may send.
     attempts: u32,
-    /// The most crashes, of any nodes.
+    /// The maximum number of crashes, across all nodes.
     crashes: u32,
     /// The drift for which *one holder at a time* is required.
     drift: u64,
 }
 
-const fn bounds(clients: &'static [&'static str], attempts: u32, crashes: u32) -> Bounds {
+const fn bounds(clients: &'static [Script], attempts: u32, crashes: u32) -> Bounds {
     Bounds {
         clients,
         attempts,
@@ -73,28 +78,29 @@ const fn bounds(clients: &'static [&'static str], attempts: u32, crashes: u32) -
 }
 
 impl Bounds {
-    fn has(self, letter: char) -> bool {
-        self.clients.iter().any(|script| script.contains(letter))
+    fn has(self, op: Op) -> bool {
+        self.clients.iter().any(|script| script.contains(&op))
     }
 }
 
 /// The calls of one client. Each value is written once.
-fn script(client: usize, letters: &str) -> Vec<Call> {
-    let call = |(place, letter): (usize, char)| {
+fn script(client: usize, ops: Script) -> Vec<Call> {
+    let call = |(place, op): (usize, Op)| {
         let call_id = u64::try_from(10 * client + place).expect("a few");
-        match letter {
-            'A' => Call::Acquire { call_id },
-            'R' => Call::Renew { call_id },
-            _ => Call::Write {
+        match op {
+            Acquire => Call::Acquire { call_id },
+            Renew => Call::Renew { call_id },
+            Write => Call::Write {
                 call_id,
                 value: call_id.to_string(),
             },
         }
     };
-    letters.chars().enumerate().map(call).collect()
+    ops.iter().copied().enumerate().map(call).collect()
 }
 
-/// The timed timers: both ends of a term. Each fires after as many ticks as its delay has milliseconds.
+/// The timers that are tied to clocks: the end of a term at the holder and at the authority. Each
+/// fires after as many ticks as its delay has milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Terms;
 
@@ -152,13 +158,13 @@ fn with_successor(
         }),
         timing: Terms,
     };
-    let nodes = NodeSet::first(HOLDERS + 1 + usize::from(bounds.has('W')));
+    let nodes = NodeSet::first(HOLDERS + 1 + usize::from(bounds.has(Write)));
     let machines = nodes.iter().map(node).collect();
     let mut world = World::new(name, machines, History::new(bounds.drift, successor))
         .contacts(holders)
         .crashes(nodes, bounds.crashes);
-    for (client, letters) in bounds.clients.iter().enumerate() {
-        world = world.client(script(client, letters));
+    for (client, ops) in bounds.clients.iter().enumerate() {
+        world = world.client(script(client, ops));
     }
     if let Some(call_id) = successor {
         world = world.client([Call::Acquire { call_id }]);
@@ -177,12 +183,12 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
         .sometimes_observed("two hold at once, for a clock was too slow", |seen| {
             seen.ghost.overlapped_by_drift
         });
-    if bounds.has('R') {
+    if bounds.has(Renew) {
         world = world.sometimes_observed("a lease is extended, and passes on", |seen| {
             seen.ghost.extended && seen.ghost.has_second_lease()
         });
     }
-    if !bounds.has('W') {
+    if !bounds.has(Write) {
         return world;
     }
     world
@@ -195,12 +201,13 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
         })
 }
 
-/// A world with a successor, which calls only in recoveries. Once all other clients are done, the successor
-/// gets the lease from whatever state they left.
+/// A world with a successor, which calls only in recoveries. Once all other clients are done, the
+/// successor gets the lease from whatever state they left.
 ///
-/// This cannot hold once the successor has called, since the adversary may have lost all its requests; nor
-/// while others still ask, since they may get the lease. And the node that the successor calls, which in a
-/// recovery is the second, must not hold itself.
+/// The property is not required once the successor has called, since the network may have lost all
+/// its requests. Nor is it required while other clients still ask, since they may get the lease.
+/// Finally, the node that the successor calls (the second node, in a recovery) must not already
+/// hold the lease.
 fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
     const IDLE: Client = Client {
         next: 0,
@@ -244,7 +251,7 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
 /// A world of one client, in which any cut may begin and last.
 fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
-    world(name, bounds(&["ARW"], 1, 0), make)
+    world(name, bounds(&[&[Acquire, Renew, Write]], 1, 0), make)
         .only(&[ONE_HOLDER, LARGER, PASSES_ON, CALLS_RETURN])
         .tolerates_cuts(
             SERVES,
@@ -265,7 +272,7 @@ fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
         )
 }
 
-/// Leases, their worlds and their mutants.
+/// Leases, their worlds and their seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "lease",
@@ -280,7 +287,8 @@ pub fn protocol() -> Protocol {
 }
 
 fn correct(name: &str, bounds: Bounds) -> Model {
-    // Messages that are sent again are in the network already: retries matter in recoveries alone.
+    // A retry only repeats messages that are already in the network, so retries matter only in
+    // recoveries.
     world(name, bounds, &Variant::correct).never("fire Retry")
 }
 
@@ -304,29 +312,40 @@ fn worlds() -> Vec<Check> {
                 .describe("two clients acquire and write; one crash of any node")
         }),
         Check::holds(9_673, 33_857, || {
-            correct("renewal", bounds(&["AR", "A"], 1, 0))
+            correct("renewal", bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0))
                 .describe("one client acquires and renews, another acquires")
         })
         .cross_checked(),
         Check::holds_by_subsumption(365_078, 389_284, || {
-            correct("renewal-crash", bounds(&["ARW", "AW"], 1, 1)).describe(
-                "one client acquires, renews and writes, another acquires and writes; one crash of any node",
+            correct(
+                "renewal-crash",
+                bounds(&[&[Acquire, Renew, Write], &[Acquire, Write]], 1, 1),
+            )
+            .describe(
+                "one client acquires, renews and writes, another acquires and writes; one crash of \
+                 any node",
             )
         }),
         Check::holds_by_subsumption(135_403, 177_495, || {
-            correct("attempts", bounds(&["AW", "AW"], 2, 0))
-                .describe("two clients acquire and write; a denied node asks once more")
+            correct(
+                "attempts",
+                bounds(&[&[Acquire, Write], &[Acquire, Write]], 2, 0),
+            )
+            .describe("two clients acquire and write; a denied node asks once more")
         }),
         Check::holds_by_subsumption(378_608, 407_810, || {
-            correct("two-crashes", bounds(&["AW", "AW"], 1, 2))
-                .describe("two clients acquire and write; two crashes of any nodes")
+            correct(
+                "two-crashes",
+                bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 2),
+            )
+            .describe("two clients acquire and write; two crashes of any nodes")
         }),
         Check::holds_by_subsumption(98_448, 129_022, || {
-            succession("succession", bounds(&["A"], 2, 1), &Variant::correct)
+            succession("succession", bounds(&[&[Acquire]], 2, 1), &Variant::correct)
                 .never("fire Retry")
                 .describe(
-                    "one client acquires, and one crash of any node; then a successor acquires, at its \
-                     second attempt if need be",
+                    "one client acquires, and one crash of any node; then a successor acquires, at \
+                     its second attempt if need be",
                 )
         }),
     ]
@@ -336,17 +355,23 @@ fn mutant(mutant: Mutant, bounds: Bounds) -> Model {
     world(&name_of(mutant), bounds, &with(mutant))
 }
 
-/// A world with a successor, in which the machines are mutants.
+/// A world with a successor and a seeded bug.
 fn mutant_succession(mutant: Mutant) -> Model {
-    succession(&name_of(mutant), bounds(&["A"], 2, 1), &with(mutant))
+    succession(&name_of(mutant), bounds(&[&[Acquire]], 2, 1), &with(mutant))
 }
 
-const ACQUIRE: Bounds = bounds(&["A", "A"], 1, 0);
-const ACQUIRE_CRASH: Bounds = bounds(&["A", "A"], 1, 1);
-const WRITE: Bounds = bounds(&["AW", "AW"], 1, 0);
-const WRITE_CRASH: Bounds = bounds(&["AW", "AW"], 1, 1);
+const ACQUIRE: Bounds = bounds(&[&[Acquire], &[Acquire]], 1, 0);
+const ACQUIRE_CRASH: Bounds = bounds(&[&[Acquire], &[Acquire]], 1, 1);
+const WRITE: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 0);
+const WRITE_CRASH: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 1);
 
 fn mutants() -> Vec<Check> {
+    let mut all = safety_mutants();
+    all.extend(liveness_mutants());
+    all
+}
+
+fn safety_mutants() -> Vec<Check> {
     vec![
         Check::violates(ONE_HOLDER, 12, || {
             mutant(Mutant::IgnoresDrift, ACQUIRE)
@@ -360,12 +385,12 @@ fn mutants() -> Vec<Check> {
                 .describe("the holder counts its term from the answer, not from the request")
         }),
         Check::violates(ONE_HOLDER, 13, || {
-            let two_attempts = bounds(&["A", "A"], 2, 0);
+            let two_attempts = bounds(&[&[Acquire], &[Acquire]], 2, 0);
             mutant(Mutant::AcceptsStaleReply, two_attempts)
                 .describe("an answer to the first attempt counts for the second")
         }),
         Check::violates(ONE_HOLDER, 12, || {
-            let renew = bounds(&["AR", "A"], 1, 0);
+            let renew = bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0);
             mutant(Mutant::RenewalNotExtended, renew)
                 .describe("the authority grants a renewal without a new term")
         }),
@@ -374,11 +399,14 @@ fn mutants() -> Vec<Check> {
                 .describe("a restarted authority has lost its grant, and grants again at once")
         }),
         Check::violates(ONE_HOLDER, 13, || {
-            mutant(Mutant::IncarnationForgotten, bounds(&["AA", "A"], 1, 1))
-                .describe("a restarted node reuses its request ids")
+            mutant(
+                Mutant::IncarnationForgotten,
+                bounds(&[&[Acquire, Acquire], &[Acquire]], 1, 1),
+            )
+            .describe("a restarted node reuses its request ids")
         }),
         Check::violates(LARGER, 10, || {
-            let twice = bounds(&["AA"], 1, 0);
+            let twice = bounds(&[&[Acquire, Acquire]], 1, 0);
             mutant(Mutant::TokenReused, twice)
                 .describe("the last holder gets the token of its last lease again")
         }),
@@ -394,10 +422,15 @@ fn mutants() -> Vec<Check> {
                 .describe("a restarted resource has lost the largest accepted token")
         }),
         Check::violates(ONLY_DEPOSED, 6, || {
-            let two_writes = bounds(&["AWW"], 1, 0);
+            let two_writes = bounds(&[&[Acquire, Write, Write]], 1, 0);
             mutant(Mutant::FenceTooStrict, two_writes)
                 .describe("the resource accepts each token once")
         }),
+    ]
+}
+
+fn liveness_mutants() -> Vec<Check> {
+    vec![
         Check::violates(PASSES_ON, 2, || {
             mutant_succession(Mutant::NeverExpires)
                 .describe("the authority never ends a lease, not even that of a crashed node")
@@ -411,7 +444,7 @@ fn mutants() -> Vec<Check> {
                 .describe("a holder does not stop while its write is unanswered")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            let one_acquires = bounds(&["A"], 1, 0);
+            let one_acquires = bounds(&[&[Acquire]], 1, 0);
             mutant(Mutant::NoRetries, one_acquires)
                 .describe("a request is sent once, and awaited for ever")
         }),

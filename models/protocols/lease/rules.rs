@@ -1,4 +1,5 @@
-//! Properties of the single [steps](crate::trials::steps) of leases, and the untimed world that asks them.
+//! Properties of the single [steps](crate::trials::steps) of leases, and the untimed world that
+//! checks them.
 //!
 //! The other properties judge events alone. These rules tie events, outcomes, messages and timers
 //! to what a node really does.
@@ -12,6 +13,7 @@ use quorate_protocols::values::group::Group;
 
 use super::history::History;
 use super::mutants::Mutant;
+use super::script::Op::{Acquire, Renew, Write};
 use super::{
     AUTHORITY, CALLS_RETURN, DRIFT, HOLDERS, LARGER, PASSES_ON, RESOURCE, ROUNDS, SUCCESSOR, script,
 };
@@ -245,7 +247,8 @@ fn counted(holder: &Holder) -> BTreeSet<u64> {
     numbers
 }
 
-/// True if the events tell exactly which terms begin, are held and end. The ghost relies on that.
+/// True if the events report exactly which terms begin, are held and end. The ghost relies on these
+/// events.
 fn reports_terms(step: &Step<'_>) -> bool {
     let (before, after) = (&step.before.volatile, &step.after.volatile);
     let (old, new) = (counted(before), counted(after));
@@ -307,7 +310,7 @@ fn repeats_requests(step: &Step<'_>) -> bool {
     let old = unanswered(step, &step.before.volatile);
     let mut due = unanswered(step, &step.after.volatile);
     due.retain(|message| step.fires(&Timer::Retry) || !old.contains(message));
-    // The resource would take a write with the number of the last one for a duplicate.
+    // The resource would mistake a write with the number of the last one for a duplicate.
     let writes = step.before.volatile.holding.as_ref().map(|it| it.writes);
     let is_new = |(_, message): &(NodeId, Message)| {
         let Message::Write { number, .. } = message else {
@@ -435,7 +438,7 @@ fn delays_fit(step: &Step<'_>) -> bool {
 // The world.
 
 /// A world with the terms of a deployment, in which any timer may fire at any time. Clocks may
-/// therefore drift by any amount, and *one holder at a time* is not asked.
+/// therefore drift by any amount, and *one holder at a time* is not checked.
 fn world(name: &str, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
     let node = |me| {
@@ -473,7 +476,8 @@ fn world(name: &str, make: Make<'_, Lease>) -> Model {
 
 /// One holder renews while it writes.
 fn renewing(name: &str, make: Make<'_, Lease>) -> Model {
-    (world(name, make).client_at(NodeId(0), script(0, "AR"))).client_at(NodeId(0), script(1, "W"))
+    (world(name, make).client_at(NodeId(0), script(0, &[Acquire, Renew])))
+        .client_at(NodeId(0), script(1, &[Write]))
 }
 
 pub(super) fn worlds() -> Vec<Check> {
@@ -491,8 +495,8 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(2_158, 5_866, || {
             world("steps-of-two", &Variant::correct)
-                .client_at(NodeId(0), script(0, "A"))
-                .client_at(NodeId(1), script(1, "AW"))
+                .client_at(NodeId(0), script(0, &[Acquire]))
+                .client_at(NodeId(1), script(1, &[Acquire, Write]))
                 .never("fire Retry")
                 .describe("each step is judged: two nodes acquire; one may ask twice, and writes")
         }),

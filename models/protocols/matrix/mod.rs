@@ -1,10 +1,10 @@
-//! The CAP matrix: the guarantees of a store, by the number of nodes that its gets and puts reach and by the
-//! fault. The checker computes all of it.
+//! The CAP matrix: the guarantees of a store, by the number of nodes that its gets and puts reach
+//! and by the fault. The checker computes every cell.
 //!
-//! Three nodes run [`quorate_protocols::storage::cap`] without a leader, and clients change nodes as they
-//! like. A cell is two levels and a fault. A property holds in a cell if no reachable state of its worlds
-//! violates it; otherwise it is
-//! *refuted*, and [`protocol`] has the trace.
+//! Three nodes run [`quorate_protocols::storage::cap`] without a leader, and clients change nodes
+//! as they like. A cell is a combination of a read level, a write level and a fault. A property
+//! holds in a cell if no reachable state of its worlds violates it; otherwise it is *refuted*, and
+//! [`protocol`] has the trace.
 //!
 //! | property | it holds if |
 //! |---|---|
@@ -14,10 +14,11 @@
 //! | available | every live node answers, though the fault persists |
 //! | convergent | once faults have ended, all copies become equal |
 //!
-//! *Sequential* is violated wherever *linearizable* is, because clients change nodes and remember nothing.
+//! *Sequential* is violated wherever *linearizable* is, because clients change nodes and remember
+//! nothing.
 //!
-//! No cell is both linearizable and available during a cut. This illustrates the theorem of Gilbert and
-//! Lynch, and does not prove it.
+//! No cell is both linearizable and available during a cut. This illustrates the theorem of Gilbert
+//! and Lynch, and does not prove it.
 
 use std::fmt::{self, Write as _};
 use std::num::NonZero;
@@ -26,18 +27,19 @@ use std::thread;
 use quorate_protocols::storage::cap::{Cap, Level, Setting, Timer};
 
 use crate::cap::during_faults::all_answer;
+use crate::cap::script::Op::{Get, Put};
 use crate::cap::{History, Scripts, all_are_equal, of_sessions};
 use crate::prelude::*;
 use quorate_checker::engine::{Options, ignore_progress, search};
 
 mod refuted;
 
-pub use refuted::REFUTED;
+pub use refuted::{REFUTED, Refutation};
 
 /// A fault besides those of the network, which loses and delays messages in every cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// None.
+    /// No further fault.
     None,
     /// Any one node crashes, and may restart.
     Crash,
@@ -99,7 +101,7 @@ fn name_of(level: Level) -> &'static str {
     }
 }
 
-/// The configuration of a cell.
+/// The coordinates of a cell: its two levels and its fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The number of nodes that a get reaches.
@@ -136,8 +138,8 @@ impl fmt::Display for Place {
     }
 }
 
-/// The correct machine, which waits for ever: timeouts would add refusals alone, and no property is about
-/// them.
+/// Disables timeouts in the correct machine. Timeouts would only add refusals, and no property
+/// concerns refusals.
 #[derive(Debug)]
 struct NoTimeouts;
 
@@ -158,10 +160,10 @@ type Model = World<Variant<Cap>, History>;
 
 /// The worlds of a cell, and the properties checked in each.
 const SCRIPTS: [(Scripts, &[Property]); 4] = [
-    (&["A", "??"], OF_SESSIONS),
-    (&["AB?"], OF_SESSIONS),
-    (&["A?"], &[Property::Available]),
-    (&["A", "B"], &[Property::Convergent]),
+    (&[&[Put("A")], &[Get, Get]], OF_SESSIONS),
+    (&[&[Put("A"), Put("B"), Get]], OF_SESSIONS),
+    (&[&[Put("A"), Get]], &[Property::Available]),
+    (&[&[Put("A")], &[Put("B")]], &[Property::Convergent]),
 ];
 
 const OF_SESSIONS: &[Property] = &[
@@ -215,7 +217,7 @@ fn world(place: Place, scripts: Scripts, properties: &[Property]) -> Model {
 /// The guarantees at two levels and under one fault.
 #[derive(Clone, Debug)]
 pub struct Cell {
-    /// The configuration.
+    /// The levels and the fault of this cell.
     pub place: Place,
     verdicts: Vec<Verdict>,
 }
@@ -227,7 +229,7 @@ struct Verdict {
     refuted: Option<Refuted>,
 }
 
-/// The least number of steps to a violation, and the place of its script.
+/// The least number of steps to a violation, and the index of the script that leads to it.
 #[derive(Clone, Copy, Debug)]
 struct Refuted {
     steps: usize,
@@ -317,12 +319,12 @@ fn describe(place: Place) -> String {
     format!("a get needs {reads}, a put needs {writes}; {fault}")
 }
 
-/// The refuted cells as mutants, so that each has a trace.
+/// The refuted cells, registered like seeded bugs so that each has a trace.
 pub fn protocol() -> Protocol {
     let all = Place::all().flat_map(|place| PROPERTIES.map(|property| (place, property)));
     let mutants = all.filter_map(|(place, property)| {
         let name = mutant_name(place, property);
-        let (_, script, steps) = REFUTED.iter().find(|(refuted, ..)| *refuted == name)?;
+        let Refutation { script, steps, .. } = REFUTED.iter().find(|row| row.name == name)?;
         let (scripts, _) = SCRIPTS.get(*script)?;
         Some(Check::violates(property.name(), *steps, move || {
             world(place, scripts, &[property])
@@ -340,23 +342,28 @@ pub fn protocol() -> Protocol {
 }
 
 impl Matrix {
-    /// The cell of this configuration.
+    /// The cell with these levels and this fault.
     pub fn cell(&self, place: Place) -> Option<&Cell> {
         self.0.iter().find(|cell| cell.place == place)
     }
 
     /// The refuted properties, as in [`REFUTED`].
-    pub fn refuted(&self) -> Vec<(String, usize, usize)> {
+    pub fn refuted(&self) -> Vec<Refutation> {
         let verdicts = (self.0.iter())
             .flat_map(|cell| cell.verdicts.iter().map(|verdict| (cell.place, verdict)));
         let refuted = verdicts.filter_map(|(place, verdict)| {
             let Refuted { steps, script } = verdict.refuted?;
-            Some((mutant_name(place, verdict.property), script, steps))
+            Some(Refutation {
+                name: mutant_name(place, verdict.property).into(),
+                script,
+                steps,
+            })
         });
         refuted.collect()
     }
 
-    /// The table as text: the letter of each property that holds, and a dot for each that is refuted.
+    /// The table as text: the letter of each property that holds, and a dot for each that is
+    /// refuted.
     pub fn text(&self) -> String {
         let mut text = String::from("gets     puts      no fault    one crash   one cut\n");
         for cells in self.0.chunks(FAULTS.len()) {

@@ -5,6 +5,8 @@ use quorate_protocols::commit::paxos_commit::{Ballot, PaxosCommit, Phase};
 use super::cluster::Cluster;
 use super::{Member, Model, Participant};
 use crate::prelude::*;
+use crate::two_phase_commit::script::Op::Transact;
+use crate::two_phase_commit::script::Script;
 use crate::two_phase_commit::{
     AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, History, RECOVERY, UNDER_CUTS, then_commits,
     with_properties,
@@ -13,12 +15,13 @@ use crate::two_phase_commit::{
 /// A participant remembers each transaction for which it voted yes.
 pub(super) const VOTES_KEPT: &str = "yes votes are kept";
 
-/// The most timers of a recovery. A coordinator sends requests up to twenty times before it leads, for each
-/// of two transactions; each node in doubt leads, and may be preempted.
+/// The maximum number of timers that fire in a recovery. A coordinator sends requests up to twenty
+/// times before it leads, for each of two transactions; each node in doubt leads, and may be
+/// preempted.
 pub(super) const ROUNDS: u32 = 80;
 
 /// The nodes and clients of a cluster, and the properties that do not depend on restarts.
-fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, PaxosCommit>) -> Model {
+fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosCommit>) -> Model {
     let world = cluster.world(name, clients, make);
     let world = with_properties(world, clients, |disk| &disk.branches)
         // A crash alone causes no abort, unlike in two-phase commit.
@@ -49,7 +52,7 @@ fn world(name: &str, cluster: Cluster, clients: &[&str], make: Make<'_, PaxosCom
 pub(super) fn restarting(
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
     make: Make<'_, PaxosCommit>,
 ) -> Model {
     world(name, cluster, clients, make)
@@ -76,15 +79,17 @@ pub(super) fn with_lasting_cuts(world: Model) -> Model {
             able.all(|id| state.node(id).is_some_and(is_settled))
         },
         |recovery, cut| {
-            // The coordinator must reach every participant. These need not reach each other.
+            // The coordinator must reach every participant. The participants need not reach each
+            // other.
             let coordinator = cut.well_connected(all).iter().take(1).collect();
             then_commits(recovery, coordinator, cut.with_majority(all))
         },
     )
 }
 
-/// A world in which nodes that crash never restart. *AC5* replaces *recovery*, which restarts them, and
-/// covers the transactions that have begun. It holds while at most `tolerated` acceptors have crashed.
+/// A world in which nodes that crash never restart. *AC5* replaces *recovery*, which would restart
+/// them, and covers the transactions that have begun. It holds while at most `tolerated` acceptors
+/// have crashed.
 pub(super) fn stopping(
     name: &str,
     cluster: Cluster,
@@ -99,7 +104,7 @@ pub(super) fn stopping(
         let acceptors = cluster.acceptors().iter();
         acceptors.filter(|id| has_crashed(snapshot, *id)).count()
     };
-    world(name, cluster, &["A"], make)
+    world(name, cluster, &[&[Transact("A")]], make)
         .recovers_with(AC5, ROUNDS, survivors_are_settled, |recovery| {
             recovery
                 .without_history()

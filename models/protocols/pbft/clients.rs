@@ -13,6 +13,8 @@ use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use super::bounds::Scope;
 use super::byzantine::Forger;
 use super::history::Clients;
+use super::script::Op::{Get, Increment, Put};
+use super::script::{Op, Script};
 use super::{Config, EXECUTED, LINEARIZABLE, Replica, RequestIds};
 use crate::kv::RETRY;
 
@@ -22,13 +24,13 @@ const ROUNDS: u32 = 60;
 /// The messages that Byzantine replicas send to correct ones, in a world with correct clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behaviour {
-    /// None, as after a crash for good.
+    /// No messages, as if the replica had crashed permanently.
     Silent,
     /// Replies to clients.
     Replies,
     /// Orders and votes.
     Votes,
-    /// Everything that they can sign.
+    /// Everything that Byzantine replicas can sign.
     All,
 }
 
@@ -44,17 +46,18 @@ impl Byzantine<Variant<Replica>> for Silent {
     }
 }
 
-/// A world with one client for each script: `+` increments x, `r` reads it, another letter is its new value.
+/// A world with one client for each script. All operations are on the key `x`.
 pub(super) fn clients(
     name: &str,
     config: &Config,
-    scripts: &[&str],
+    scripts: &[Script],
 ) -> World<Variant<Replica>, Clients> {
     let first = config.sizes.replicas.len() as u64;
     let nodes = || (first..).map(NodeId).zip(scripts);
-    let ordered = scripts.iter().flat_map(|script| script.chars());
-    // One sequence number for each request, even if the correct protocol needs fewer: mutants may use them.
-    let count = ordered.filter(|letter| config.orders(*letter)).count() as u64;
+    let ordered = scripts.iter().flat_map(|script| script.iter().copied());
+    // One sequence number for each request, even if the correct protocol needs fewer: seeded bugs
+    // may use them.
+    let count = ordered.filter(|op| config.orders(*op)).count() as u64;
     let mut config = Config {
         requests: Vec::new(),
         last_sequence: Sequence(count),
@@ -113,12 +116,12 @@ pub(super) fn clients(
         .always_observed(LINEARIZABLE, |seen| seen.ghost.0.linearizable)
 }
 
-/// The same with one client that uses optimistic reads. There are only as many sequence numbers as it has
-/// other requests, so that no read is ordered before the recovery.
+/// A world with one client that uses optimistic reads. There are only as many sequence numbers as
+/// the client has other requests, so that no read is ordered before the recovery.
 pub(super) fn optimistic_reader(
     name: &str,
     config: &Config,
-    script: &str,
+    script: Script,
 ) -> World<Variant<Replica>, Clients> {
     let config = Config {
         reads: Reads::Optimistic,
@@ -137,11 +140,11 @@ fn calls(
     config: &Config,
     node: NodeId,
     client: u64,
-    script: &str,
+    script: Script,
     forger: &mut Forger,
 ) -> Vec<Call> {
     let mut calls = Vec::new();
-    for (count, letter) in (1..).zip(script.chars()) {
+    for (count, op) in (1..).zip(script.iter().copied()) {
         let (serial, call_id) = match config.request_ids {
             RequestIds::Distinct => (count, client * 8 + count),
             RequestIds::Shared => (1, client * 8 + count),
@@ -149,17 +152,17 @@ fn calls(
         };
         let request = Request {
             request_id: RequestId::new(client, serial),
-            operation: operation(letter),
+            operation: operation(op),
         };
         calls.push(Call {
             call_id,
             request_id: request.request_id,
             operation: request.operation.clone(),
         });
-        if letter == 'r' {
+        if op == Get {
             forger.reads.push((node, request.clone()));
         }
-        if config.orders(letter) {
+        if config.orders(op) {
             forger.batches.push(Batch(vec![Signed {
                 by: node,
                 value: request.clone(),
@@ -171,14 +174,14 @@ fn calls(
     calls
 }
 
-fn operation(letter: char) -> Operation {
+fn operation(op: Op) -> Operation {
     let key = "x".to_owned();
-    match letter {
-        '+' => Operation::Increment { key, by: 1 },
-        'r' => Operation::Get { key },
-        letter => Operation::Put {
+    match op {
+        Increment => Operation::Increment { key, by: 1 },
+        Get => Operation::Get { key },
+        Put(value) => Operation::Put {
             key,
-            value: letter.to_string(),
+            value: value.to_owned(),
         },
     }
 }

@@ -1,14 +1,15 @@
-//! Worlds, properties and mutants of [`quorate_protocols::consensus::pbft`].
+//! Worlds, properties and seeded bugs of [`quorate_protocols::consensus::pbft`].
 //!
-//! There are two kinds of worlds. In those about safety ([`properties`]) up to f replicas and all clients are
-//! Byzantine, and send everything that they can sign ([`byzantine`]). In the others (`clients.rs`) correct
-//! clients wait for replies, which adds linearizability and recovery.
+//! There are two kinds of worlds. In the worlds about safety ([`properties`]) up to f replicas and
+//! all clients are Byzantine, and send everything that they can sign ([`byzantine`]). In the others
+//! (`clients.rs`) correct clients wait for replies, which adds linearizability and recovery.
 //!
-//! The worlds of [`served`] ask the properties of both kinds, with the settings of a deployment.
+//! The worlds of [`served`] check the properties of both kinds, with the settings of a deployment.
 //! There Byzantine replicas send what must be refused ([`forgeries`]), and every step is
 //! [audited](audit).
 //!
-//! A world has a last view, in which nobody suspects the primary, and a few sequence numbers ([`bounds`]).
+//! A world has a last view, in which nobody suspects the primary, and a few sequence numbers
+//! ([`bounds`]).
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Protocol};
@@ -34,6 +35,7 @@ mod mutants;
 mod obsolete;
 mod properties;
 mod rules;
+mod script;
 mod served;
 mod symbolic;
 mod validity;
@@ -45,56 +47,62 @@ use clients::{Behaviour, clients, optimistic_reader};
 use mutants::Mutant;
 use obsolete::Obsolete;
 use properties::{check, reduced, safety};
+use script::Op;
+use script::Op::{Get, Increment, Put};
 pub use symbolic::Symbolic;
 
 /// No two correct replicas execute different batches at one sequence number.
 pub const AGREEMENT: &str = "Agreement";
 /// In one view, no two correct replicas prepare different batches at one sequence number.
 pub const UNIQUE: &str = "prepared certificates are unique";
-/// A replica skips no sequence number, and no request takes effect at two.
+/// A replica skips no sequence number, and no request takes effect at two sequence numbers.
 pub const IN_ORDER: &str = "exactly once, in order";
 /// Clients signed every executed request.
 pub const VALIDITY: &str = "validity";
-/// Correct replicas that executed equally much have equal stores.
+/// Correct replicas that executed up to the same sequence number have equal stores.
 pub const ONE_STATE: &str = "one state";
 /// Enough correct replicas have executed up to a stable checkpoint.
 pub const STABLE: &str = "stable checkpoints are correct";
-/// A replica keeps no order beyond the watermarks.
+/// A replica keeps no pre-prepare beyond the watermarks.
 pub const BOUNDED: &str = "the log is bounded";
 /// Clients see one store, on which each command takes effect once.
 pub const LINEARIZABLE: &str = "linearizable";
 /// In a recovery, every call returns.
 pub const EXECUTED: &str = "requests are executed";
-/// In a recovery a new request is executed, also if as many replicas stay down as are tolerated.
+/// In a recovery a new request is executed, even if the maximum tolerated number of replicas stay
+/// down.
 pub const SERVES: &str = "a quorum serves";
-/// Every call returns, in whatever order messages arrive and timers fire, if the last primary is correct.
+/// Every call returns, in whatever order messages arrive and timers fire, if the last primary is
+/// correct.
 pub const FAIR_RUNS: &str = "requests are executed on every fair run";
 /// A message that is invalid, stale or repeated changes nothing and causes no output.
 pub const REFUSES: &str = "invalid messages have no effect";
 /// The signatures, proofs and sizes in each message of a correct node are valid, and its disk
 /// supports its votes.
 pub const SENDS_VALID: &str = "sent messages are valid";
-/// A node uses each valid message, and acts and announces in the step in which it can.
+/// A node uses each valid message. It acts, and sends what follows from the action, in the first
+/// step in which it can.
 pub const PROMPT: &str = "no step is put off";
 /// A retransmission consists of exactly the messages that the receiver may lack.
 pub const REPAIRS: &str = "retransmission is exact";
 /// The memory and the disk of a node hold nothing that it no longer needs, or beyond its limits.
 pub const TIDY: &str = "nothing obsolete is kept";
-/// A timer runs exactly while something waits for it, and starts anew only after progress.
+/// A timer runs exactly while something waits for it, and restarts only after progress.
 pub const TIMERS: &str = "timers run while something waits";
 /// A call is refused, and an ordered request has no effect, exactly for the documented reasons.
 pub const REASONS: &str = "refusals have their reasons";
 /// Whatever requests a client sends to correct replicas, they keep their view, and nothing stays
 /// pending.
 pub const NOT_DEPOSED: &str = "no client deposes a correct primary";
-/// Under each lasting cut, the replicas that reach a quorum serve, and their views come to rest.
+/// Under each lasting cut, the replicas that reach a quorum serve, and their views stop changing.
 pub const SERVES_DESPITE_CUT: &str = "serves while a cut lasts";
 /// In a view that works, each replica returns to the shortest timeout, even if no client calls.
 pub const TIMEOUTS_SHRINK: &str = "timeouts shrink again";
 
 const REPLACED: &str = "another batch is prepared in a later view";
 
-/// The timers of a recovery of some seven seconds, in which two primaries are replaced: most are retransmissions.
+/// The number of timers in a recovery of about seven seconds, in which two primaries are replaced.
+/// Most of the timers are retransmissions.
 const ROUNDS_OF_TWO_VIEWS: u32 = 220;
 
 type Replica = Pbft<Symbolic>;
@@ -106,7 +114,8 @@ struct Config {
     /// The Byzantine replicas.
     byzantine: NodeSet,
     last_view: View,
-    /// The only replica that may suspect a primary before the recovery, if not all may.
+    /// The only replica that may suspect a primary before the recovery. `None` means that every
+    /// replica may.
     isolated: Option<NodeId>,
     last_sequence: Sequence,
     watermarks: Watermarks,
@@ -121,7 +130,7 @@ struct Config {
     forges: bool,
     /// The messages of Byzantine replicas where clients are correct.
     behaviour: Behaviour,
-    /// Their replies to requests, and to optimistic reads.
+    /// The replies of Byzantine replicas to requests, and to optimistic reads.
     replies: Vec<Reply>,
     readings: Vec<Reply>,
     request_ids: RequestIds,
@@ -208,13 +217,13 @@ impl Config {
         config
     }
 
-    /// So many sequence numbers within the watermarks.
+    /// Allows `count` sequence numbers, all within the watermarks.
     fn sequences(mut self, count: u64) -> Self {
         (self.last_sequence, self.watermarks.window) = (Sequence(count), count);
         self
     }
 
-    /// So many sequence numbers, with a checkpoint at each.
+    /// Allows `count` sequence numbers, with a checkpoint at each.
     fn checkpoints(mut self, count: u64) -> Self {
         (self.last_sequence, self.watermarks.interval) = (Sequence(count), 1);
         self
@@ -261,9 +270,9 @@ impl Config {
         }
     }
 
-    /// Adds [`SERVES`]. Recoveries run the whole replica, in any view and with sequence numbers to spare unless
-    /// checkpoints free them. Worlds of
-    /// [`Scope::Safety`] lack its timers, so there all replicas restart first.
+    /// Adds [`SERVES`]. Recoveries run the whole replica, in any view and with sequence numbers to
+    /// spare unless checkpoints free them. Worlds of [`Scope::Safety`] lack the replica's timers,
+    /// so in those worlds all replicas restart first.
     fn recovering<G: Ghost<Variant<Replica>>>(
         &self,
         world: World<Variant<Replica>, G>,
@@ -345,9 +354,9 @@ impl Config {
         self.watermarks.interval <= self.last_sequence.0
     }
 
-    /// True if there is a sequence number for this request: a letter of a client's script.
-    fn orders(&self, letter: char) -> bool {
-        self.orders_reads || letter != 'r'
+    /// True if the request for this operation gets a sequence number.
+    fn orders(&self, op: Op) -> bool {
+        self.orders_reads || op != Get
     }
 
     /// The correct replicas that are never primary.
@@ -358,7 +367,7 @@ impl Config {
     }
 }
 
-/// PBFT, with its worlds and mutants.
+/// PBFT, with its worlds and seeded bugs.
 pub fn protocol() -> Protocol {
     let worlds = [
         safety_worlds(),
@@ -453,13 +462,19 @@ fn crash() -> Config {
 }
 
 fn client_worlds() -> Vec<Check> {
+    let mut all = request_worlds();
+    all.extend(faulty_replica_worlds());
+    all
+}
+
+fn request_worlds() -> Vec<Check> {
     vec![
         Check::holds(55_822, 328_613, || {
-            clients("one-client", &replying(sum(5)), &["+r"])
+            clients("one-client", &replying(sum(5)), &[&[Increment, Get]])
                 .describe("1 view, a write and a read; a backup sends false replies")
         }),
         Check::holds(24_733, 162_056, || {
-            optimistic_reader("reads", &replying(sum(1)), "+r")
+            optimistic_reader("reads", &replying(sum(1)), &[Increment, Get])
                 .describe("1 view, a write and an optimistic read; a backup sends false replies")
         }),
         Check::holds_by_subsumption(44_925, 44_925, || {
@@ -468,7 +483,7 @@ fn client_worlds() -> Vec<Check> {
                 readings: vec![sum(1)],
                 ..replying(sum(1))
             };
-            clients("reads-alone", &config, &["r"])
+            clients("reads-alone", &config, &[&[Get]])
                 .describe("1 view, an optimistic or ordered read; a backup sends false replies")
         }),
         Check::holds(2_467, 10_054, || {
@@ -476,35 +491,56 @@ fn client_worlds() -> Vec<Check> {
                 request_ids: RequestIds::Shared,
                 ..replying(Reply::Done)
             };
-            clients("id-conflict", &config, &["+A"])
+            clients("id-conflict", &config, &[&[Increment, Put("A")]])
                 .sometimes_observed("a conflicting request id is refused", |seen| {
                     seen.ghost.0.has_conflict()
                 })
                 .describe("1 view, 2 requests with one id; a backup confirms both")
         }),
         Check::holds(13_293, 55_735, || {
-            clients("session-expiry", &Config::one_session(), &["++", "+"])
-                .sometimes_observed("a client retries in an expired session", |seen| {
-                    seen.ghost.0.forgotten
-                })
-                .describe("2 correct replicas that keep one session; 2 clients, one retries")
+            clients(
+                "session-expiry",
+                &Config::one_session(),
+                &[&[Increment, Increment], &[Increment]],
+            )
+            .sometimes_observed("a client retries in an expired session", |seen| {
+                seen.ghost.0.forgotten
+            })
+            .describe("2 correct replicas that keep one session; 2 clients, one retries")
         }),
+    ]
+}
+
+fn faulty_replica_worlds() -> Vec<Check> {
+    vec![
         Check::holds(1_331, 5_711, || {
-            clients("silent-primary", &first_primary(Behaviour::Silent), &["+"])
-                .eventually_for_clients(FAIR_RUNS, nobody_waits)
-                .describe("2 views, 1 request; the first primary is silent")
+            clients(
+                "silent-primary",
+                &first_primary(Behaviour::Silent),
+                &[&[Increment]],
+            )
+            .eventually_for_clients(FAIR_RUNS, nobody_waits)
+            .describe("2 views, 1 request; the first primary is silent")
         }),
         Check::holds_by_subsumption(164_161, 164_161, || {
-            clients("isolated-replica", &isolated(), &["+"])
+            clients("isolated-replica", &isolated(), &[&[Increment]])
  .describe("4 correct replicas, 1 request; one alone suspects the primary, as often as it will")
         }),
         Check::holds_by_subsumption(315_537, 315_537, || {
-            clients("voting-primary", &first_primary(Behaviour::Votes), &["+"])
-                .describe("2 views, 1 request; the first primary sends any orders and votes")
+            clients(
+                "voting-primary",
+                &first_primary(Behaviour::Votes),
+                &[&[Increment]],
+            )
+            .describe("2 views, 1 request; the first primary sends any orders and votes")
         }),
         Check::holds_by_subsumption(4_998_237, 5_075_969, || {
-            clients("arbitrary-primary", &first_primary(Behaviour::All), &["+"])
-                .describe("2 views, 1 request; the first primary sends all that it can sign")
+            clients(
+                "arbitrary-primary",
+                &first_primary(Behaviour::All),
+                &[&[Increment]],
+            )
+            .describe("2 views, 1 request; the first primary sends all that it can sign")
         })
         .deep(),
     ]
@@ -518,7 +554,7 @@ fn last_backup(behaviour: Behaviour) -> Config {
     }
 }
 
-/// The same, and it sends this reply.
+/// Four replicas in one view. The last replica is Byzantine, and sends this reply to clients.
 fn replying(reply: Reply) -> Config {
     Config {
         replies: vec![reply],
@@ -614,8 +650,8 @@ fn large_worlds() -> Vec<Check> {
     list
 }
 
-/// The obligations of dropping messages in a world of one view. There messages follow from the states of the
-/// replicas, so that fewer messages are not fewer states.
+/// The obligations of dropping messages in a world of one view. In such a world the messages follow
+/// from the states of the replicas, so dropping messages saves no states.
 fn obsolete_in_one_view<W: Into<AnyWorld>>(
     name: &'static str,
     make: impl Fn() -> W + Send + Sync + 'static,
@@ -643,7 +679,7 @@ fn obligations() -> Vec<Obligation> {
                 .fuse_invisible_steps()
         })
     };
-    let silent = || clients("silent", &first_primary(Behaviour::Silent), &["+"]);
+    let silent = || clients("silent", &first_primary(Behaviour::Silent), &[&[Increment]]);
     let checkpoint = Config::four(3, 1).checkpoints(1).one_request();
     let mut list = vec![
         one_view("obsolete with a Byzantine primary", Config::four(0, 1)),
@@ -658,7 +694,7 @@ fn obligations() -> Vec<Obligation> {
                 request_ids: RequestIds::Shared,
                 ..Config::one_session()
             };
-            clients("shared", &config, &["+A"])
+            clients("shared", &config, &[&[Increment, Put("A")]])
         }),
         Obligation::new("counted votes are obsolete despite a crash", || {
             let obsolete = Obsolete {

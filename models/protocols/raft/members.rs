@@ -11,6 +11,7 @@ use quorate_protocols::consensus::raft::{
 use super::history::History;
 use super::mutants::{change_progress, make};
 use super::properties::{self, A_LEADER_COMMITS, SECOND_MAJORITY, SURVIVES, is_leader};
+use super::script::Op::Get;
 use super::{
     Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Model, NO_OPS, OVERWRITTEN, ROUNDS, TWO_LEADERS,
     calls, drop_obsolete, world,
@@ -47,8 +48,8 @@ const SHRINK: [MemberChange; 2] = [
     MemberChange::Remove(NodeId(1)),
 ];
 
-/// An even number of members, and two leaders that each remove another one: the conditions of the bug of
-/// 2015.
+/// An even number of members, and two leaders that each remove a different member. These are the
+/// conditions of the bug in single-server changes that was reported in 2015.
 const APART: Cluster = Cluster {
     members: 4,
     spares: 0,
@@ -70,7 +71,7 @@ fn replace() -> [MemberChange; 1] {
     ]))]
 }
 
-/// A world whose clients each make these changes.
+/// A world with one client for each list of membership changes in `clients`.
 pub(super) fn changing(
     name: &str,
     cluster: Cluster,
@@ -146,7 +147,8 @@ impl Mutation<Raft> for ReplacedDisk {
     }
 }
 
-/// Node 1 was removed and has a new disk, and joins again in the same term. All earlier messages may still arrive.
+/// Node 1 was removed and has a new disk, and joins again in the same term. All earlier messages
+/// may still arrive.
 fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
     let cluster = Cluster {
         spares: 0,
@@ -170,6 +172,12 @@ fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
 }
 
 pub(super) fn worlds() -> Vec<Check> {
+    let mut all = basic_changes();
+    all.extend(corner_cases());
+    all
+}
+
+fn basic_changes() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(23_278, 29_138, || {
             let changes = [
@@ -177,8 +185,10 @@ pub(super) fn worlds() -> Vec<Check> {
                 MemberChange::Promote(NodeId(2)),
                 MemberChange::Remove(NodeId(0)),
             ];
-            correct("one-by-one-members", SPARE, &[&changes])
-                .describe("two members and a spare, two terms; a learner joins and becomes a voter, another leaves")
+            correct("one-by-one-members", SPARE, &[&changes]).describe(
+                "two members and a spare, two terms; a learner joins and becomes a voter, another \
+                 leaves",
+            )
         }),
         Check::holds(2_655, 7_727, || {
             correct("joint-members", JOINT, &[&replace()])
@@ -200,9 +210,19 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(INDIRECTLY)
         }),
         Check::holds_by_subsumption(4_039, 4_495, || {
-            correct("leader-of-two-removed", DEPLOYED, &[&REMOVE_FIRST]).except(TWO_LEADERS).except(OVERWRITTEN)
- .describe("two members with pre-votes and quorum checks, two terms, one crash; either removes the first")
+            correct("leader-of-two-removed", DEPLOYED, &[&REMOVE_FIRST])
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+                .describe(
+                    "two members with pre-votes and quorum checks, two terms, one crash; either \
+                     removes the first",
+                )
         }),
+    ]
+}
+
+fn corner_cases() -> Vec<Check> {
+    vec![
         Check::holds(47_670, 178_726, || {
             leader_of_four("leader-of-four-removed", &Variant::correct)
                 .except(TWO_LEADERS)
@@ -211,9 +231,18 @@ pub(super) fn worlds() -> Vec<Check> {
                 .describe("four members, one term; the leader removes itself, and may crash")
         }),
         Check::holds(1_340, 2_668, || {
-            rejoining("replaced-disk", &Variant::correct).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY)
- .never("crash").never("restart").never("deliver Vote").never("fire Election")
- .describe("two members; one is removed, gets an empty disk, and joins again in the same term")
+            rejoining("replaced-disk", &Variant::correct)
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+                .never("crash")
+                .never("restart")
+                .never("deliver Vote")
+                .never("fire Election")
+                .describe(
+                    "two members; one is removed, gets an empty disk, and joins again in the \
+                     same term",
+                )
         }),
         Check::holds_by_subsumption(2_768, 5_296, || {
             let cluster = Cluster {
@@ -221,12 +250,22 @@ pub(super) fn worlds() -> Vec<Check> {
                 reads: Reads::ReadIndex,
                 ..SPARE
             };
-            correct("reads-while-adding", cluster, &[&ADD]).client(calls(0, "rr")).except(TWO_LEADERS).except(OVERWRITTEN).except(INDIRECTLY)
- .describe("two members, one term; a learner joins, which begins a round, while reads wait for theirs")
+            correct("reads-while-adding", cluster, &[&ADD])
+                .client(calls(0, &[Get, Get]))
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+                .describe(
+                    "two members, one term; a learner joins, which begins a round, while reads \
+                     wait for theirs",
+                )
         }),
         Check::holds_by_subsumption(152_235, 214_661, || {
             correct("two-leaders-change", APART, &CHANGES_APART)
-                .describe("four members, two terms begun with no-ops, one candidate in each; two removals")
+                .describe(
+                    "four members, two terms begun with no-ops, one candidate in each; two \
+                     removals",
+                )
                 .except(OVERWRITTEN)
         }),
     ]
@@ -247,16 +286,32 @@ pub(super) fn mutants() -> Vec<Check> {
             };
             let make = make(Mutant::ChangesTooEarly);
             let world = changing("changes-too-early", cluster, &CHANGES_APART, &make);
-            drop_obsolete(world, cluster)
-                .describe("a leader changes the members before it commits an entry of its term: the bug of 2015")
+            drop_obsolete(world, cluster).describe(
+                "a leader changes the members before it commits an entry of its term: the bug of \
+                 2015",
+            )
         }),
         Check::violates(A_LEADER_COMMITS, 9, || {
-            changing("removed-never-campaigns", DEPLOYED, &[&REMOVE_FIRST], &make(Mutant::RemovedNeverCampaigns))
- .describe("a node whose removal is not committed does not campaign, and refuses its vote to a shorter log")
+            changing(
+                "removed-never-campaigns",
+                DEPLOYED,
+                &[&REMOVE_FIRST],
+                &make(Mutant::RemovedNeverCampaigns),
+            )
+            .describe(
+                "a node whose removal is not committed does not campaign, and refuses its vote to \
+                 a shorter log",
+            )
         }),
         Check::violates(A_LEADER_COMMITS, 11, || {
-            leader_of_four("removed-of-four-never-campaigns", &make(Mutant::RemovedNeverCampaigns))
- .describe("a leader of four removes itself, restarts and does not campaign, while another member is down")
+            leader_of_four(
+                "removed-of-four-never-campaigns",
+                &make(Mutant::RemovedNeverCampaigns),
+            )
+            .describe(
+                "a leader of four removes itself, restarts and does not campaign, while another \
+                 member is down",
+            )
         }),
         Check::violates(A_LEADER_COMMITS, 11, || {
             let changes = [ADD[0], REMOVE_FIRST[0]];
@@ -269,8 +324,14 @@ pub(super) fn mutants() -> Vec<Check> {
             .describe("a learner with a later term ignores the leader, and never tells it so")
         }),
         Check::violates(A_LEADER_COMMITS, 2, || {
-            rejoining("answer-from-before-removal", &make(Mutant::AcceptsAnswerFromBefore))
- .describe("an answer from before a node was removed counts after it was added again (raft-rs, issue 571)")
+            rejoining(
+                "answer-from-before-removal",
+                &make(Mutant::AcceptsAnswerFromBefore),
+            )
+            .describe(
+                "an answer from before a node was removed counts after it was added again \
+                 (raft-rs, issue 571)",
+            )
         }),
         Check::violates(SECOND_MAJORITY, 15, || {
             let make = make(Mutant::CountsFromCommit);
@@ -441,8 +502,8 @@ impl Mutation<Raft> for Mutant {
 }
 
 impl Mutant {
-    /// True if the node begins a change that the correct machine would refuse, or would let take effect
-    /// sooner.
+    /// True if the node begins a change that the correct machine would refuse, or would let take
+    /// effect sooner.
     fn begins_change(self, correct: &Raft, state: &State<Raft>) -> bool {
         let (log, commit) = (&state.durable.log, state.volatile.commit);
         let committed = log.position(commit);

@@ -1,9 +1,9 @@
 //! The model of [`quorate_protocols::consensus::raft`].
 //!
-//! Terms have no end, so each world has a last one: an election timer that would begin a later term does not
-//! fire. That bounds the logs, too, since entries come from calls, which are counted, and from no-ops, one
-//! for each term. All states within the bound are reached, and the search is EXHAUSTED. Recoveries go on in
-//! later terms.
+//! Terms are unbounded, so each world has a last term: an election timer that would begin a later
+//! term does not fire. This also bounds the logs, because entries come only from a finite number of
+//! calls and from one no-op per term. The search reaches all states within the bound, so its
+//! verdict is EXHAUSTED. Recoveries may continue into later terms.
 
 use std::ops::RangeInclusive;
 
@@ -33,6 +33,7 @@ mod pipelining;
 mod properties;
 mod request_ids;
 mod rules;
+mod script;
 pub mod served;
 mod snapshots;
 mod transfer;
@@ -41,13 +42,15 @@ mod write_behind;
 use history::{ClientHistory, History, call_id};
 use mutants::Mutant;
 use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
+use script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
+use script::Script;
 
 const TWO_LEADERS: &str = "two leaders of different terms at once";
 const COMMITTED: &str = "an entry is committed";
 const OVERWRITTEN: &str = "a leader's entry is overwritten";
 const INDIRECTLY: &str = "an entry is committed in a later term than its own";
 
-/// A member, correct or a mutant, within the bounds of its world.
+/// A member, with or without a seeded bug, that stays within the bounds of its world.
 type Member = Variant<Raft>;
 type Model<G = History> = World<Member, G>;
 
@@ -125,8 +128,8 @@ const TWO_READ: Cluster = Cluster {
 
 const FOUR_TERMS: Cluster = Cluster { terms: 4, ..THREE };
 
-/// The timers until a leader commits: an election, perhaps another one for a log that is more up to date, and
-/// the heartbeats meanwhile.
+/// The rounds of timers that a recovery may take until a leader commits. They cover an election, a
+/// second election if another log is more up to date, and the heartbeats in between.
 const ROUNDS: u32 = 24;
 
 impl Cluster {
@@ -166,7 +169,7 @@ impl Cluster {
             Candidates::InTurn => me.0 + 1..=self.terms.min(me.0 + 1),
             Candidates::FirstAndLast if me.0 == 0 => 1..=1,
             Candidates::FirstAndLast if is_last => 1..=self.terms,
-            // None: the next term is never 0.
+            // This range allows no election, because the next term is never 0.
             Candidates::FirstAndLast => 0..=0,
         })
     }
@@ -179,8 +182,8 @@ impl Cluster {
     }
 }
 
-/// The terms that a node may begin when its election timer fires. A transfer of the leadership may begin a
-/// later one, but the calls for that are counted.
+/// The terms that a node may begin when its election timer fires. A transfer of the leadership may
+/// begin a later term, but a world has only a finite number of transfer calls.
 #[derive(Debug)]
 struct Terms(RangeInclusive<u64>);
 
@@ -190,40 +193,40 @@ impl Bound<Raft> for Terms {
     }
 }
 
-/// The calls of a client. A capital letter puts itself, `+` increments, and `r` reads without a log entry;
-/// `*` sends the command before it again. `^` gives the next command the request id of the one before it, and
-/// a digit is the [`RequestId::since`] of those that follow.
-fn calls(client: u64, script: &str) -> Vec<Call> {
+/// Translates a script into the calls of a client.
+fn calls(client: u64, script: Script) -> Vec<Call> {
     let (mut request_id, mut number, mut attempt) = (RequestId::new(client, 0), 0, 0);
     let mut calls: Vec<Call> = Vec::new();
-    for letter in script.chars() {
-        if let Some(digit) = letter.to_digit(10) {
-            request_id.since = digit.into();
-            continue;
-        }
-        match letter {
-            '^' => {
+    for &op in script {
+        match op {
+            Since(since) => {
+                request_id.since = since;
+                continue;
+            }
+            ReuseRequestId => {
                 request_id.serial -= 1;
                 continue;
             }
-            '*' => attempt += 1,
-            _ => {
+            Retry => attempt += 1,
+            Put(_) | Get | Increment => {
                 request_id.serial += 1;
                 (number, attempt) = (number + 1, 0);
             }
         }
         let (call_id, key) = (call_id(client, number, attempt), "x".to_owned());
-        let operation = match (letter, calls.last()) {
-            ('r', _) => {
+        let operation = match (op, calls.last()) {
+            (Get, _) => {
                 calls.push(Call::Read { call_id, key });
                 continue;
             }
-            ('*', Some(Call::Command { operation, .. })) => operation.clone(),
-            ('+', _) => Operation::Increment { key, by: 1 },
-            (value, _) => Operation::Put {
+            (Retry, Some(Call::Command { operation, .. })) => operation.clone(),
+            (Increment, _) => Operation::Increment { key, by: 1 },
+            (Put(value), _) => Operation::Put {
                 key,
                 value: value.into(),
             },
+            (Retry, _) => unreachable!("a retry follows a command"),
+            (Since(_) | ReuseRequestId, _) => unreachable!("{op:?} makes no call"),
         };
         calls.push(Call::Command {
             call_id,
@@ -234,12 +237,12 @@ fn calls(client: u64, script: &str) -> Vec<Call> {
     calls
 }
 
-/// A world with the properties of Figure 3, and no faults but those of the network and the crashes of the
-/// cluster.
+/// A world with the properties of Figure 3 of the Raft paper. Its only faults are network faults
+/// and the crashes that `cluster` allows.
 fn world<G: Ghost<Member> + AsRef<History> + Default>(
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
     make: Make<'_, Raft>,
 ) -> Model<G> {
     let first = NodeSet::first(cluster.members);
@@ -271,7 +274,7 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
 fn serving(
     name: &str,
     cluster: Cluster,
-    clients: &[&str],
+    clients: &[Script],
     make: Make<'_, Raft>,
 ) -> Model<ClientHistory> {
     world::<ClientHistory>(name, cluster, clients, make)
@@ -289,21 +292,24 @@ fn drop_obsolete<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G
     )
 }
 
-/// The same world with all reductions: obsolete messages are dropped, and the members are symmetric.
+/// Adds all reductions to a world: obsolete messages are dropped, and the members are symmetric.
 fn reduced<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G> {
     drop_obsolete(world, cluster).symmetric(NodeSet::first(cluster.members))
 }
 
-fn correct(name: &str, cluster: Cluster, clients: &[&str]) -> Model {
+fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     reduced(world(name, cluster, clients, &Variant::correct), cluster)
 }
 
-fn correct_serving(name: &str, cluster: Cluster, clients: &[&str]) -> Model<ClientHistory> {
+fn correct_serving(name: &str, cluster: Cluster, clients: &[Script]) -> Model<ClientHistory> {
     reduced(serving(name, cluster, clients, &Variant::correct), cluster)
 }
 
-/// Adds [`A_LEADER_COMMITS`] for a fixed membership: also without a minority, and a new command is served then.
-/// The messages on their way are lost, and if it `delivers`, they also arrive, which is too slow for large worlds.
+/// Adds [`A_LEADER_COMMITS`] for a fixed membership. The cluster must recover even with a minority
+/// down, and must then serve a new command.
+///
+/// The recovery loses the messages in flight. If `delivers` is set, a recovery that delivers them
+/// is checked as well, which is too slow for large worlds.
 fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
     world: World<M, G>,
     delivers: bool,
@@ -321,7 +327,7 @@ fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
             .without_history()
             .without_calls()
             .despite(all.len() - all.majority(), all)
-            .then_serves(all, calls(NEW_CLIENT, "Z").remove(0), is_reply)
+            .then_serves(all, calls(NEW_CLIENT, &[Put("Z")]).remove(0), is_reply)
     })
 }
 
@@ -332,7 +338,7 @@ fn is_new_reply(event: &Event) -> bool {
     matches!(event, Event::Replied { call_id: id, .. } if *id == call_id(NEW_CLIENT, 1, 0))
 }
 
-/// The first member of one of these worlds, with its settings and its bug.
+/// The first member of a Raft world, with its settings and its seeded bug.
 pub fn member(world: &AnyWorld) -> Variant<Raft> {
     let timed = world.first_machine::<Timed<Member, leases::Timeouts>>();
     let lagging = world.first_machine::<write_behind::WriteBehind>();
@@ -343,7 +349,7 @@ pub fn member(world: &AnyWorld) -> Variant<Raft> {
         .clone()
 }
 
-/// Raft, its worlds and its mutants.
+/// Raft, its worlds and its seeded bugs.
 pub fn protocol() -> Protocol {
     Protocol {
         name: "raft",
@@ -397,26 +403,40 @@ pub fn protocol() -> Protocol {
 
 /// Elections and replication alone, in the sizes at which published models of Raft are compared.
 fn core_worlds() -> Vec<Check> {
+    let mut all = small_clusters();
+    all.extend(larger_clusters());
+    all
+}
+
+fn small_clusters() -> Vec<Check> {
     vec![
         Check::holds(81_442, 375_624, || {
-            correct("one-by-one", Cluster { batch: 1, ..THREE }, &["ABC"])
-                .describe("three members, two terms; three commands, one entry per message")
+            correct(
+                "one-by-one",
+                Cluster { batch: 1, ..THREE },
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, two terms; three commands, one entry per message")
         }),
         Check::holds_by_subsumption(417_657, 637_102, || {
-            correct("three-terms", Cluster { terms: 3, ..THREE }, &["ABC"])
-                .describe("three members, three terms; three commands, one for each leader")
+            correct(
+                "three-terms",
+                Cluster { terms: 3, ..THREE },
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms; three commands, one for each leader")
         }),
         Check::holds_by_subsumption(106_316, 160_177, || {
             let cluster = Cluster {
                 crashes: 2,
                 ..THREE
             };
-            correct("two-crashes", cluster, &["AB"])
+            correct("two-crashes", cluster, &[&[Put("A"), Put("B")]])
                 .describe("three members, two terms, two crashes of any; two commands")
         }),
         Check::holds(6_152, 22_788, || {
             let isolations = NodeSet::first(3).iter().map(Cut::Isolate).collect();
-            correct("partition", THREE, &["A"])
+            correct("partition", THREE, &[&[Put("A")]])
                 .cuts(isolations, 1)
                 .describe("three members, two terms; any one is cut off for a while; one command")
                 .except(OVERWRITTEN)
@@ -427,25 +447,35 @@ fn core_worlds() -> Vec<Check> {
                 crashes: 1,
                 ..THREE
             };
-            correct("crash", cluster, &["A"])
+            correct("crash", cluster, &[&[Put("A")]])
                 .describe("three members, two terms, one crash of any; one command")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
         }),
         Check::holds_by_subsumption(58_557, 70_884, || {
-            let world: Model = world("figure-8", FOUR_TERMS, &["ABC"], &Variant::correct);
+            let world: Model = world(
+                "figure-8",
+                FOUR_TERMS,
+                &[&[Put("A"), Put("B"), Put("C")]],
+                &Variant::correct,
+            );
             drop_obsolete(world, FOUR_TERMS)
                 .begins_after(&FIGURE_8)
                 .describe(
                     "three members, four terms, from the beginning of Figure 8; three commands",
                 )
         }),
+    ]
+}
+
+fn larger_clusters() -> Vec<Check> {
+    vec![
         Check::holds_by_subsumption(56_669, 88_728, || {
             let cluster = Cluster {
                 members: 4,
                 ..THREE
             };
-            correct("four-members", cluster, &["AB"])
+            correct("four-members", cluster, &[&[Put("A"), Put("B")]])
                 .describe("four members, two terms; two commands")
         }),
         Check::holds_by_subsumption(83_078, 104_004, || {
@@ -453,7 +483,7 @@ fn core_worlds() -> Vec<Check> {
                 members: 5,
                 ..THREE
             };
-            correct("five-members", cluster, &["A"])
+            correct("five-members", cluster, &[&[Put("A")]])
                 .describe("five members, two terms; one command")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
@@ -461,8 +491,8 @@ fn core_worlds() -> Vec<Check> {
     ]
 }
 
-/// The beginning of Figure 8 of the paper, with three members: node 0 leads and has an entry that nobody else
-/// has; node 1 leads after it and has another one; node 0 learns of the later term.
+/// The beginning of Figure 8 of the paper, with three members: node 0 leads and has an entry that
+/// nobody else has; node 1 leads after it and has another one; node 0 learns of the later term.
 const FIGURE_8: [&str; 9] = [
     "n0's timer fires: Election",
     "n1 receives from n0: RequestVote",
@@ -484,25 +514,31 @@ const FIRST_COMMIT: [&str; 5] = [
     "n0 receives from n1: Appended",
 ];
 
-/// Two reads at a leader that may be deposed between them, while answers to the first are still on their way.
+/// Two reads at a leader that may be deposed between them, while answers to the first are still in
+/// flight.
 fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
     let cluster = Cluster {
         candidates: Candidates::InTurn,
         ..READS
     };
     serving(name, cluster, &[], make)
-        .client_at(NodeSet::first(1), calls(0, "rr"))
-        .client_at(NodeSet::from_iter([NodeId(1)]), calls(1, "A"))
+        .client_at(NodeSet::first(1), calls(0, &[Get, Get]))
+        .client_at(NodeSet::from_iter([NodeId(1)]), calls(1, &[Put("A")]))
         .begins_after(&FIRST_COMMIT)
 }
 
-/// A world with [`FAIR_RUNS`]. No protocol ends its elections on every fair run (Fischer, Lynch and Paterson,
-/// 1985), so it begins with the leader of the last term, which does not crash.
+/// A world with [`FAIR_RUNS`]. No protocol ends its elections on every fair run (Fischer, Lynch and
+/// Paterson, 1985), so the world begins with the leader of the last term, which does not crash.
 fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
-    world(name, Cluster { batch: 1, ..THREE }, &["ABC"], make)
-        .crashes(NodeSet::from_iter([0, 2].map(NodeId)), 1)
-        .begins_after(&FIGURE_8)
-        .eventually(FAIR_RUNS, properties::a_leader_committed)
+    world(
+        name,
+        Cluster { batch: 1, ..THREE },
+        &[&[Put("A"), Put("B"), Put("C")]],
+        make,
+    )
+    .crashes(NodeSet::from_iter([0, 2].map(NodeId)), 1)
+    .begins_after(&FIGURE_8)
+    .eventually(FAIR_RUNS, properties::a_leader_committed)
 }
 
 fn three_terms(crashes: u32) -> Cluster {
@@ -517,34 +553,50 @@ fn three_terms(crashes: u32) -> Cluster {
 fn deep_worlds() -> Vec<Check> {
     let worlds = vec![
         Check::holds_by_subsumption(196_996, 398_592, || {
-            correct("two-entries", THREE, &["ABCD"])
-                .describe("three members, two terms; four commands, two for each leader")
+            correct(
+                "two-entries",
+                THREE,
+                &[&[Put("A"), Put("B"), Put("C"), Put("D")]],
+            )
+            .describe("three members, two terms; four commands, two for each leader")
         }),
         Check::holds_by_subsumption(1_611_014, 3_625_708, || {
             let cluster = Cluster {
                 crashes: 4,
                 ..THREE
             };
-            correct("four-crashes", cluster, &["ABC"])
+            correct("four-crashes", cluster, &[&[Put("A"), Put("B"), Put("C")]])
                 .describe("three members, two terms, four crashes of any; three commands")
         }),
         Check::holds_by_subsumption(2_681_621, 4_847_652, || {
-            correct("three-terms-crash", three_terms(1), &["ABC"])
-                .describe("three members, three terms, one crash of any; three commands")
+            correct(
+                "three-terms-crash",
+                three_terms(1),
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms, one crash of any; three commands")
         }),
         Check::holds_by_subsumption(7_563_361, 13_909_718, || {
-            correct("three-terms-two-crashes", three_terms(2), &["ABC"])
-                .describe("three members, three terms, two crashes of any; three commands")
+            correct(
+                "three-terms-two-crashes",
+                three_terms(2),
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms, two crashes of any; three commands")
         }),
         Check::holds(1_357_642_592, 10_374_640_874, || {
-            correct("three-terms-five-crashes", three_terms(5), &["ABC"])
-                .describe("three members, three terms, five crashes of any; three commands")
+            correct(
+                "three-terms-five-crashes",
+                three_terms(5),
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms, five crashes of any; three commands")
         }),
         Check::holds_by_subsumption(2_379_410, 4_278_312, || {
             correct(
                 "three-terms-four-commands",
                 Cluster { terms: 3, ..THREE },
-                &["ABCD"],
+                &[&[Put("A"), Put("B"), Put("C"), Put("D")]],
             )
             .describe("three members, three terms; four commands")
         }),
@@ -552,7 +604,7 @@ fn deep_worlds() -> Vec<Check> {
     worlds.into_iter().map(Check::deep).collect()
 }
 
-/// Worlds with one option more each.
+/// Worlds that each enable one more option.
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn option_worlds() -> Vec<Check> {
     vec![
@@ -602,7 +654,7 @@ fn option_worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(14_516, 63_126, || {
-            correct_serving("sessions", THREE, &["+*"])
+            correct_serving("sessions", THREE, &[&[Increment, Retry]])
                 .describe("three members, two terms; a client sends an increment twice")
         }),
         Check::holds(17_009, 79_496, || {
@@ -610,7 +662,7 @@ fn option_worlds() -> Vec<Check> {
                 first_entry: FirstEntry::Client,
                 ..READS
             };
-            correct_serving("reads", cluster, &["Ar"])
+            correct_serving("reads", cluster, &[&[Put("A"), Get]])
                 .describe("three members, two terms; a client puts, and reads by ReadIndex")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
@@ -638,12 +690,12 @@ fn option_worlds() -> Vec<Check> {
                 )
         }),
         Check::holds_by_subsumption(42_165, 94_635, || {
-            correct_serving("reads-after-no-ops", READS, &["Ar"]).describe(
+            correct_serving("reads-after-no-ops", READS, &[&[Put("A"), Get]]).describe(
                 "three members, two terms begun with no-ops; a client puts, and reads by ReadIndex",
             )
         }),
         Check::holds(1_367, 3_797, || {
-            correct_serving("two-members-read", TWO_READ, &["Ar"])
+            correct_serving("two-members-read", TWO_READ, &[&[Put("A"), Get]])
                 .describe(
                     "two members, two terms begun with no-ops; a client puts, and reads by \
                      ReadIndex",
@@ -655,15 +707,16 @@ fn option_worlds() -> Vec<Check> {
     ]
 }
 
-fn obsolete(name: &'static str, cluster: Cluster, clients: &'static [&'static str]) -> Obligation {
+fn obsolete(name: &'static str, cluster: Cluster, clients: &'static [Script]) -> Obligation {
     Obligation::obsolete(name, move || correct(name, cluster, clients))
 }
 
-fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [&'static str]) -> Obligation {
+fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [Script]) -> Obligation {
     Obligation::symmetric(name, move || correct(name, cluster, clients))
 }
 
-/// The obligations of the reductions, in small worlds with each of the options that the rules depend on.
+/// The obligations of the reductions, in small worlds with each of the options that the rules
+/// depend on.
 fn obligations() -> Vec<Obligation> {
     let crash = Cluster { crashes: 1, ..TWO };
     let pre_vote = Cluster {
@@ -683,40 +736,48 @@ fn obligations() -> Vec<Obligation> {
         ..cluster
     };
     vec![
-        obsolete("obsolete", TWO, &["A"]),
+        obsolete("obsolete", TWO, &[&[Put("A")]]),
         obsolete("obsolete with three members", ONE_TERM, &[]),
         obsolete("obsolete with a crash", crash, &[]),
-        obsolete("obsolete with pre-votes", one_term(pre_vote), &["A"]),
+        obsolete(
+            "obsolete with pre-votes",
+            one_term(pre_vote),
+            &[&[Put("A")]],
+        ),
         obsolete(
             "obsolete with quorum checks",
             one_term(check_quorum),
-            &["A"],
+            &[&[Put("A")]],
         ),
-        // A follower that has gone on to a later term answers an entry that it has, too.
+        // A follower that has moved to a later term answers even an entry that it already has.
         obsolete(
             "obsolete with quorum checks and two terms",
             check_quorum,
             &[],
         ),
         Obligation::obsolete("obsolete with reads", move || {
-            correct_serving("", one_term(TWO_READ), &["r"])
+            correct_serving("", one_term(TWO_READ), &[&[Get]])
         }),
         Obligation::obsolete("obsolete with commits on conflict", || {
-            let world = mutants::mutant(Mutant::CommitsOnConflict, "", TWO, &["A"]);
+            let world = mutants::mutant(Mutant::CommitsOnConflict, "", TWO, &[&[Put("A")]]);
             drop_obsolete(world, TWO)
         }),
-        // A crash takes the commit index, so messages that advance it are not obsolete.
+        // A crash loses the commit index, so messages that advance it are not obsolete.
         Obligation::obsolete("obsolete despite a crash", move || {
-            let world: Model = world("", one_term(crash), &["A"], &Variant::correct);
+            let world: Model = world("", one_term(crash), &[&[Put("A")]], &Variant::correct);
             drop_obsolete(world, PAIR)
         })
         .refuted(),
-        symmetric("symmetric", ONE_TERM, &["A"]),
+        symmetric("symmetric", ONE_TERM, &[&[Put("A")]]),
         symmetric("symmetric with two terms", THREE, &[]),
-        symmetric("symmetric with a crash", crash, &["A"]),
-        symmetric("symmetric with pre-votes and quorum checks", both, &["A"]),
+        symmetric("symmetric with a crash", crash, &[&[Put("A")]]),
+        symmetric(
+            "symmetric with pre-votes and quorum checks",
+            both,
+            &[&[Put("A")]],
+        ),
         Obligation::symmetric("symmetric with reads", || {
-            correct_serving("", TWO_READ, &["Ar"])
+            correct_serving("", TWO_READ, &[&[Put("A"), Get]])
         }),
     ]
 }

@@ -6,6 +6,8 @@ use quorate_protocols::storage::rebalance::{
 };
 
 use super::mutants::Mutant;
+use super::script::Op::{Read, Write};
+use super::script::Script;
 use super::{
     Change, ENDS, FIRST_CHANGE, Model, OVER, ROUNDS, SERVED, Scenario, changing, is_quiet,
     scenario, worlds,
@@ -17,16 +19,17 @@ use crate::prelude::*;
 pub(super) const AGREE: &str = "nodes learn the same steps";
 /// A call is acknowledged if its change is chosen, and only then.
 pub(super) const TRUE: &str = "answers to changes are true";
-/// Once faults end a node can join, even if a member fails for good.
+/// Once faults end a node can join, even if a member fails permanently.
 const CAN_CHANGE: &str = "the ring can change";
-/// Once faults end the join of a dead node can be aborted, even if a member fails for good.
+/// Once faults end the join of a dead node can be aborted, even if a member fails permanently.
 const CAN_ABORT: &str = "a change can be aborted";
 
 const MEMBERS: NodeSet = NodeSet::first(3);
 const CALLED: NodeId = NodeId(1);
 const SPARE: NodeId = NodeId(3);
 
-/// All nodes know of the join. Node 3 has its keys and proposes the switch, while node 1 proposes to abort.
+/// All nodes know of the join. Node 3 has its keys and proposes the switch, while node 1 proposes
+/// to abort.
 const RACE: &[&str] = &[
     "client 0 calls n1",
     "n0 receives from n1: Prepare",
@@ -43,7 +46,7 @@ const RACE: &[&str] = &[
     "client 1 calls n1",
 ];
 
-/// A timer begins no ballot with a greater number.
+/// A bound on the ballot numbers that a timer may begin.
 #[derive(Debug)]
 struct Ballots(u64);
 
@@ -54,7 +57,8 @@ impl Bound<Rebalance> for Ballots {
     }
 }
 
-/// Steps that wait for other nodes to be ready are left to the recovery.
+/// A bound that loses all `Ready` messages, so that the steps which wait for them happen only in
+/// the recovery.
 #[derive(Debug)]
 struct ReadyIsLost;
 
@@ -93,14 +97,15 @@ impl Mutation<Rebalance> for Dead {
     }
 }
 
-fn replicated(change: Change, clients: &'static [&'static str]) -> Scenario {
+fn replicated(change: Change, clients: &'static [Script]) -> Scenario {
     Scenario {
         log: Some(Log::Members),
         ..scenario(change, clients).at(CALLED.0)
     }
 }
 
-/// A world in which node 1 begins so many ballots in each stage, and the others one.
+/// A world in which node 1 may begin `ballots` ballots in each stage, and every other node one
+/// ballot.
 fn world(
     name: &str,
     scenario: Scenario,
@@ -111,7 +116,7 @@ fn world(
         let is_called = machine.database.me == CALLED;
         make(machine).within(Ballots(if is_called { ballots } else { 1 }))
     };
-    let world = if scenario.clients == [""] {
+    let world = if matches!(scenario.clients, [[]]) {
         changing(name, scenario, vec![Vec::new()], History::default(), &make)
     } else {
         worlds::world(name, scenario, &make).never("fire Database Deliver")
@@ -122,9 +127,10 @@ fn world(
         .always_of_nodes(AGREE, agree)
         .always_without_messages(TRUE, move |state| {
             (FIRST_CHANGE..).zip(&proposals).all(|(call_id, proposal)| {
-                (state.ghost.answers.get(&call_id)).is_none_or(|(node, stage, is_chosen)| {
-                    let disk = state.node(*node).and_then(Node::durable);
-                    *is_chosen == (disk.and_then(|disk| disk.changes.get(stage)) == Some(proposal))
+                (state.ghost.answers.get(&call_id)).is_none_or(|answer| {
+                    let disk = state.node(answer.node).and_then(Node::durable);
+                    answer.is_chosen
+                        == (disk.and_then(|disk| disk.changes.get(&answer.stage)) == Some(proposal))
                 })
             })
         })
@@ -141,7 +147,8 @@ pub(super) fn agree(nodes: &[&Node<Variant<Rebalance>>]) -> bool {
         })
 }
 
-/// Adds the property that after a recovery this proposal leads to a settled ring with node 3, or without it.
+/// Adds the property that after a recovery this proposal leads to a settled ring, which contains
+/// node 3 exactly if the proposal is a join.
 fn can_propose(world: Model<History>, name: &'static str, proposal: Proposal) -> Model<History> {
     let joins = matches!(proposal, Proposal::Join { .. });
     let is_wanted = move |view: &View| {
@@ -161,15 +168,16 @@ fn can_propose(world: Model<History>, name: &'static str, proposal: Proposal) ->
     })
 }
 
-/// The switch competes with an abort, and node 0 crashes so often.
+/// The switch competes with an abort, and node 0 crashes up to `crashes` times.
 fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Model<History> {
     let scenario = Scenario {
         can_crash: NodeSet::first(1),
         crashes,
-        ..replicated(Change::JoinAndLeave, &[""])
+        ..replicated(Change::JoinAndLeave, &[&[]])
     };
     let answers = |history: &super::History<History>, is_chosen| {
-        (history.answers.get(&(FIRST_CHANGE + 1))).is_some_and(|answer| answer.2 == is_chosen)
+        (history.answers.get(&(FIRST_CHANGE + 1)))
+            .is_some_and(|answer| answer.is_chosen == is_chosen)
     };
     world(name, scenario, ballots, &|machine| {
         make(machine).within(ReadyIsLost)
@@ -191,8 +199,13 @@ fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {
             make(machine)
         }
     };
-    let world = world(name, replicated(Change::JoinAndLeave, &["wr"]), 1, &make);
-    // These need node 3, or the abort that only an operator asks for.
+    let world = world(
+        name,
+        replicated(Change::JoinAndLeave, &[&[Write, Read]]),
+        1,
+        &make,
+    );
+    // These properties need node 3, or the abort that only an operator asks for.
     let world = [ENDS, OVER, SERVED, CAN_CHANGE]
         .into_iter()
         .fold(world, Model::except);
@@ -204,7 +217,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds_by_subsumption(28_628, 35_580, || {
             world(
                 "replicated",
-                replicated(Change::Join, &["wr"]),
+                replicated(Change::Join, &[&[Write, Read]]),
                 1,
                 &Variant::correct,
             )
@@ -228,7 +241,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 )
         }),
         Check::holds_by_subsumption(11_296, 13_544, || {
-            let scenario = scenario(Change::JoinAndLeave, &["wr"]).at(CALLED.0);
+            let scenario = scenario(Change::JoinAndLeave, &[&[Write, Read]]).at(CALLED.0);
             let make = |machine| Variant::correct(machine).within(ReadyIsLost);
             scenario
                 .reduce(worlds::world("aborted", scenario, &make))
@@ -246,7 +259,7 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(CAN_CHANGE, 0, || {
             let single = Scenario {
                 log: Some(Log::Node(NodeId(0))),
-                ..replicated(Change::Join, &[""])
+                ..replicated(Change::Join, &[&[]])
             };
             world("single-log", single, 1, &Variant::correct)
                 .describe("the first member alone orders the steps")
@@ -274,7 +287,7 @@ pub(super) fn obligation() -> Obligation {
     Obligation::obsolete("obsolete in the replicated log", || {
         let two = Scenario {
             factor: 2,
-            ..replicated(Change::JoinAndLeave, &[""])
+            ..replicated(Change::JoinAndLeave, &[&[]])
         };
         world("", two, 1, &|machine| {
             Variant::correct(machine).within(ReadyIsLost)

@@ -9,7 +9,7 @@ use crate::prelude::*;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct History {
     calls: histories::History<RegisterCall<Option<String>>, RegisterReply<Option<String>>>,
-    // Both follow from the calls, and are checked when these change.
+    // Both verdicts follow from the calls, and are recomputed when the calls change.
     pub(crate) linearizable: bool,
     pub(super) regular: bool,
     /// No call returned twice.
@@ -53,9 +53,11 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     }
 
     fn finished(event: &Event) -> Option<CallId> {
-        let (Event::Done { call_id } | Event::Got { call_id, .. } | Event::Refused { call_id, .. }) =
-            event;
-        Some(*call_id)
+        match event {
+            Event::Done { call_id }
+            | Event::Got { call_id, .. }
+            | Event::Refused { call_id, .. } => Some(*call_id),
+        }
     }
 
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {

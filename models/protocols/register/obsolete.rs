@@ -6,7 +6,10 @@ use crate::prelude::*;
 
 /// True if the coordinator waits for the member's answer to a query.
 fn awaits_answer(node: &Node<Variant<Register>>, operation: Operation, member: NodeId) -> bool {
-    matches!(phase(node, operation), Some(Phase::Query { answered, .. }) if !answered.contains(member))
+    matches!(
+        phase(node, operation),
+        Some(Phase::Query { answered, .. }) if !answered.contains(member)
+    )
 }
 
 /// True if the coordinator waits for the member to store.
@@ -21,8 +24,8 @@ fn phase(node: &Node<Variant<Register>>, operation: Operation) -> Option<Phase> 
     present.then_some(pending.phase)
 }
 
-/// True if the sender does not need the message to arrive. Assumes that operation ids are unique, and so that
-/// disks keep what they acknowledged.
+/// True if the sender does not need the message to arrive. Assumes that operation ids are unique,
+/// and so that disks keep what they acknowledged.
 pub(super) fn obsolete_at_sender(
     envelope: &Envelope<'_, Message>,
     from: &Node<Variant<Register>>,
@@ -49,7 +52,7 @@ pub(super) fn obsolete_at_receiver(
     }
 }
 
-/// The same for a replica that stores every version that it receives.
+/// Like [`obsolete_at_receiver`], for a replica that stores every version that it receives.
 pub(super) fn obsolete_at_receiver_except_stores(
     envelope: &Envelope<'_, Message>,
     to: &Node<Variant<Register>>,

@@ -1,5 +1,5 @@
-//! The problem of atomic commit: `TCommit` of Gray and Lamport, *Consensus on Transaction Commit*, ACM TODS
-//! 31(1), 2006, §2. It says what participants may do, and every protocol refines it.
+//! The problem of atomic commit: `TCommit` of Gray and Lamport, *Consensus on Transaction Commit*,
+//! ACM TODS 31(1), 2006, §2. It says what participants may do, and every protocol refines it.
 
 use std::collections::BTreeSet;
 
@@ -34,11 +34,11 @@ impl Stage {
     }
 }
 
-/// The specification, for so many participants.
+/// The specification, for the given number of participants.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionCommit(pub usize);
 
-/// A step: this participant enters that stage.
+/// A step: the index of a participant, and the stage that it enters.
 pub type Step = (usize, Stage);
 
 /// The steps that are allowed next.
@@ -71,13 +71,29 @@ fn leads(from: &[Stage], to: &[Stage]) -> bool {
         })
 }
 
-/// Checks that a world refines the specification: that it allows every step of the world, and that the world
-/// reaches all its states. `stages` maps a state of the world to one of the specification.
+/// A difference between a world and the specification.
+#[derive(PartialEq, Eq, Debug, thiserror::Error)]
+pub enum RefinementError {
+    /// The search stopped, as it does at a step that the specification forbids.
+    #[error("{reason}")]
+    Search { reason: String },
+    /// The world reaches only some states of the specification.
+    #[error("only {reached} of {all} states are reached")]
+    Unreached { reached: usize, all: usize },
+}
+
+/// Checks that a world refines the specification. The specification must allow every step of the
+/// world, and the world must reach every state of the specification.
+///
+/// `stages` maps a state of the world to one of the specification.
 ///
 /// # Errors
 ///
 /// A step that is not allowed, or the number of states reached.
-pub fn refines(world: &AnyWorld, stages: impl Fn(&WorldState) -> Vec<Stage>) -> Result<(), String> {
+pub fn refines(
+    world: &AnyWorld,
+    stages: impl Fn(&WorldState) -> Vec<Stage>,
+) -> Result<(), RefinementError> {
     let mut reached = BTreeSet::new();
     let mut participants = 0;
     visit(world, |last, successors| {
@@ -91,21 +107,24 @@ pub fn refines(world: &AnyWorld, stages: impl Fn(&WorldState) -> Vec<Stage>) -> 
         }
         reached.insert(from);
         Ok(())
-    })?;
+    })
+    .map_err(|reason| RefinementError::Search { reason })?;
     let all = TransactionCommit(participants).states();
     if reached.len() == all {
         Ok(())
     } else {
-        Err(format!(
-            "only {} of {all} states are reached",
-            reached.len()
-        ))
+        Err(RefinementError::Unreached {
+            reached: reached.len(),
+            all,
+        })
     }
 }
 
 impl TransactionCommit {
-    /// The number of states. If no participant has committed, each is at one of three stages, else at one of
-    /// two.
+    /// The number of states.
+    ///
+    /// If no participant has committed, each is at one of three stages. Otherwise each is prepared
+    /// or committed. The state in which all are prepared is in both counts, so one is subtracted.
     pub fn states(self) -> usize {
         let powers = |base: usize| (0..self.0).fold(1, |power, _| power * base);
         powers(3) + powers(2) - 1

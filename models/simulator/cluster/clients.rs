@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::time::Duration;
 
 use quorate_protocols::values::kv::{Operation, Reply};
-use quorate_server::configuration::Protocol;
+use quorate_server::configuration::ServedProtocol;
 use quorate_server::requests::{self, CALL_TIMEOUT, Request, RequestKind};
 use quorate_server::served::{Answer, Command, Served};
 
@@ -24,7 +24,8 @@ impl<M: Served> Simulation<M> {
     /// Writes the commands of each client for the recovery: some writes, then reads of everything.
     pub(super) fn write_scripts(&mut self) {
         if let Some(workload) = self.workload {
-            // Each client goes once through its calls, from where it is, unless all its members are gone.
+            // Each client makes each of its calls once, starting at its current position, unless
+            // all the members that it may contact are down permanently.
             for (number, client) in self.clients.iter_mut().enumerate() {
                 let has_member = workload
                     .contacts(number)
@@ -36,7 +37,7 @@ impl<M: Served> Simulation<M> {
                 client.script = turns
                     .map(|turn| Command::Call(workload.call(number, turn).into()))
                     .collect();
-                // A call under way is the first of them.
+                // A call in progress counts as the first call of the script.
                 if let Some(pending) = &mut client.pending {
                     pending.is_scripted = true;
                 }
@@ -75,7 +76,8 @@ impl<M: Served> Simulation<M> {
         }
     }
 
-    /// Requires that every client writes and reads within [`FAILOVER_MAX`], at whichever member serves it.
+    /// Requires that every client writes and reads within [`FAILOVER_MAX`], at whichever member
+    /// serves it.
     pub(super) fn serves(&mut self) -> Result<(), Violation> {
         for client in 0..self.clients.len() {
             let key = KEYS[0].to_owned();
@@ -106,7 +108,8 @@ impl<M: Served> Simulation<M> {
         )))
     }
 
-    /// Queues a command for the next batch of a node, on a connection of its own and outside the history.
+    /// Queues a command for the next batch of a node, on a connection of its own and outside the
+    /// history.
     pub(super) fn submit(&mut self, node: usize, command: Command) -> Receiver<requests::Reply> {
         let (reply_to, reply) = sync_channel(1);
         if let Some(running) = &mut self.nodes[node].running {
@@ -132,14 +135,18 @@ impl<M: Served> Simulation<M> {
         self.clients[client].script.is_empty() && self.clients[client].pending.is_none()
     }
 
-    /// A write of a new value. One in three is longer than a sector of the disk, where the protocol takes it.
+    /// A write of a new value. One value in three is longer than a sector of the disk, if the
+    /// protocol allows such a length.
     pub(super) fn set(&mut self, key: &str) -> Command {
         self.values += 1;
-        let is_short = matches!(self.plan.protocol, Protocol::Causal | Protocol::Gossip);
+        let is_short = matches!(
+            self.plan.protocol,
+            ServedProtocol::Causal | ServedProtocol::Gossip
+        );
         let long = if is_short { 200 } else { 600 };
         let padding = "-".repeat([0, 0, long][self.rng.usize(..3)]);
         let (key, value) = (key.to_owned(), format!("v{}{padding}", self.values));
-        if self.plan.protocol == Protocol::Log {
+        if self.plan.protocol == ServedProtocol::Log {
             Command::Append { key, value }
         } else {
             Command::Set { key, value }
@@ -155,37 +162,37 @@ impl<M: Served> Simulation<M> {
             by: 1,
         };
         match self.plan.protocol {
-            Protocol::Register
-            | Protocol::CapAp
-            | Protocol::Gossip
-            | Protocol::Causal
-            | Protocol::Cache => match draw {
+            ServedProtocol::Register
+            | ServedProtocol::CapAp
+            | ServedProtocol::Gossip
+            | ServedProtocol::Causal
+            | ServedProtocol::Cache => match draw {
                 0..5 => self.set(&key),
                 _ => Command::Get { key },
             },
-            Protocol::Registered(_) => {
+            ServedProtocol::Registered(_) => {
                 let workload = self.workload.expect("it was registered with one");
                 Command::Call(workload.call(client, self.clients[client].replies).into())
             }
-            Protocol::Log => self.set(LOG),
-            Protocol::Membership => self.set(SERVICE),
+            ServedProtocol::Log => self.set(LOG),
+            ServedProtocol::Membership => self.set(SERVICE),
             // Increments have a key of their own: they are not ordered with plain writes.
-            Protocol::Database => match draw {
+            ServedProtocol::Database => match draw {
                 0..3 => self.set(&key),
                 3..6 => add,
                 _ => Command::Get { key },
             },
-            Protocol::CapCp => match draw {
+            ServedProtocol::CapCp => match draw {
                 0..4 => self.set(&key),
                 4 => Command::Delete { key },
                 _ => Command::Get { key },
             },
-            Protocol::Store => match draw {
+            ServedProtocol::Store => match draw {
                 0..4 => self.set(&key),
                 4..6 => self.compare_and_swap(client, key),
                 _ => Command::Get { key },
             },
-            Protocol::Raft | Protocol::Pbft => match draw {
+            ServedProtocol::Raft | ServedProtocol::Pbft => match draw {
                 0..3 => self.set(&key),
                 3 => self.compare_and_swap(client, key),
                 4 => Command::Delete { key },
@@ -214,9 +221,10 @@ impl<M: Served> Simulation<M> {
         }
         let is_scripted = !self.has_faults();
         if self.phase == Phase::Recovery && guarantee(self.plan.protocol) == Guarantee::Convergent {
-            // Each node is read by a client that stays there, after anti-entropy. Of caches the first member
-            // is the store, which clients reach through the others.
-            let first = usize::from(self.plan.protocol == Protocol::Cache);
+            // Each node is read by a client that stays there, after anti-entropy. In a cache
+            // cluster the first member is the backing store, which clients reach through the other
+            // members.
+            let first = usize::from(self.plan.protocol == ServedProtocol::Cache);
             self.clients[client].node = first + client % (self.nodes.len() - first);
             let next = self.clients[client].script.front();
             let wait = (FAULT_PHASE + ANTI_ENTROPY).saturating_sub(self.now);
@@ -318,8 +326,8 @@ impl<M: Served> Simulation<M> {
         }
     }
 
-    /// The effect of a client's command that got this answer. Keeps the reads of the recovery for the final
-    /// checks.
+    /// The effect of a client's command that got this answer. Keeps the reads of the recovery for
+    /// the final checks.
     fn interpret(&mut self, client: usize, answer: Answer) -> Effect {
         let node = self.clients[client].node;
         let Some(pending) = &self.clients[client].pending else {
@@ -331,7 +339,7 @@ impl<M: Served> Simulation<M> {
                 return Effect::Applied(Reply::Done);
             }
             (command, Answer::Siblings(values)) if command.is_read() => {
-                // The next write of this client supersedes all of them.
+                // The next write of this client supersedes all of these siblings.
                 let one = values.first().cloned();
                 (values, Effect::Applied(Reply::Value(one)))
             }
@@ -423,7 +431,7 @@ impl<M: Served> Simulation<M> {
     }
 }
 
-/// A log's command in the terms of a key-value store: an append as a write, a page as a read.
+/// Translates a log command into a key-value operation: an append is a write, and a page is a read.
 fn log_operation(command: &Command) -> Option<Operation> {
     match command.clone() {
         Command::Append { key, value } => Some(Operation::Put { key, value }),
@@ -440,9 +448,9 @@ fn log_operation(command: &Command) -> Option<Operation> {
     }
 }
 
-fn can_add(protocol: Protocol) -> bool {
+fn can_add(protocol: ServedProtocol) -> bool {
     matches!(
         protocol,
-        Protocol::Raft | Protocol::Pbft | Protocol::Database
+        ServedProtocol::Raft | ServedProtocol::Pbft | ServedProtocol::Database
     )
 }

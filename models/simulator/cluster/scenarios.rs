@@ -1,4 +1,4 @@
-//! Scripted faults after which a cluster once stood still, although enough of it was up.
+//! Scripted faults that stalled a cluster in earlier versions, although enough members were up.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::storage::store::server::Server as Store;
 use quorate_runtime::journal::GROWTH_BYTES_MIN;
-use quorate_server::configuration::{Protocol, Settings};
+use quorate_server::configuration::{ServedProtocol, Settings};
 use quorate_server::requests::{CALL_TIMEOUT, Reply};
 use quorate_server::served::{Answer, Command, Served};
 
@@ -45,7 +45,8 @@ pub enum Scenario {
     DeadSpare,
     /// database: the first member fails, and is replaced by a spare
     FirstMemberGone,
-    /// membership: a worker returns with an empty disk, and reaches another through helpers alone
+    /// membership: a worker returns with an empty disk, and reaches another worker only by indirect
+    /// probes
     ProberLostDisk,
     /// membership: the worker that runs the service returns with an empty disk
     HolderLostDisk,
@@ -59,7 +60,7 @@ pub enum Scenario {
     AuthorityUnreachable,
     /// raft: one of three members is dead, and an operator removes another
     FatalRemoval,
-    /// database: the coordinator of an increment is killed at one moment after the other
+    /// database: the coordinator of an increment is killed at each point of the increment in turn
     OrphanedIncrement,
     /// gossip: keys are deleted while one link is down
     DeletesWhileCut,
@@ -81,13 +82,13 @@ impl Scenario {
             mutant: None,
             log,
         };
-        let raft = |size| cluster(plan(Protocol::Raft), size, &[]);
-        let database = |spares| cluster(plan(Protocol::Database), 3, spares);
-        let membership = || cluster::<Membership>(plan(Protocol::Membership), 5, &[]);
+        let raft = |size| cluster(plan(ServedProtocol::Raft), size, &[]);
+        let database = |spares| cluster(plan(ServedProtocol::Database), 3, spares);
+        let membership = || cluster::<Membership>(plan(ServedProtocol::Membership), 5, &[]);
         match self {
             Self::RemovedLeader => raft(2).run(removed_leader),
             Self::SnapshotUnderLoad => raft(3).run(snapshot_under_load),
-            Self::ViewsApart => cluster(plan(Protocol::Pbft), 4, &[]).run(views_apart),
+            Self::ViewsApart => cluster(plan(ServedProtocol::Pbft), 4, &[]).run(views_apart),
             Self::ClockJump => database(&[]).run(clock_jump),
             Self::ClockAhead => database(&[]).run(clock_ahead),
             Self::DeadSpare => database(&[3]).run(dead_spare),
@@ -95,16 +96,20 @@ impl Scenario {
             Self::ProberLostDisk => membership().run(prober_lost_disk),
             Self::HolderLostDisk => membership().run(|run| lost_disk(run, 0)),
             Self::CacheLostDisk => {
-                cluster::<Cache>(plan(Protocol::Cache), 2, &[]).run(|run| lost_disk(run, 1))
+                cluster::<Cache>(plan(ServedProtocol::Cache), 2, &[]).run(|run| lost_disk(run, 1))
             }
             Self::BatcherLostDisk => {
-                cluster::<Batch>(plan(Protocol::Log), 2, &[]).run(|run| lost_disk(run, 1))
+                cluster::<Batch>(plan(ServedProtocol::Log), 2, &[]).run(|run| lost_disk(run, 1))
             }
-            Self::DeafLeader => cluster::<Store>(plan(Protocol::Store), 3, &[]).run(deaf_leader),
+            Self::DeafLeader => {
+                cluster::<Store>(plan(ServedProtocol::Store), 3, &[]).run(deaf_leader)
+            }
             Self::AuthorityUnreachable => membership().run(authority_unreachable),
             Self::FatalRemoval => raft(3).run(fatal_removal),
             Self::OrphanedIncrement => database(&[]).run(orphaned_increment),
-            Self::DeletesWhileCut => cluster(plan(Protocol::Gossip), 3, &[]).run(deletes_while_cut),
+            Self::DeletesWhileCut => {
+                cluster(plan(ServedProtocol::Gossip), 3, &[]).run(deletes_while_cut)
+            }
         }
     }
 }
@@ -190,7 +195,7 @@ fn clock_jump(run: &mut Simulation<Rebalance>) -> Verdict {
         Answer::Value(Some("--".into())),
     )?;
     run.expect(0, set(0, 3), Answer::Done)?;
-    // A step that lasts is a correction.
+    // A clock jump that persists is accepted as a correction.
     run.nodes[0].clock_error = HOUR;
     run.ask(0, set(0, 4))?;
     run.wait(60 * SECOND)?;
@@ -244,7 +249,8 @@ fn first_member_gone(run: &mut Simulation<Rebalance>) -> Verdict {
     run.expect(3, Command::Members(AddLearner(id(0))), Answer::Unknown)
 }
 
-/// After one start the worker's incarnation is the same as before the loss, after three it is lower.
+/// Replaces the disk of a worker twice. If the worker had started once, its new incarnation equals
+/// the lost one. If it had started three times, the new incarnation is lower.
 fn prober_lost_disk(run: &mut Simulation<Membership>) -> Verdict {
     run.cut.insert((0, 1));
     for restarts in [0, 2] {
@@ -319,7 +325,7 @@ fn deletes_while_cut(run: &mut Simulation<Gossip>) -> Verdict {
     run.clean_up()
 }
 
-/// A write of a value of so many bytes.
+/// A write of a value that is `bytes` long.
 fn set(key: u32, bytes: usize) -> Command {
     let (key, value) = (key.to_string(), "-".repeat(bytes));
     Command::Set { key, value }

@@ -1,4 +1,5 @@
-//! The spread of writes: each is of a new key, at a random member, and every hop takes 100 ms.
+//! Measures how fast writes spread by gossip. Each write creates a new key at a random member, and
+//! every hop takes 100 ms.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,25 +10,25 @@ use quorate_protocols::storage::gossip::{Call, Gossip, Overwrites};
 
 use super::network::{DEADLINE_MS, Network, Plan, Traffic, percentile};
 
-/// The sum of several runs. Times are milliseconds since the write, sorted.
+/// The combined results of several runs. Times are milliseconds since the write, sorted.
 #[derive(Debug, Default)]
 pub struct Report {
     plan: Plan,
-    /// The simulated time: until the writes have ended and reached all.
+    /// The simulated time until the last write has reached all members.
     pub elapsed_ms: u64,
-    /// The traffic in all that time.
+    /// The traffic during `elapsed_ms`.
     pub traffic: Traffic,
     /// For each write, the time until 50, 99 and 100 % of the members return it.
     pub reached: [Vec<u32>; 3],
-    /// For each write and member, the time until it returns the write.
+    /// For each write and member, the time until the member returns the write.
     arrivals: Vec<u32>,
-    /// Pairs of a write and a member that it never reached.
+    /// The number of pairs of a write and a member that the write never reached.
     pub missed: usize,
 }
 
 /// The writes of one run.
 struct Writes {
-    /// The time of each, and those of its arrivals.
+    /// For each write, the time at which it was made and the times of its arrivals.
     times: Vec<(u32, Vec<u32>)>,
     /// For each member, the keys that it lacks, with the numbers of their writes.
     lacking: Vec<BTreeMap<String, usize>>,
@@ -102,8 +103,9 @@ pub fn run(plan: Plan, seeds: Range<u64>) -> Report {
     report
 }
 
-pub(super) const HEADER: &str = "| loss | writes | messages per write | per second | bytes per member and second \
-    | most peers | ms to 50 % of members: median, worst | 99 % | 100 % |\n|--:|--:|--:|--:|--:|--:|--:|--:|--:|";
+pub(super) const HEADER: &str = "| loss | writes | messages per write | per second | bytes per \
+    member and second | most peers | ms to 50 % of members: median, worst | 99 % | 100 % |\n\
+    |--:|--:|--:|--:|--:|--:|--:|--:|--:|";
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -133,21 +135,23 @@ pub(super) fn plot(reports: &[Report]) -> String {
     let y = |share: f64| (50.0 - 56.0 * share.max(1e-5).log10()).round();
     let members = reports.first().map_or(0, |it| it.plan.members);
     let mut svg = format!(
-        "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 730 390' font-family='sans-serif' font-size='13'>\n\
-         <rect width='730' height='390' fill='white'/>\n\
-         <text x='80' y='28' font-size='16'>Share of {members} members that still lack a write, at 100 ms a hop</text>\n\
-         <text x='390' y='374' text-anchor='middle'>seconds since the write</text>\n"
+        "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 730 390' font-family='sans-serif' \
+         font-size='13'>\n<rect width='730' height='390' fill='white'/>\n<text x='80' y='28' \
+         font-size='16'>Share of {members} members that still lack a write, at 100 ms a \
+         hop</text>\n<text x='390' y='374' text-anchor='middle'>seconds since the write</text>\n"
     );
     for percent in [100.0, 10.0, 1.0, 0.1, 0.01, 0.001] {
         let y = y(percent / 100.0);
         svg += &format!(
-            "<path d='M80 {y}H700' stroke='#ddd'/><text x='72' y='{y}' dy='4' text-anchor='end'>{percent} %</text>\n"
+            "<path d='M80 {y}H700' stroke='#ddd'/><text x='72' y='{y}' dy='4' \
+             text-anchor='end'>{percent} %</text>\n"
         );
     }
     for second in (0..=seconds).step_by(seconds as usize / 15 + 1) {
         let x = x(second * 1_000);
         svg += &format!(
-            "<path d='M{x} 50V330' stroke='#ddd'/><text x='{x}' y='350' text-anchor='middle'>{second}</text>\n"
+            "<path d='M{x} 50V330' stroke='#ddd'/><text x='{x}' y='350' \
+             text-anchor='middle'>{second}</text>\n"
         );
     }
     for (row, report) in reports.iter().enumerate() {

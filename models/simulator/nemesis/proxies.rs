@@ -1,7 +1,7 @@
 //! UDP proxies between the members.
 //!
-//! Each member listens at an address that the others do not know. They know the address of its proxy, which
-//! forwards datagrams late, twice, or not at all.
+//! Each member listens at an address that the others do not know. They know the address of its
+//! proxy, which forwards datagrams late, twice, or not at all.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -87,6 +87,14 @@ impl Drop for Proxies {
     }
 }
 
+/// A datagram that is held back. Datagrams are ordered by the time at which they are due.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Delayed {
+    due: Instant,
+    from: usize,
+    datagram: Vec<u8>,
+}
+
 /// The proxy of one member.
 struct Proxy {
     to: usize,
@@ -94,16 +102,15 @@ struct Proxy {
     members: Vec<SocketAddr>,
     faults: Arc<Mutex<NetworkFaults>>,
     rng: Rng,
-    /// Delayed datagrams: the time at which they are due, the sender, and the content.
-    delayed: BinaryHeap<Reverse<(Instant, usize, Vec<u8>)>>,
+    delayed: BinaryHeap<Reverse<Delayed>>,
 }
 
 impl Proxy {
     /// Forwards the datagrams that are due, and the next one that arrives soon.
     fn forward(&mut self) {
-        while let Some(Reverse((due, ..))) = self.delayed.peek()
+        while let Some(Reverse(Delayed { due, .. })) = self.delayed.peek()
             && *due <= Instant::now()
-            && let Some(Reverse((_, from, datagram))) = self.delayed.pop()
+            && let Some(Reverse(Delayed { from, datagram, .. })) = self.delayed.pop()
         {
             self.send(from, &datagram);
         }
@@ -130,12 +137,17 @@ impl Proxy {
                 continue;
             }
             let delay = Duration::from_millis(self.rng.u64(..=faults.delay_ms));
-            let delayed = (Instant::now() + delay, from, datagram[..length].to_vec());
+            let delayed = Delayed {
+                due: Instant::now() + delay,
+                from,
+                datagram: datagram[..length].to_vec(),
+            };
             self.delayed.push(Reverse(delayed));
         }
     }
 
-    /// Sends from the address at which the sender is known. An error is one more loss.
+    /// Sends from the address at which the sender is known. A failed send counts as a lost
+    /// datagram.
     fn send(&self, from: usize, datagram: &[u8]) {
         let _ = self.sockets[from].send_to(datagram, self.members[self.to]);
     }
@@ -146,7 +158,8 @@ fn sockets(count: usize) -> io::Result<Vec<UdpSocket>> {
     (0..count).map(socket).collect()
 }
 
-/// Locks also after a panic: each write replaces the whole value.
+/// Locks the mutex even if it is poisoned. This is safe because each write replaces the whole
+/// value.
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -34,7 +34,7 @@ use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::group::Group;
 use serde_json::json;
 
-use crate::configuration::Protocol;
+use crate::configuration::ServedProtocol;
 use crate::locked;
 use crate::operations::imported;
 use crate::operations::operator::OperatorError::{self, Invalid, Unavailable};
@@ -103,7 +103,8 @@ pub fn export(
     let absent = operator.cluster.group().without(&sources);
     if answers_alone(operator.cluster.protocol) && !absent.ids().is_empty() {
         summary += &format!(
-            "\nWARNING: the export lacks any acknowledged write that is only at {absent}: unless those disks are lost, export again when all members answer"
+            "\nWARNING: the export lacks any acknowledged write that is only at {absent}: unless \
+             those disks are lost, export again when all members answer"
         );
     }
     Ok(summary)
@@ -153,13 +154,15 @@ pub fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
         && let Some((key, _)) = entries.iter().find(|it| !is_plain(it.0, it.1))
     {
         return Err(Invalid(format!(
-            "{key:?} has a deadline or is no text, and nothing was written: import into raft or pbft"
+            "{key:?} has a deadline or is no text, and nothing was written: import into raft or \
+             pbft"
         )));
     }
     for (key, present) in read(operator, Needed::Quorum)?.0 {
         if entries.remove(&key).is_some_and(|value| value != present) {
             return Err(Invalid(format!(
-                "the cluster has another value for {key:?}, and nothing was written: import into a new cluster"
+                "the cluster has another value for {key:?}, and nothing was written: import into a \
+                 new cluster"
             )));
         }
     }
@@ -208,9 +211,9 @@ fn requests(
         operator.cluster.protocol,
         operator.cluster.quorums.members().majority(),
     );
-    let quorum = if protocol == Protocol::Raft {
+    let quorum = if protocol == ServedProtocol::Raft {
         1
-    } else if protocol == Protocol::Database {
+    } else if protocol == ServedProtocol::Database {
         majority.min(2)
     } else {
         majority
@@ -245,7 +248,7 @@ fn parse(text: &str) -> Result<BTreeMap<Bytes, Stored>, String> {
 /// Returns the key as it must be written in a command. The database would take the end of a key
 /// such as `key@ONE` for a consistency level, so an explicit level is appended.
 fn escaped(operator: &Operator<'_>, key: &[u8]) -> Bytes {
-    let is_database = operator.cluster.protocol == Protocol::Database;
+    let is_database = operator.cluster.protocol == ServedProtocol::Database;
     Bytes::from(&[key, if is_database { b"@QUORUM" } else { b"" }].concat())
 }
 
@@ -255,7 +258,7 @@ fn read(
     needed: Needed,
 ) -> Result<(BTreeMap<Bytes, Stored>, Group), OperatorError> {
     let protocol = operator.cluster.protocol;
-    if protocol == Protocol::Raft {
+    if protocol == ServedProtocol::Raft {
         return operator.retry("reading the leader's state", |it| {
             it.leader()?;
             let entries = list(it, it.preferred)?.into_iter();
@@ -368,11 +371,11 @@ fn list_all(
     let (missing, members) = (members.without(&sources).ids().len(), members.ids());
     let are_enough = if needed == Needed::AnyMember {
         !sources.ids().is_empty()
-    } else if cluster.protocol == Protocol::Database {
+    } else if cluster.protocol == ServedProtocol::Database {
         missing < members.len().min(2) // A quorum write is at two replicas.
-    } else if cluster.protocol == Protocol::Pbft {
+    } else if cluster.protocol == ServedProtocol::Pbft {
         3 * missing < members.len() // f + 1 replicas have executed a write.
-    } else if cluster.protocol == Protocol::Register {
+    } else if cluster.protocol == ServedProtocol::Register {
         cluster
             .quorums
             .can_read(sources.ids().iter().copied().collect())

@@ -11,10 +11,11 @@ use quorate_protocols::consensus::raft::{
 use super::super::NEW_CLIENT;
 use super::super::properties::is_leader;
 use super::{Model, calls, transfer};
+use crate::raft::script::Op::Put;
 use crate::trials::{self, OUTSIDER, Trial};
 
-/// A member ignores strangers, messages that contradict themselves or its own leadership, and the
-/// timers of other roles. No message makes it drop an entry that it knows to be committed.
+/// A member ignores unknown senders, messages that contradict themselves or its own leadership, and
+/// the timers of other roles. No message makes it drop an entry that it knows to be committed.
 pub(super) const IGNORED: &str = "impossible messages are ignored";
 
 /// Adds [`IGNORED`] to a world of at least two nodes.
@@ -59,7 +60,7 @@ fn ignores_messages(trial: &Trial<Server>) -> bool {
         impossible.push(Message::TimeoutNow { term });
     }
     let possible = append(next, last, &[next]);
-    let command = calls(NEW_CLIENT, "Z").remove(0);
+    let command = calls(NEW_CLIENT, &[Put("Z")]).remove(0);
     let mut overwritten = trial.clone();
     overwritten.receive(peer, append(next, base, &[next]));
     let commit = state.volatile.raft.commit;
@@ -70,7 +71,7 @@ fn ignores_messages(trial: &Trial<Server>) -> bool {
         && overwritten.state.durable.log.position(commit) == state.durable.log.position(commit)
 }
 
-/// No-ops of these `terms`, from a leader of `term`.
+/// An `AppendEntries` from a leader of `term`, with one no-op for each of `terms`.
 fn append(term: Term, previous: Position, terms: &[Term]) -> Message {
     let no_op = |term: &Term| Entry {
         term: *term,

@@ -32,6 +32,7 @@ use super::{
 };
 
 use crate::kv::{CONFLICT, FORGOTTEN, RETRIED};
+use crate::raft::script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 
 // The kinds of steps that never change anything in some worlds: see `World::never`.
 const ELECTIONS: &str = "fire Raft Election";
@@ -50,7 +51,8 @@ const CRASHES: &str = "crash";
 
 const CORRECT: Make<'static, Server> = &Variant::correct;
 
-/// Less than an election or a transfer waits, and more than a lost call takes to be forwarded again.
+/// Shorter than the timeout of an election or a transfer, but long enough for a lost call to be
+/// forwarded again.
 const BEFORE_ANY_TIMEOUT: Duration = Duration::from_millis(149);
 
 const N0: NodeId = NodeId(0);
@@ -120,7 +122,7 @@ const QUIET_TIMERS: &[&str] = &[HEARTBEATS, QUORUM_CHECKS, RETRIES, GIVING_UP];
 /// A client puts and reads at any members, while the second leader may depose the first.
 fn two_terms(name: &str, scenario: Scenario) -> Model {
     without(QUIET_TIMERS, reading(scenario.world(name, CORRECT)))
-        .client(calls(0, "Ar"))
+        .client(calls(0, &[Put("A"), Get]))
         .sometimes(TWO_LEADERS, two_leaders)
 }
 
@@ -134,7 +136,8 @@ pub(super) fn lagging(name: &str, make: Make<'_, Server>) -> Model {
     lagging_in(scenario, name, Duration::from_millis(100), make)
 }
 
-/// The same with a window that one chunk fills, although three messages may be in flight.
+/// Like [`lagging`], but with a window that one chunk fills, although three messages may be in
+/// flight.
 pub(super) fn lagging_with_window(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         snapshots: snapshots(1, 1),
@@ -162,8 +165,8 @@ fn lagging_in(
         "n0 receives from n1: Appended { term: t1, matching: 3",
     ];
     let world = (scenario.world(name, make))
-        .client_at(N0, calls(0, "A"))
-        .client_at(N0, calls(1, "B+"))
+        .client_at(N0, calls(0, &[Put("A")]))
+        .client_at(N0, calls(1, &[Put("B"), Increment]))
         .crashes(N2, 1)
         .begins_after(&[&FIRST_COMMIT[..], &commits].concat());
     let world = with_catching_up(world, catches_up);
@@ -184,8 +187,8 @@ fn growing(name: &str, scenario: Scenario, operator: Vec<Call>, make: Make<'_, S
         ..scenario
     };
     let world = reading(scenario.world(name, make))
-        .client_at(N0, [calls(0, "A"), operator].concat())
-        .client(calls(1, "r"))
+        .client_at(N0, [calls(0, &[Put("A")]), operator].concat())
+        .client(calls(1, &[Get]))
         .crashes(0..2, 1);
     let world = with_prompt_answers(with_impossible_messages(with_refusals(world)));
     let world = with_catching_up(world, BEFORE_ANY_TIMEOUT);
@@ -218,7 +221,7 @@ fn transferring(name: &str) -> Model {
         ..ONE_LEADER
     };
     let world = with_duties(scenario.world(name, CORRECT))
-        .client_at(N0, calls(0, "A"))
+        .client_at(N0, calls(0, &[Put("A")]))
         .client_at(N0, [transfer(1)])
         .begins_after(&FIRST_COMMIT);
     showing(with_catching_up(world, BEFORE_ANY_TIMEOUT), &[TRANSFERRED])
@@ -233,7 +236,7 @@ pub(super) fn inheriting(name: &str, make: Make<'_, Server>) -> Model {
         ..QUIET
     };
     (scenario.world(name, make))
-        .client_at(N1, calls(0, "A"))
+        .client_at(N1, calls(0, &[Put("A")]))
         .always_of_nodes(ONE_ENTRY, has_no_repeated_command)
         .begins_after(&FIRST_COMMIT)
 }
@@ -264,13 +267,14 @@ pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
     showing(world, &[CHANGED])
 }
 
-/// A lone member takes commands of several sizes, and then a spare catches up. Sizes in bytes decide
-/// when a snapshot is taken, and how many entries and pieces a message has.
+/// A lone member takes commands of several sizes, and then a spare catches up. Sizes in bytes
+/// decide when a snapshot is taken, and how many entries and pieces a message has.
 pub(super) fn by_size(name: &str, make: Make<'_, Server>) -> Model {
     showing(sized(name, 120, NO_WINDOW, make), &[INSTALLED])
 }
 
-/// The same by the log, with a window that the longer messages fill and the shorter ones do not.
+/// Like [`by_size`], but the spare catches up from the log. The longer messages fill the window,
+/// and the shorter ones do not.
 pub(super) fn by_window(name: &str, make: Make<'_, Server>) -> Model {
     with_window(sized(name, 10_000, 100, make), 100)
 }
@@ -310,7 +314,7 @@ fn sized(
         ..GROWING
     };
     let put = |(client, length): (u64, usize)| {
-        let mut call = calls(client, "A").remove(0);
+        let mut call = calls(client, &[Put("A")]).remove(0);
         if let Call::Command {
             operation,
             request_id,
@@ -346,9 +350,9 @@ fn sessions(name: &str) -> Model {
         ..GROWING
     };
     let world = with_duties(with_refusals(scenario.world(name, CORRECT)))
-        .client(calls(0, "+*^A"))
-        .client(calls(1, "1+*"))
-        .client(calls(2, "2+r"))
+        .client(calls(0, &[Increment, Retry, ReuseRequestId, Put("A")]))
+        .client(calls(1, &[Since(1), Increment, Retry]))
+        .client(calls(2, &[Since(2), Increment, Get]))
         .crashes(N0, 1)
         .sometimes_observed(RETRIED, |seen| seen.ghost.clients.calls.has_retried())
         .sometimes_observed(CONFLICT, |seen| seen.ghost.clients.calls.has_conflict())
@@ -368,14 +372,14 @@ fn forwarding(name: &str, make: Make<'_, Server>) -> Model {
         ..ONE_LEADER
     };
     let world = reading(scenario.world(name, make))
-        .client_at(N1, calls(0, "+*"))
-        .client(calls(1, "rr"))
+        .client_at(N1, calls(0, &[Increment, Retry]))
+        .client(calls(1, &[Get, Get]))
         .begins_after(&FIRST_COMMIT);
     with_catching_up(with_prompt_answers(world), BEFORE_ANY_TIMEOUT)
 }
 
-/// Three members with leases, for [`with_quorum_checks`]. Nobody else campaigns, so the leader's read
-/// needs no clocks to be right.
+/// Three members with leases, for [`with_quorum_checks`]. Nobody else campaigns, so the leader's
+/// read needs no clocks to be right.
 pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         rounds: 3,
@@ -386,7 +390,7 @@ pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
     };
     let prefix = [&["n1's timer fires: Raft(Election)"], &FIRST_COMMIT[..]].concat();
     with_quorum_checks(with_duties(scenario.world(name, make)))
-        .client_at(N0, calls(0, "r"))
+        .client_at(N0, calls(0, &[Get]))
         .begins_after(&prefix)
 }
 
@@ -415,7 +419,7 @@ const QUIET_LEADER: Scenario = Scenario {
 /// Three members, of which node 1 forwards a put. A cut may begin at any point.
 pub(super) fn cut_while_writing(name: &str, make: Make<'_, Server>) -> Model {
     let world = (QUIET_LEADER.world(name, make))
-        .client_at(N1, calls(0, "A"))
+        .client_at(N1, calls(0, &[Put("A")]))
         .begins_after(&FIRST_COMMIT);
     with_freed_calls(with_lasting_cuts(world, NodeSet::first(3)))
 }
@@ -440,7 +444,7 @@ fn cut_with_leases(name: &str) -> Model {
     };
     let prefix = [&["n1's timer fires: Raft(Election)"], &FIRST_COMMIT[..]].concat();
     let world = reading(scenario.world(name, CORRECT))
-        .client_at(N1, calls(0, "r"))
+        .client_at(N1, calls(0, &[Get]))
         .begins_after(&prefix);
     with_freed_calls(with_lasting_cuts(world, NodeSet::first(3)))
 }
@@ -465,7 +469,7 @@ fn cut_among_five(name: &str) -> Model {
         "n0 receives from n2: Vote",
     ];
     let world = (scenario.world(name, CORRECT))
-        .client_at(N0, calls(0, "A"))
+        .client_at(N0, calls(0, &[Put("A")]))
         .begins_after(&election);
     with_lasting_cuts(world, NodeSet::first(5))
 }
@@ -497,8 +501,8 @@ fn cut_while_promoting(name: &str) -> Model {
     with_lasting_cuts(world, NodeSet::first(4))
 }
 
-/// Node 2 has just answered its leader, and is dead. The operator tries to remove node 1, then to
-/// hand over to node 2, and at last removes node 2.
+/// Node 2 has died just after answering its leader. The operator tries to remove node 1, then tries
+/// to transfer the leadership to node 2, and finally removes node 2.
 pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         voters_min: 2,
@@ -544,7 +548,7 @@ fn dead_learner(name: &str) -> Model {
 
 const TICKS_OF_N0: [&str; 3] = ["n0's timer fires: Tick"; 3];
 
-/// Node 0 has a lease by the promise of node 1, which may then be elected by node 2.
+/// Node 0 holds a lease that rests on node 1's promise. Node 2 may then elect node 1.
 fn leases(name: &str) -> TimedModel {
     let scenario = Scenario {
         repeats: false,
@@ -566,14 +570,14 @@ fn leases(name: &str) -> TimedModel {
         ],
     ];
     (scenario.timed_world(name, CORRECT))
-        .client_at(N2, calls(0, "A"))
-        .client_at(N0, calls(1, "r"))
+        .client_at(N2, calls(0, &[Put("A")]))
+        .client_at(N0, calls(1, &[Get]))
         .begins_after(&prefix.concat())
 }
 
 /// Every feature: as [`growing`], with leases and clocks.
 fn growing_with_leases(name: &str) -> TimedModel {
-    let script = [calls(0, "A"), handing_over(), calls(1, "r")];
+    let script = [calls(0, &[Put("A")]), handing_over(), calls(1, &[Get])];
     let prefix = [
         &TICKS_OF_N0[..],
         &[
@@ -635,7 +639,7 @@ fn three_members() -> Vec<Check> {
         Check::holds_by_subsumption(7_606, 58_843, || {
             let world = reading(THREE.world("served-one-term", CORRECT));
             without(&[QUORUM_CHECKS, RETRIES, GIVING_UP], world)
-                .client(calls(0, "Ar"))
+                .client(calls(0, &[Put("A"), Get]))
                 .symmetric(NodeSet::first(3))
                 .describe("as served: three members, one term; a put and a read at any members")
         }),
@@ -647,7 +651,7 @@ fn three_members() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(27_684, 40_830, || {
             let world = without(QUIET_TIMERS, QUIET.world("served-crash", CORRECT))
-                .client(calls(0, "A"))
+                .client(calls(0, &[Put("A")]))
                 .crashes(0..3, 1)
                 .begins_after(&FIRST_COMMIT);
             showing(world, &[RESTARTED]).describe(
@@ -746,7 +750,7 @@ fn fewer_members() -> Vec<Check> {
             };
             let world = with_refusals(scenario.world("fixed-members", CORRECT));
             without(&[HEARTBEATS, QUORUM_CHECKS, GIVING_UP], world)
-                .client_at(N0, calls(0, "A"))
+                .client_at(N0, calls(0, &[Put("A")]))
                 .describe("one server that must refuse all reads and all changes of its members")
         }),
         Check::holds(3_774, 9_936, || {
@@ -761,9 +765,9 @@ fn fewer_members() -> Vec<Check> {
             let world = reading(with_duties(
                 scenario.world("served-concurrent-reads", CORRECT),
             ))
-            .client_at(N0, calls(0, "Ar"))
-            .client_at(N0, calls(1, "r"))
-            .client_at(N0, calls(2, "r"))
+            .client_at(N0, calls(0, &[Put("A"), Get]))
+            .client_at(N0, calls(1, &[Get]))
+            .client_at(N0, calls(2, &[Get]))
             .begins_after(&FIRST_COMMIT);
             let world = with_catching_up(
                 with_refusals(with_prompt_answers(world)),
@@ -910,13 +914,14 @@ pub fn large() -> AnyWorld {
         ..THREE
     };
     let spare = NodeId(5);
-    // Only the leader takes these calls, and the walk chooses any node, so each is made three times.
+    // Only the leader takes these calls, and the walk chooses any node, so each is made three
+    // times.
     let steps = [AddLearner(spare), Promote(spare), Remove(N0), Remove(N1)];
     let mut operator = changes(steps.map(|change| [change; 3]).as_flattened());
     operator.splice(6..6, [2, 3, 4].map(transfer));
     let world = reading(served.world("served-five-members", CORRECT))
-        .client(calls(0, "A+*r+"))
-        .client(calls(1, "+r+*r"))
+        .client(calls(0, &[Put("A"), Increment, Retry, Get, Increment]))
+        .client(calls(1, &[Increment, Get, Increment, Retry, Get]))
         .client(operator)
         .crashes(served.nodes(), 3);
     showing(world, &[INSTALLED, CHANGED, TRANSFERRED, RESTARTED]).into()
