@@ -15,7 +15,8 @@ use crate::requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use crate::served::{Answer, Command, Served, Stored};
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::MemberChange;
-use quorate_protocols::values::wall_clock::Doubt;
+use quorate_protocols::values::transaction::{Action, Batch};
+use quorate_protocols::values::wall_clock::{Doubt, Proposal};
 use quorate_protocols::values::{bytes::Bytes, group::Group, keyspace::Keyspace};
 use quorate_runtime::Histogram;
 use quorate_runtime::journal::Flush;
@@ -160,8 +161,18 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         }
         self.requests.watch_clock(now);
         self.compare_clocks(&clock);
-        if self.barrier.is_some() && !self.drain(&clock)? {
+        let is_stranded = self.awaits_the_future();
+        if (self.barrier.is_some() || is_stranded) && !self.drain(&clock)? {
             return Ok(None);
+        }
+        if is_stranded {
+            let node = self.event_loop.node_id();
+            tracing::warn!(
+                node = %node,
+                event = "clock_set_back",
+                "{node} drops its waiting requests, because the clocks were set back"
+            );
+            self.restart_machine(now)?;
         }
         if let Some(request) = self.barrier.take() {
             self.handle(now, request)?;
@@ -203,6 +214,20 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         Ok(chaos)
     }
 
+    /// True if the machine waits for a request whose time the replicas no longer admit.
+    fn awaits_the_future(&self) -> bool {
+        self.clock_guard.as_ref().is_some_and(|guard| {
+            let time = M::latest_awaited_time(self.state());
+            time.is_some_and(|time| !guard.admits(Proposal::Ordered(time)))
+        })
+    }
+
+    /// Erases the machine's volatile state. To the protocol this is a crash, which it tolerates.
+    fn restart_machine(&mut self, now: Duration) -> Result<(), Stop> {
+        self.requests.abandon();
+        self.event_loop.restart(now)
+    }
+
     /// Exchanges probes with the others, and judges the clock. False if the member has no guard.
     fn compare_clocks(&mut self, uptime: impl Fn() -> Duration) -> bool {
         let witnesses = self.event_loop.machine().clock_witnesses(self.state());
@@ -224,6 +249,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         if let (Some(guard), Command::Batch(batch)) = (&self.clock_guard, &mut held.command) {
             match guard.stamp() {
                 Ok(time) => batch.now = time,
+                // Only the leader sets the quota, so its wrong clock must not prevent that. No key
+                // expires at the time 0.
+                Err(_) if only_sets_quota(batch) => batch.now = 0,
                 Err(Doubt::Uncompared) if now < held.until => {
                     self.held.push(held);
                     return Ok(None);
@@ -441,8 +469,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             .io_mut()
             .transport
             .forget(node, Some(journal));
-        self.requests.abandon();
-        self.event_loop.restart(now)?;
+        self.restart_machine(now)?;
         Ok(done(saved.map_err(|error| {
             format!("cannot write the roster: {error}")
         })))
@@ -739,4 +766,9 @@ fn done(outcome: Result<(), ParseError>) -> Value {
         Ok(()) => Value::Simple("OK".into()),
         Err(why) => Value::Error(format!("ERR {why}")),
     }
+}
+
+fn only_sets_quota(batch: &Batch) -> bool {
+    let mut transactions = batch.transactions.iter();
+    transactions.all(|steps| matches!(steps[..], [(_, Action::SetQuota(_))]))
 }

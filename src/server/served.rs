@@ -175,6 +175,11 @@ pub trait Served: Operated {
         None
     }
 
+    /// The latest time in the unexecuted requests that only a restart makes the machine forget.
+    fn latest_awaited_time(_: &State<Self>) -> Option<u64> {
+        None
+    }
+
     /// The time that a message would put into the log, if its sender may be Byzantine.
     fn proposal(&self, _: &State<Self>, _: &Self::Message) -> Option<Proposal> {
         None

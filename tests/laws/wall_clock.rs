@@ -3,7 +3,8 @@
 use proptest::prelude::*;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::wall_clock::{
-    Comparison, Doubt, Message, OBJECTION_MS_MAX, Proposal, ROUND_TRIP_MS_MAX, Witnesses,
+    Comparison, Doubt, Message, OBJECTION_MS_MAX, Proposal, READING_MS_MAX, ROUND_TRIP_MS_MAX,
+    Witnesses,
 };
 
 const TOLERANCE: u64 = 1_000;
@@ -30,7 +31,7 @@ proptest! {
     fn delays_never_fail_a_right_clock_and_excuse_at_most_one_round_trip(
         there in 0..=ROUND_TRIP_MS_MAX / 2,
         back in 0..=ROUND_TRIP_MS_MAX / 2,
-        age in 0..100_000_u64,
+        age in 0..=READING_MS_MAX,
         error in -4_000..4_000_i64,
     ) {
         let mut comparison = Comparison::new(TOLERANCE);
@@ -115,4 +116,34 @@ fn only_a_member_without_others_trusts_its_own_clock() {
     assert_eq!(comparison.check(START, 0, witnesses(1, 1)), Ok(()));
     let verdict = comparison.check(START, 0, witnesses(2, 1));
     assert_eq!(verdict, Err(Doubt::Uncompared));
+}
+
+/// A clock that drifts takes the member's uptime along, and so always agrees with an old reading.
+#[test]
+fn a_dead_member_does_not_vouch_for_a_drifting_clock() {
+    let mut comparison = having_read(&[START, START]);
+    let check = |it: &Comparison, uptime| it.check(START + uptime, uptime, witnesses(3, 1));
+    assert_eq!(check(&comparison, READING_MS_MAX), Ok(()));
+    assert_eq!(
+        check(&comparison, READING_MS_MAX + 1),
+        Err(Doubt::Uncompared)
+    );
+
+    let uptime = OBJECTION_MS_MAX + 1;
+    let answer = Message::Answer {
+        asked_at: uptime,
+        clock: START + uptime - 2 * TOLERANCE,
+    };
+    comparison.on_message(NodeId(1), answer, START + uptime, uptime);
+    assert!(matches!(
+        check(&comparison, uptime),
+        Err(Doubt::FarOff { .. })
+    ));
+}
+
+#[test]
+fn half_of_the_clocks_do_not_decide() {
+    let serves = |others| having_read(others).check(START, 0, witnesses(4, 1)).is_ok();
+    assert!(serves(&[START, START, 0]));
+    assert!(!serves(&[START, 0, 0]));
 }

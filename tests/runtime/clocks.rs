@@ -1,5 +1,8 @@
 //! Wrong clocks at members of `raft` and `pbft`, with real processes.
 
+use std::thread;
+use std::time::Duration;
+
 use crate::members::{Members, eventually};
 
 const THIRTY_DAYS_MS: i64 = 30 * 86_400_000;
@@ -104,4 +107,41 @@ fn replicas_of_pbft_ignore_a_member_that_signs_times_from_the_future() {
         assert!(reply.starts_with("UNKNOWN"), "{reply}");
         assert_nothing_expired(&members, 1);
     }
+}
+
+#[test]
+fn pbft_drops_a_request_from_before_the_clocks_were_set_back() {
+    let mut members = with_expiring_keys("pbft", 4, "");
+    (0..4).for_each(|id| set_clock(&members, id, 3_600_000));
+    assert_nothing_expired(&members, 2);
+    // Without a quorum the request stays pending. The two return with right clocks.
+    (0..2).for_each(|id| members.kill(id));
+    eventually("a pending request", || {
+        members.ask(2, "SET stranded 1").starts_with("UNKNOWN")
+    });
+    (2..4).for_each(|id| set_clock(&members, id, 0));
+    for id in 0..2 {
+        members.serve(id, "");
+    }
+    eventually("the drop", || {
+        members.log(2).contains("the clocks were set back")
+    });
+    assert_nothing_expired(&members, 2);
+    // A replica that still waited for the request would suspect each primary within this time.
+    eventually("a lasting view", || {
+        let view = members.info(2, "view");
+        thread::sleep(Duration::from_secs(5));
+        members.ask(2, "EXISTS stranded") == "0" && members.info(2, "view") == view
+    });
+}
+
+#[test]
+fn a_leader_with_a_wrong_clock_sets_its_quota() {
+    let mut members = Members::prepare("pbft", 4, "--chaos --quota-bytes=2000000");
+    members.serve(0, "--bootstrap");
+    set_clock(&members, 0, THIRTY_DAYS_MS);
+    for id in 1..4 {
+        members.serve(id, "--bootstrap");
+    }
+    eventually("the quota", || members.info(1, "maxmemory") == "2000000");
 }

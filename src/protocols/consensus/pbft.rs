@@ -455,6 +455,15 @@ pub struct Volatile {
 }
 
 impl Volatile {
+    /// The latest time in the requests that this node waits for, as a replica or as a client.
+    ///
+    /// After the clocks are set back, the replicas may no longer admit that time. The host must
+    /// then restart the machine, which would otherwise suspect one primary after the other.
+    pub fn latest_awaited_time(&self) -> Option<u64> {
+        let own = self.waiting.values().map(|call| &call.request);
+        self.pending.values().chain(own).filter_map(time_of).max()
+    }
+
     /// The pending requests, oldest first.
     fn queue(&self) -> impl Iterator<Item = &Signed<Request>> {
         self.arrivals
@@ -629,6 +638,14 @@ impl<K: Keys> Machine for Pbft<K> {
     }
 }
 
+/// The time that a request would put into the log, if any.
+fn time_of(request: &Signed<Request>) -> Option<u64> {
+    let Operation::Batch(batch) = &request.value.operation else {
+        return None;
+    };
+    Some(batch.now)
+}
+
 /// The parts of a state that determine its timers.
 #[derive(Clone, Copy, Default)]
 struct Progress {
@@ -739,22 +756,21 @@ impl<K: Keys> Pbft<K> {
     ///
     /// [are not admitted]: crate::values::wall_clock::Comparison::admits
     pub fn proposal(&self, state: &State<Self>, message: &Message) -> Option<Proposal> {
-        let time = |request: &Signed<Request>| {
-            let Operation::Batch(batch) = &request.value.operation else {
-                return None;
-            };
-            Some(batch.now)
-        };
         if let Message::PrePrepare { batch, .. } = message {
-            return batch.0.iter().filter_map(time).max().map(Proposal::Ordered);
+            return batch
+                .0
+                .iter()
+                .filter_map(time_of)
+                .max()
+                .map(Proposal::Ordered);
         }
         let Message::Request(request) = message else {
             return None;
         };
         if self.is_primary(&state.durable) {
-            time(request).map(Proposal::ToPrimary)
+            time_of(request).map(Proposal::ToPrimary)
         } else {
-            time(request).map(Proposal::ToBackup)
+            time_of(request).map(Proposal::ToBackup)
         }
     }
 

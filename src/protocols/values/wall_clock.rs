@@ -15,8 +15,9 @@
 //!   have heard from each other and most clocks are right. *no time from the future is executed*:
 //!   f replicas of PBFT cannot have a time executed that is more than three tolerances ahead of
 //!   every correct clock.
-//! - **Assumes.** The monotonic clocks of the members run at the same rate. No answer arrives after
-//!   the member that asked has restarted; the sessions of the transport ensure that.
+//! - **Assumes.** Within [`READING_MS_MAX`], the monotonic clocks of the members drift apart by far
+//!   less than the tolerance. No answer arrives after the member that asked has restarted; the
+//!   sessions of the transport ensure that.
 //! - **Leaves out.** Setting clocks. If most clocks are wrong in the same way, their time counts.
 //! - **Limits of the check.** In the worlds `keyspace/clocks-*`, a clock is either right or far
 //!   off, and real time makes no progress. Round trips and the aging of readings are covered only
@@ -34,6 +35,9 @@ use serde::{Deserialize, Serialize};
 pub const ROUND_TRIP_MS_MAX: u64 = 2_000;
 /// The age after which a reading no longer counts against this member's clock.
 pub const OBJECTION_MS_MAX: u64 = 5_000;
+/// The age after which a reading is not used at all. A reading is advanced by this member's uptime,
+/// which drifts together with its clock, so an old reading would agree with any drift.
+pub const READING_MS_MAX: u64 = 60_000;
 
 /// A message of the comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -65,8 +69,8 @@ pub struct Witnesses {
 /// The reason why a member must not put its clock into the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Doubt {
-    /// Too few members have answered, and none of them objects.
-    #[error("this member has not yet compared its clock with those of enough other members")]
+    /// Too few members have answered lately, and none of them objects.
+    #[error("this member has not lately compared its clock with those of enough other members")]
     Uncompared,
     /// Too few members agree, or more object than agree.
     #[error(
@@ -108,10 +112,13 @@ struct Reading {
 }
 
 impl Reading {
+    fn age(self, uptime: u64) -> u64 {
+        uptime.saturating_sub(self.received_at)
+    }
+
     /// The earliest time that the other clock can show at this uptime, unless it has stepped.
     fn earliest(self, uptime: u64) -> u64 {
-        let age = uptime.saturating_sub(self.received_at);
-        self.clock.saturating_add(age)
+        self.clock.saturating_add(self.age(uptime))
     }
 
     /// The distance of `clock` from the times that the other clock can show; negative if behind.
@@ -175,22 +182,29 @@ impl Comparison {
     /// If fewer than [`Witnesses::needed`] members agree, or if more members object than agree.
     pub fn check(&self, clock: u64, uptime: u64, witnesses: Witnesses) -> Result<(), Doubt> {
         let mut agreeing = 0;
+        let mut silent_agreeing = 0;
         let mut objecting = NodeSet::EMPTY;
         let mut nearest: Option<i64> = None;
-        for (node, reading) in self.readings_of(witnesses) {
+        for (node, reading) in self.readings_of(witnesses, uptime) {
             let lead = reading.lead_of(clock, uptime);
-            // An old reading may agree, so that a right clock keeps serving while one member is
-            // down and another is wrong. It may not object: its member cannot take it back.
-            if lead.unsigned_abs() <= self.tolerance_ms {
+            let agrees = lead.unsigned_abs() <= self.tolerance_ms;
+            if OBJECTION_MS_MAX < reading.age(uptime) {
+                // A silent member does not object, because it could not take the objection back.
+                silent_agreeing += usize::from(agrees);
+            } else if agrees {
                 agreeing += 1;
-            } else if uptime.saturating_sub(reading.received_at) <= OBJECTION_MS_MAX {
+            } else {
                 objecting.insert(node);
                 nearest = nearest.into_iter().chain([lead]).min_by_key(|it| it.abs());
             }
         }
+        // Silent members bridge a congested link, but never outvote a member that answers.
+        if objecting.is_empty() {
+            agreeing += silent_agreeing;
+        }
         let needed = witnesses.needed.min(witnesses.others.len());
-        // This member's own clock is one more that agrees.
-        if needed <= agreeing && objecting.len() <= agreeing + 1 {
+        // This member's own clock is one more that agrees. So in a tie neither half serves.
+        if needed <= agreeing && objecting.len() <= agreeing {
             return Ok(());
         }
         Err(nearest.map_or(Doubt::Uncompared, |lead_ms| Doubt::FarOff {
@@ -223,7 +237,7 @@ impl Comparison {
         if self.check(clock, uptime, witnesses).is_ok() {
             return clock;
         }
-        let others = self.readings_of(witnesses);
+        let others = self.readings_of(witnesses, uptime);
         let mut clocks: Vec<u64> = others.map(|(_, it)| it.earliest(uptime)).collect();
         clocks.push(clock);
         clocks.sort_unstable();
@@ -235,8 +249,14 @@ impl Comparison {
         }
     }
 
-    fn readings_of(&self, witnesses: Witnesses) -> impl Iterator<Item = (NodeId, Reading)> {
+    fn readings_of(
+        &self,
+        witnesses: Witnesses,
+        uptime: u64,
+    ) -> impl Iterator<Item = (NodeId, Reading)> {
         let all = self.readings.iter().map(|(node, it)| (*node, *it));
-        all.filter(move |(node, _)| witnesses.others.contains(*node))
+        all.filter(move |(node, reading)| {
+            witnesses.others.contains(*node) && reading.age(uptime) <= READING_MS_MAX
+        })
     }
 }

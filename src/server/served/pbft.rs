@@ -305,6 +305,10 @@ impl<K: MemberKeys> Served for Pbft<K> {
         Some(Pbft::clock_witnesses(self))
     }
 
+    fn latest_awaited_time(state: &State<Self>) -> Option<u64> {
+        state.volatile.latest_awaited_time()
+    }
+
     fn proposal(&self, state: &State<Self>, message: &Message) -> Option<Proposal> {
         Pbft::proposal(self, state, message)
     }

@@ -1,7 +1,8 @@
 //! The log entries that a leader submits without a client: its quota, and slices of expired keys.
 //!
-//! They wait in the queue of the clients' transactions, so they get their time as those do, and are
-//! refused when those are.
+//! These chores wait in the queue of the clients' transactions, and get their time as those do. A
+//! leader whose clock is wrong still sets its quota, but leaves expired keys to the batches of the
+//! other members.
 
 use std::cell::Cell;
 use std::rc::Rc;
