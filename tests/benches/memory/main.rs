@@ -23,11 +23,12 @@ Workloads, all by default:
   values     200 values of 1 MiB, overwritten five times
   keys       a million keys of 16 + 16 bytes
   expiring   the same keys with a time to live
+  log        2.5 million increments of one key
 Options:
   --program PATH    the quorate to judge [default: the build of this tree]
   --baseline PATH   another quorate to compare with, such as a build of commit 19c1b0e";
 
-const WORKLOADS: [&str; 3] = ["values", "keys", "expiring"];
+const WORKLOADS: [&str; 4] = ["values", "keys", "expiring", "log"];
 
 struct Options {
     workloads: Vec<String>,
@@ -181,6 +182,18 @@ fn run(options: &Options) -> Outcome<bool> {
         let mut row = small_keys(name, options, &[b"EX", b"1000000"])?;
         row.unit = row.baseline;
         row.multiple_max = Some(0.5);
+        is_met &= row.print();
+    }
+    if options.has("log") {
+        let baseline = options.baseline.as_deref().map(scenarios::increments);
+        let row = Row {
+            name: "peak during 2.5 million increments of one key",
+            redis: None,
+            baseline: baseline.transpose()?,
+            program: scenarios::increments(&options.program)?,
+            unit: None,
+            multiple_max: None,
+        };
         is_met &= row.print();
     }
     Ok(is_met)

@@ -147,3 +147,15 @@ pub(crate) fn small_keys(server: &mut Server, options: &[&[u8]]) -> Outcome<f64>
     thread::sleep(Duration::from_secs(5));
     server.resident()
 }
+
+/// Increments one key 2.5 million times in pipelines, and returns the peak memory. Nearly all of
+/// that memory is the log.
+pub(crate) fn increments(program: &str) -> Outcome<f64> {
+    let cluster = Cluster::create(program, "raft", 1)?;
+    let mut member = cluster.start(0)?;
+    let increment: &[&[u8]] = &[b"INCR", b"n"];
+    for _ in 0..2_500 {
+        member.ask_all(&[increment; 1_000])?;
+    }
+    member.peak()
+}

@@ -228,11 +228,16 @@ impl<A: Application> Log<A> {
     }
 
     /// The earliest base with which the entries up to `end` have at most `bytes_max` bytes.
-    pub(super) fn base_within(&self, end: Index, bytes_max: usize) -> Index {
+    pub(super) fn base_within(
+        &self,
+        end: Index,
+        bytes_max: usize,
+        bytes_of: impl Fn(&Entry<A>) -> usize,
+    ) -> Index {
         let mut base = end;
         let mut bytes = 0;
         while let Some(entry) = self.get(base) {
-            bytes += entry.bytes();
+            bytes += bytes_of(entry);
             if bytes_max < bytes {
                 break;
             }

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::timeouts::{spread, timeouts};
 use crate::values::keyspace::Keyspace;
-use crate::values::kv::Seen;
+use crate::values::kv::{Operation, Seen};
 pub use poll::Poll;
 
 type Raft = super::Raft<Keyspace>;
@@ -218,6 +218,21 @@ impl Machine for Server {
         let (durable, volatile) = (state.durable.clone(), state.volatile.raft.clone());
         self.raft.holds(&State { durable, volatile })
     }
+}
+
+/// An estimate of the memory of an entry, in bytes. A short step of a transaction takes several
+/// times its encoded size, and a batch can have thousands of such steps.
+fn memory_of(entry: &super::Entry<Keyspace>) -> usize {
+    const STEP_BYTES: usize = 128;
+    let Command::Apply {
+        operation: Operation::Batch(batch),
+        ..
+    } = &entry.command
+    else {
+        return entry.bytes();
+    };
+    let steps: usize = batch.transactions.iter().map(|steps| steps.len()).sum();
+    entry.bytes() + steps * STEP_BYTES
 }
 
 /// Replaces each value in a chunk by the store's own copy, if that is equal. A follower keeps its
@@ -431,7 +446,7 @@ impl Server {
     /// snapshot: the journal would then have to store the whole new one.
     fn bound_log(&self, state: &mut State<Self>, previous: Index) {
         let (snapshot, log) = (&state.durable.snapshot, &mut state.durable.log);
-        let mut base = log.base_within(snapshot.position.index, self.kept_bytes_max);
+        let mut base = log.base_within(snapshot.position.index, self.kept_bytes_max, memory_of);
         // A follower that finds the entries after its snapshot gone needs another snapshot. A
         // larger store takes longer to send, so more entries arrive meanwhile.
         if log.base().index < base
@@ -439,7 +454,7 @@ impl Server {
             && leader.progress.values().any(|it| it.is_catching_up)
         {
             let half = Keyspace::split(&snapshot.store).piece_bytes() / 2;
-            base = base.min(log.base_within(snapshot.position.index, half));
+            base = base.min(log.base_within(snapshot.position.index, half, memory_of));
         }
         if let Some(base) = log.position(base.min(previous)) {
             log.compact(base);
@@ -465,7 +480,7 @@ impl Server {
                 Output::Event(event) => {
                     if let Event::Committed { entry, .. } = &event {
                         volatile.applied_bytes =
-                            volatile.applied_bytes.saturating_add(entry.bytes());
+                            volatile.applied_bytes.saturating_add(memory_of(entry));
                     }
                     out.emit(event);
                 }
