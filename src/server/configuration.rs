@@ -52,7 +52,7 @@ use crate::timeouts::TimeoutError;
 use quorate_machine::{NodeId, NodeSet, QuorumError, Quorums};
 use quorate_protocols::storage::register::Reads;
 use quorate_protocols::values::group::{self, Group};
-use quorate_protocols::values::keyspace::QUOTA_BYTES_DEFAULT;
+use quorate_protocols::values::keyspace::{Limits, QUOTA_BYTES_DEFAULT};
 use quorate_runtime::net::MEMBERS_MAX;
 use std::fs;
 use std::io;
@@ -82,6 +82,8 @@ const CLOCK_TOLERANCE_MS_MIN: u32 = 10;
 
 /// The least [`Settings::quota_bytes`]. A smaller number is most likely meant in another unit.
 const QUOTA_BYTES_MIN: u64 = 1 << 20;
+/// The greatest [`Settings::quota_bytes`]. The keyspace would refuse more data anyway.
+const QUOTA_BYTES_MAX: u64 = Limits::DEPLOYED.ceiling_bytes;
 
 /// The settings in a file or in flags. Each may leave out any of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,7 +138,8 @@ pub struct Settings {
     pub lease_drift_ms: Option<u32>,
     /// With `raft` and `pbft`, the largest difference between two members' clocks that counts as
     /// agreement, in milliseconds. A member whose clock differs more refuses commands. A key can
-    /// expire this much too early, while too small a value makes members refuse needlessly.
+    /// expire twice this much too early, because two clocks may lie on either side of a third. Too
+    /// small a value makes members refuse needlessly.
     pub clock_tolerance_ms: Option<u32>,
     /// The timeouts that differ from the protocol's defaults, by name, in milliseconds.
     pub timeouts: Option<BTreeMap<String, u32>>,
@@ -383,9 +386,12 @@ pub enum ConfigurationError {
     /// The protocol has no quota.
     #[error("{0} has no quota: leave out `quota_bytes`, which only raft and pbft support")]
     NoQuota(&'static str),
-    /// The quota is too small.
-    #[error("`quota_bytes` is {0}: give a number of bytes, at least {QUOTA_BYTES_MIN}")]
-    QuotaTooSmall(u64),
+    /// The quota is too small or too large.
+    #[error(
+        "`quota_bytes` is {0}: give a number of bytes, at least {QUOTA_BYTES_MIN} and at most \
+         {QUOTA_BYTES_MAX}"
+    )]
+    QuotaOutOfRange(u64),
     /// IPv4 and IPv6 addresses are mixed, which one socket cannot serve.
     #[error("some addresses are IPv4 and some IPv6: use one kind for all")]
     MixedFamilies,
@@ -588,8 +594,8 @@ impl Settings {
             Some(_) if !protocol.has_keyspace() => {
                 Err(ConfigurationError::NoQuota(protocol.name()))
             }
-            Some(bytes @ ..QUOTA_BYTES_MIN) => Err(ConfigurationError::QuotaTooSmall(bytes)),
-            Some(bytes) => Ok(bytes),
+            Some(bytes @ QUOTA_BYTES_MIN..=QUOTA_BYTES_MAX) => Ok(bytes),
+            Some(bytes) => Err(ConfigurationError::QuotaOutOfRange(bytes)),
         }
     }
 

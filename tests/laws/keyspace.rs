@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use quorate_protocols::consensus::raft::KeyValues;
 use quorate_protocols::values::bytes::Bytes;
-use quorate_protocols::values::keyspace::{EXPIRED_MAX, Keyspace, WATCHES_MAX};
+use quorate_protocols::values::keyspace::{EXPIRED_MAX, Keyspace, Limits, Usage, WATCHES_MAX};
 use quorate_protocols::values::kv::{Operation, Record, Records, Reply};
 use quorate_protocols::values::transaction::{
     Abort, Action, Batch, Condition, Expiry, Outcome, Verdict,
@@ -193,4 +193,30 @@ proptest! {
         prop_assert_eq!(keyspace.count(), map.len() as u64);
         prop_assert!(keyspace.entries(&Bytes::default()).eq(map));
     }
+}
+
+#[test]
+fn deadlines_pass_the_quota_but_not_the_ceiling() {
+    let keyspace = &mut Keyspace::default();
+    run(
+        keyspace,
+        0,
+        ["a", "b"],
+        Action::Set("v".into(), Condition::Always, Expiry::Never),
+    );
+    run(keyspace, 0, [""], Action::SetQuota(1));
+    let bytes = |has_deadline| Usage::of_key(&"a".into(), b"v", has_deadline);
+    let limits = Limits {
+        ceiling_bytes: bytes(true) + bytes(false),
+        ..Limits::DEPLOYED
+    };
+    let expire =
+        |key: &str| [(key.into(), Action::Expire(Condition::Always, Expiry::In(5)))].into();
+    let batch = Batch::new(0, [expire("a"), expire("b")].into());
+    let verdicts: [Verdict; 2] = [Ok([Outcome::Flag(true)].into()), Err(Abort::OverQuota)];
+    assert_eq!(
+        keyspace.execute_within(&Operation::Batch(batch), &limits),
+        Reply::Batch(verdicts.into())
+    );
+    assert_eq!(keyspace.usage().data_bytes, limits.ceiling_bytes);
 }

@@ -668,3 +668,23 @@ fn the_journals_of_the_fuzz_corpus_are_valid() {
         );
     }
 }
+
+#[test]
+fn an_import_beyond_the_quota_writes_nothing() {
+    let source = Members::start("raft", 1, "");
+    let value = "v".repeat(600_000);
+    for key in ["a", "b"] {
+        eventually("a write", || {
+            source.ask(0, &format!("SET {key} {value}")) == "OK"
+        });
+    }
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("export");
+    succeeds(&source, &format!("export {}", file.display()));
+
+    let target = Members::start("raft", 1, "--quota-bytes=1100000");
+    eventually("the quota", || target.info(0, "maxmemory") == "1100000");
+    let (status, why) = operate(&target, &format!("import {}", file.display()));
+    assert!(status == 2 && why.contains("raise `quota_bytes`"), "{why}");
+    assert_eq!(target.ask(0, "DBSIZE"), "0");
+}

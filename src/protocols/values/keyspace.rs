@@ -44,7 +44,7 @@
 //! | the stamp of a watched key, which need not exist | A write to the key, its expiry, [`Limits::watch_bytes_max`], or [`Limits::watches_max`] newer watches: *watches are bounded*. `EXEC`, `UNWATCH` and the end of a connection do not, because other clients may share the stamp. |
 //! | a deadline | The removal of its key, or a write that ends the deadline. There is at most one for each key: *contents are as specified*. |
 //! | an expired key | The next logged batch, which removes [`Limits::expired_max`] of them at every replica: *expired keys are freed*, also after a crash, and *expired keys are freed while a cut lasts*. In an idle cluster the leader submits such batches: [`Keyspace::chore`]. |
-//! | keys, values and deadlines | The quota: a transaction that stores a value is aborted if the data grows beyond it. A deadline for an existing key is never refused. |
+//! | keys, values and deadlines | The quota: a transaction that stores a value is aborted if the data grows beyond it. A deadline for an existing key is refused only beyond [`Limits::ceiling_bytes`], which a law tests and no world reaches. |
 //! | a long reply in a session | The client's next command, the end of the session, or newer long replies, once all exceed a quarter of the quota: [`Keyspace::remember`]. |
 //! | the quota and the number of the last watch | Nothing. They are two rows. |
 //!
@@ -60,7 +60,7 @@ use super::bytes::Bytes;
 use super::kv::{Operation, Reply};
 use super::transaction::{Action, BYTES_MAX, Step, VALUE_BYTES_MAX};
 use execution::Execution;
-use rows::{ESCAPE, Rows, Table, Value, split_number};
+use rows::{ESCAPE, ROW_BYTES, Rows, Table, Value, split_number};
 
 mod execution;
 mod glob;
@@ -93,6 +93,9 @@ pub struct Limits {
     /// The [size of all stamps](Usage::watch_bytes) above which the oldest are lost in the same
     /// way.
     pub watch_bytes_max: u64,
+    /// The [size of the data](Usage::data_bytes) beyond which even a deadline is refused, whatever
+    /// the quota. A snapshot with its replies has to fit one record of the journal, which is 4 GiB.
+    pub ceiling_bytes: u64,
     /// The longest value, in bytes.
     pub value_bytes_max: usize,
     /// The cost above which a transaction is aborted. Any single write must cost less.
@@ -109,6 +112,7 @@ impl Limits {
         expired_max: EXPIRED_MAX,
         watches_max: WATCHES_MAX,
         watch_bytes_max: 32 << 20,
+        ceiling_bytes: 3 << 30,
         value_bytes_max: VALUE_BYTES_MAX,
         transaction_cost_max: BYTES_MAX,
         batch_cost_max: 256 << 10,
@@ -131,6 +135,19 @@ pub struct Usage {
     /// The bytes of stamps, which are outside the quota. A stamp counts as a deadline does, and 8
     /// more once its watch was renewed.
     pub watch_bytes: u64,
+}
+
+impl Usage {
+    /// The bytes that one key adds to [`Usage::data_bytes`].
+    pub fn of_key(key: &Bytes, value: &[u8], has_deadline: bool) -> u64 {
+        let value_bytes = ROW_BYTES + (row(key).len() + value.len()) as u64;
+        value_bytes + u64::from(has_deadline) * deadline_bytes(key)
+    }
+}
+
+/// The bytes of a key's deadline: two rows, each with a table's prefix, a number and the key.
+fn deadline_bytes(key: &[u8]) -> u64 {
+    2 * (ROW_BYTES + 10 + key.len() as u64)
 }
 
 /// The keys that have expired, and wait for their removal. No command sees them.

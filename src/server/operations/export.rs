@@ -32,6 +32,7 @@ use std::{fs, thread};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::group::Group;
+use quorate_protocols::values::keyspace::Usage;
 use serde_json::json;
 
 use crate::configuration::ServedProtocol;
@@ -165,6 +166,15 @@ pub fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, Operat
                  new cluster"
             )));
         }
+    }
+    let needed: u64 = (entries.iter())
+        .map(|(key, (value, deadline))| Usage::of_key(key, value, deadline.is_some()))
+        .sum();
+    if let Some(free) = operator.free_quota()?.filter(|free| *free < needed) {
+        return Err(Invalid(format!(
+            "the file needs {needed} bytes, the quota leaves {free}, and nothing was written: \
+             raise `quota_bytes` at all members"
+        )));
     }
     in_parallel(
         operator,

@@ -334,6 +334,15 @@ impl<'a> Operator<'a> {
         Ok(Info(display(&self.ask(node, &["INFO"])?)))
     }
 
+    /// The bytes that the quota still allows, or `None` if the protocol has no quota.
+    pub(crate) fn free_quota(&mut self) -> Result<Option<u64>, OperatorError> {
+        let reply = self.retry("reading the quota", |it| it.at_any(&["INFO"]))?;
+        let info = Info(display(&reply));
+        let number = |name| info.get(name)?.parse::<u64>().ok();
+        let figures = number("maxmemory").zip(number("used_memory"));
+        Ok(figures.map(|(quota, used)| quota.saturating_sub(used)))
+    }
+
     /// The bytes that a `FETCH` command begins, page after page.
     pub(crate) fn fetch(&mut self, node: NodeId, words: &[&str]) -> Result<Vec<u8>, OperatorError> {
         let (mut bytes, mut reply) = (Vec::new(), self.ask(node, words)?);

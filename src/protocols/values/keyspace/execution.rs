@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::glob::{is_match, spend};
 use super::rows::{ROW_BYTES, Rows, Table, split_number};
-use super::{Keyspace, Limits, QUOTA_BYTES_DEFAULT, row};
+use super::{Keyspace, Limits, QUOTA_BYTES_DEFAULT, deadline_bytes, row};
 use crate::values::bytes::Bytes;
 use crate::values::kv::{Operation, Reply};
 use crate::values::transaction::{
@@ -169,14 +169,21 @@ impl<'a> Execution<'a> {
         work: impl FnOnce(&mut Self) -> Result<T, Abort>,
     ) -> Result<T, Abort> {
         let bytes = self.keyspace.data_bytes();
-        let growth = steps.iter().find_map(growth_max);
-        let may_exceed = growth.is_some_and(|it| self.data_bytes_max < bytes.saturating_add(it));
+        let ceiling = self.limits.ceiling_bytes;
+        let (growth, bytes_max) = match steps.iter().find_map(growth_max) {
+            Some(growth) => (growth, self.data_bytes_max.min(ceiling)),
+            None => (
+                steps.first().map_or(0, |(key, _)| deadline_bytes(key)),
+                ceiling,
+            ),
+        };
+        let may_exceed = bytes_max < bytes.saturating_add(growth);
         // A copy makes the next write slow. A single step that has written fails only by the quota.
         let before = (1 < steps.len() || may_exceed).then(|| self.keyspace.clone());
         let mut result = work(self);
         // Data that is over a lowered quota may still be overwritten, unless it grows.
-        let is_over = bytes.max(self.data_bytes_max) < self.keyspace.data_bytes();
-        if result.is_ok() && growth.is_some() && is_over {
+        let is_over = bytes.max(bytes_max) < self.keyspace.data_bytes();
+        if result.is_ok() && is_over {
             result = Err(Abort::OverQuota);
         }
         if let (Err(_), Some(before)) = (&result, before) {
