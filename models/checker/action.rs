@@ -17,7 +17,7 @@ pub enum Action {
         /// The node it calls.
         node: NodeId,
     },
-    /// A message is delivered. It stays in the network, so that it can be delivered again.
+    /// A message is delivered. It stays in the default network, so that it can be delivered again.
     Deliver(Shared<AnyEnvelope>),
     /// A timer fires.
     Fire {
@@ -41,10 +41,19 @@ pub enum Action {
     Heal,
     /// A Byzantine node sends a message, which arrives at once.
     Forge(Shared<AnyEnvelope>),
+    /// An [ordered link](crate::Network::Ordered) is reset, and loses messages in flight.
+    Reset {
+        /// The sender.
+        from: NodeId,
+        /// The receiver.
+        to: NodeId,
+        /// The number of messages that have reached the receiver's buffer, and so still arrive.
+        kept: u32,
+    },
 }
 
 impl Action {
-    /// The node at which the action happens. Returns `None` for a cut and for its healing.
+    /// The node at which the action happens. Returns `None` for a cut, its healing and a reset.
     pub(crate) fn node(&self) -> Option<NodeId> {
         match self {
             Self::Call { node, .. }
@@ -52,7 +61,7 @@ impl Action {
             | Self::Restart { node, .. }
             | Self::Crash(node) => Some(*node),
             Self::Deliver(envelope) | Self::Forge(envelope) => Some(envelope.to),
-            Self::Cut(_) | Self::Heal => None,
+            Self::Cut(_) | Self::Heal | Self::Reset { .. } => None,
         }
     }
 }
@@ -244,6 +253,10 @@ impl Action {
                 None => format!("the network is cut in way {cut}"),
             },
             Self::Heal => "the network heals".into(),
+            Self::Reset { from, to, kept: 0 } => format!("the link from {from} to {to} is reset"),
+            Self::Reset { from, to, kept } => {
+                format!("the link from {from} to {to} is reset, but keeps {kept} of its messages")
+            }
             Self::Forge(sent) => {
                 format!("{} forges to {}: {:?}", sent.from, sent.to, sent.message)
             }

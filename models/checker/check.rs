@@ -15,9 +15,10 @@ use crate::engine::{
     Finding, Obstacle, Options, Outcome, SMALL, Stop, Subsumed, Subsumption, TransitionCount,
     Verdict, Watch, Workers, check_dropped, collision, ignore_progress, search, search_with,
 };
-use crate::error::CheckError;
+use crate::error::{CheckError, KinderNetwork};
 use crate::guard::guarded;
 use crate::inspector::SAMPLES;
+use crate::network::Network;
 use crate::property::Kind;
 use crate::random_walk::{Walked, Walks, shrink, walk};
 use crate::trace::{self, Source};
@@ -139,6 +140,11 @@ pub struct Report {
     pub expected: Expected,
     /// The search that gave the verdict.
     pub engine: Engine,
+    /// What the network may do to messages.
+    pub network: Network,
+    /// The declared capacity of a link: in messages if the links are ordered, and in copies of one
+    /// message if the network delivers at most once.
+    pub link_capacity: Option<u32>,
     /// The number of distinct cores, if the world was searched by subsumption.
     pub cores: Option<usize>,
     /// Distinct states. With subsumption, only the maximal states are counted.
@@ -452,6 +458,15 @@ impl Check {
                 finding.property
             ));
         }
+        if let (Some(mismatch), Some(longest), Verdict::Bounded { cut_off: 1.., .. }) =
+            (&mut mismatch, world.queue_boundary(), &outcome.verdict)
+        {
+            *mismatch += &format!(
+                "; links are searched up to {}, unless `.link_capacity(..)` makes a capacity part \
+                 of the world",
+                world.faults.network.describe_queue(longest)
+            );
+        }
         // A panic in a recovery ends it, and would otherwise look like a lack of progress.
         let failure = counterexample
             .as_ref()
@@ -464,6 +479,8 @@ impl Check {
             world: world.name().into(),
             expected: self.expected,
             engine: Engine::Quorate,
+            network: world.faults.network,
+            link_capacity: world.faults.link_capacity,
             cores: outcome.subsumed.map(|subsumed| subsumed.cores),
             unique: Size::of(&outcome).states(),
             generated: outcome.generated,
@@ -541,7 +558,7 @@ impl Check {
             return uncovered(world, outcome);
         }
         let is_fault = |kind: &str| {
-            ["crash", "restart", "cut", "heal"]
+            ["crash", "restart", "cut", "heal", "reset"]
                 .iter()
                 .any(|it| kind.starts_with(it))
         };
@@ -579,16 +596,19 @@ impl Check {
         // A declaration is measured in the search that the world is checked by.
         let subsumes = matches!(self.expected, Expected::Holds(Size::Subsumed(_)));
         let count = |world| if subsumes { maximal(world) } else { all(world) };
+        let is_monotone = Obstacle::of_network(&world()).is_none();
+        let repeats = !world().faults.network.has_queues();
         Reductions {
             world: world().name,
             subsumes,
             reduced: all(world()),
-            maximal: (!world().is_fused() && !world().is_bounded()).then(|| maximal(world())),
+            maximal: (!world().is_fused() && !world().is_bounded() && is_monotone)
+                .then(|| maximal(world())),
             without_symmetry: is_symmetric.then(|| count(world().without_symmetry())),
             with_obsolete: drops.then(|| count(world().with_obsolete())),
             with_neither: (is_symmetric && drops)
                 .then(|| count(world().without_symmetry().with_obsolete())),
-            fused: (!world().is_bounded()).then(|| all(world().fused())),
+            fused: (!world().is_bounded() && repeats).then(|| all(world().fused())),
         }
     }
 
@@ -679,7 +699,8 @@ pub struct Reductions {
     pub subsumes: bool,
     /// All states, with the declared reductions.
     pub reduced: Count,
-    /// The maximal states, with the declared reductions; none with fused steps or a boundary.
+    /// The maximal states, with the declared reductions; none with fused steps, a boundary, or a
+    /// network that rules out subsumption.
     pub maximal: Option<Count>,
     /// With every permutation; none if no nodes are declared symmetric.
     pub without_symmetry: Option<Count>,
@@ -687,7 +708,8 @@ pub struct Reductions {
     pub with_obsolete: Option<Count>,
     /// With neither reduction; none if there are not both.
     pub with_neither: Option<Count>,
-    /// With the declared reductions and fused steps; none if the world has a boundary.
+    /// With the declared reductions and fused steps; none if the world has a boundary, or a network
+    /// that does not repeat.
     pub fused: Option<Count>,
 }
 
@@ -855,6 +877,25 @@ impl Protocol {
             worlds,
             mutants,
             obligations: Vec::new(),
+        }
+    }
+
+    /// Requires a world on [`Network::Repeating`], which is what the runtime provides. Seeded bugs
+    /// do not count. This looks at the declarations alone, and searches nothing.
+    ///
+    /// # Errors
+    ///
+    /// If the protocol has worlds, and all of them have kinder networks.
+    pub fn require_runtime_network(&self) -> Result<(), KinderNetwork> {
+        let mut networks = self.worlds.iter().map(|it| it.world().chosen_network());
+        match networks.next() {
+            Some(checked) if checked.has_queues() && networks.all(Network::has_queues) => {
+                Err(KinderNetwork {
+                    protocol: self.name,
+                    checked,
+                })
+            }
+            Some(_) | None => Ok(()),
         }
     }
 

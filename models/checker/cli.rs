@@ -19,7 +19,7 @@ use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
 
 use crate::check::{Check, Count, Depth, Engine, Expected, Protocol, Reductions, Report, Settings};
-use crate::engine::network::{Hosts, Network};
+use crate::engine::network::{Connector, Hosts};
 use crate::engine::{Options, Processes, Progress, Subsumption, Workers};
 use crate::error::CheckError;
 use crate::explorer::{Explorer, Violation};
@@ -435,10 +435,10 @@ fn list(registry: &[Protocol], protocol: Option<&str>) -> Result<ExitCode, Strin
     Ok(ExitCode::SUCCESS)
 }
 
-static NETWORK: OnceLock<&'static dyn Network> = OnceLock::new();
+static NETWORK: OnceLock<&'static dyn Connector> = OnceLock::new();
 
 /// Gives `check --hosts` its network. `quorate_cluster::install` calls this; the first call counts.
-pub fn set_network(network: &'static dyn Network) {
+pub fn set_network(network: &'static dyn Connector) {
     NETWORK.get_or_init(|| network);
 }
 

@@ -4,6 +4,7 @@
 use serde::Serialize;
 
 use crate::action::Action;
+use crate::network::Network;
 use crate::node::Printed;
 use crate::property::{Kind, Property};
 use crate::recovery::{self, Recorded};
@@ -31,6 +32,11 @@ pub struct Counterexample {
     command: Option<String>,
     /// A condition that all runs of the world meet.
     assumption: Option<String>,
+    /// What the network may do to messages.
+    network: Network,
+    /// The declared capacity of a link: in messages if the links are ordered, and in copies of one
+    /// message if the network delivers at most once.
+    link_capacity: Option<u32>,
     /// The nodes after their first boot.
     nodes: Vec<Printed>,
     /// The scripted steps after which the search begins.
@@ -111,6 +117,8 @@ impl Counterexample {
             summary: world.summary.clone(),
             property: Named::new(property),
             shortest,
+            network: world.faults.network,
+            link_capacity: world.faults.link_capacity,
             command: trace::command(protocol, world.name(), property.name, source),
             assumption: world.assumption.as_ref().map(|it| it.words.to_owned()),
             nodes: state.nodes.iter().map(AnyNode::print).collect(),

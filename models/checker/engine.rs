@@ -53,6 +53,7 @@ mod orbits;
 mod outcome;
 mod partition;
 mod processes;
+mod queues;
 mod recovery;
 mod retrace;
 mod search;

@@ -2,6 +2,8 @@
 
 use thiserror::Error;
 
+use crate::network::Network;
+
 /// The reason why a check has no verdict. Each message says what to change.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -39,6 +41,19 @@ impl From<CheckError> for String {
     fn from(error: CheckError) -> Self {
         error.to_string()
     }
+}
+
+/// A protocol is checked only on kinder networks than the one that it would be served on.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error(
+    "{protocol} is checked on {checked}, but the runtime loses, repeats and reorders messages: \
+     remove `.network(..)`, or add a world without it, and run `check`"
+)]
+pub struct KinderNetwork {
+    /// The name of the protocol.
+    pub protocol: &'static str,
+    /// The network of the protocol's first world.
+    pub checked: Network,
 }
 
 /// A rule that a verdict rests on, and that the checker tests while it searches.

@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::check::{Check, Depth, Expected, Protocol, Reductions, Report, Settings};
 use crate::counterexample::{Counterexample, Named};
 use crate::engine::ignore_progress;
+use crate::network::Network;
 use crate::random_walk::Walked;
 
 /// The output of quorate's checker with `--format json`.
@@ -69,9 +70,14 @@ struct ListedWorld {
     nodes: usize,
     /// The calls of each client, in order.
     clients: Vec<Vec<String>>,
+    /// What the network may do to messages.
+    network: Network,
+    /// The declared capacity of a link: in messages if the links are ordered, and in copies of one
+    /// message if the network delivers at most once.
+    link_capacity: Option<u32>,
     /// The most crashes in a run.
     crashes: u32,
-    /// The most partitions in a run. Messages are lost, repeated and reordered without any.
+    /// The most partitions in a run. The faults of the network happen without any.
     cuts: u32,
     /// The number of Byzantine nodes.
     byzantine: usize,
@@ -102,6 +108,8 @@ impl ListedWorld {
         Self {
             nodes: world.len(),
             clients: world.scripts.iter().map(print).collect(),
+            network: world.faults.network,
+            link_capacity: world.faults.link_capacity,
             crashes: world.faults.crashes,
             cuts: world.faults.cut_budget,
             byzantine: world.faults.byzantine.len(),

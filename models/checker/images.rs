@@ -66,6 +66,7 @@ impl AnyWorld {
         Shared::new(AnyEnvelope {
             to: permutation.node(envelope.to),
             from: permutation.node(envelope.from),
+            position: envelope.position,
             message: self.permuter().message(permutation, &envelope.message),
         })
     }
@@ -105,7 +106,8 @@ impl AnyWorld {
         let message = self
             .permuter()
             .message_signature(signature, &envelope.message);
-        fingerprint(&(3, from, to, message))
+        let queued = message.wrapping_add(envelope.position.into());
+        fingerprint(&(3, from, to, queued))
     }
 }
 
@@ -180,6 +182,11 @@ impl<'a> Images<'a> {
             },
             Action::Cut(cut) => Action::Cut(permutation.cut(self.world, *cut)),
             Action::Heal => Action::Heal,
+            Action::Reset { from, to, kept } => Action::Reset {
+                from: permutation.node(*from),
+                to: permutation.node(*to),
+                kept: *kept,
+            },
             Action::Forge(envelope) => Action::Forge(self.envelope(envelope)),
         }
     }

@@ -35,6 +35,7 @@ pub mod laws;
 mod memo;
 pub mod mutant;
 mod narration;
+mod network;
 mod node;
 pub mod obsolete;
 mod permutation;
@@ -60,4 +61,5 @@ pub mod world;
 
 #[cfg(feature = "cli")]
 pub use cli::main;
+pub use network::Network;
 pub use quorate_histories as histories;

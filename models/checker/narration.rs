@@ -21,7 +21,8 @@ pub fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> Stri
     action.sentence(&world.faults.cuts)
 }
 
-/// The visible effects of a step: the events, and the messages sent for the first time.
+/// The visible effects of a step: the events, and the messages sent for the first time. On a
+/// network that does not repeat, every message that is sent or lost.
 pub fn consequences(
     world: &AnyWorld,
     last: &WorldState,
@@ -32,9 +33,22 @@ pub fn consequences(
     for (node, event) in world.events(last, action) {
         lines.push(format!("{node} emits {event:?}"));
     }
-    let new = next.network.iter();
-    let new = new.filter(|sent| last.network.binary_search(sent).is_err());
-    lines.extend(sends(new.map(|sent| (sent.from, sent.to, &sent.message))));
+    if !world.faults.network.has_queues() {
+        let new = next.network.iter();
+        let new = new.filter(|sent| last.network.binary_search(sent).is_err());
+        lines.extend(sends(new.map(|sent| (sent.from, sent.to, &sent.message))));
+    } else if let Some((_, effect)) = world.effect(last, action) {
+        // The order and the number of messages matter here, so only a broadcast shares a line.
+        let sent = &effect.sent;
+        for run in sent.chunk_by(|one, next| one.message == next.message && one.to < next.to) {
+            lines.extend(sends(run.iter().map(|it| (it.from, it.to, &it.message))));
+        }
+    } else {
+        for lost in last.network.iter().filter(|it| !next.network.contains(it)) {
+            let (from, to) = lost.link();
+            lines.push(format!("lost from {from} to {to}: {:?}", lost.message));
+        }
+    }
     lines.extend(next.environment.failure.as_deref().map(failure));
     lines
 }

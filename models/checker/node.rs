@@ -576,9 +576,7 @@ fn collect<M: Machine>(
     for output in outputs {
         match output {
             Output::Send { to, message } => {
-                let message = AnyValue::new(message);
-                let from = me;
-                sent.push(Shared::new(AnyEnvelope { to, from, message }));
+                sent.push(AnyEnvelope::sent(me, to, AnyValue::new(message)));
             }
             Output::SetTimer(timer) => {
                 if let Err(place) = timers.binary_search(&timer) {

@@ -17,4 +17,5 @@ pub use crate::check::Check;
 #[cfg(feature = "cli")]
 pub use crate::cli::Main;
 pub use crate::ghost::{Ghost, NoGhost};
+pub use crate::network::Network;
 pub use crate::world::World;

@@ -114,7 +114,7 @@ impl Weights {
             Action::Fire { .. } => 2,
             Action::Crash(_) => 3,
             Action::Restart { .. } => 4,
-            Action::Cut(_) => 5,
+            Action::Cut(_) | Action::Reset { .. } => 5,
             Action::Heal => 6,
             Action::Forge(_) => 7,
         };

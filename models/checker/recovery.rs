@@ -17,6 +17,10 @@
 //!    [refused](crate::ghost::Ghost::is_refusal) is retried at the next contact. Once all contacts
 //!    have refused, the client waits until a timer fires.
 //!
+//! [Ordered links](crate::Network::Ordered) lose nothing without a fault, and the search itself
+//! tries every fault. So there the messages in flight always arrive, except those of a node that
+//! the recovery crashes and those that a lasting cut blocks. Links have no capacity in a recovery.
+//!
 //! [`Recovery`](crate::property::Recovery) can require more: that the goal is reached while some
 //! nodes are permanently down, that the goal stays true, and that a new call is served afterwards.
 //! [`World::tolerates_cuts`](crate::world::World::tolerates_cuts) runs the same schedule while a
@@ -95,9 +99,10 @@ fn failing_start<'a>(
     if (plan.when.as_ref()).is_some_and(|when| !when.holds(&state.parts())) {
         return None;
     }
-    let arrive = plan.delivers.then_some((true, NodeSet::EMPTY));
-    let failures = plan.failures.iter().map(|failed| (false, *failed));
-    let starts = [(false, NodeSet::EMPTY)]
+    let is_reliable = world.faults.network.is_ordered();
+    let arrive = (plan.delivers && !is_reliable).then_some((true, NodeSet::EMPTY));
+    let failures = plan.failures.iter().map(|failed| (is_reliable, *failed));
+    let starts = [(is_reliable, NodeSet::EMPTY)]
         .into_iter()
         .chain(arrive)
         .chain(failures);
@@ -109,6 +114,12 @@ fn failing_start<'a>(
     starts.find(|start| !Schedule::new(world, state, *start, None).recovers(limit))
 }
 
+/// True if the faults with which a recovery begins lose a message in flight on an ordered link.
+pub(crate) fn breaks_link(plan: &Plan, failed: NodeSet, sent: &AnyEnvelope) -> bool {
+    let is_cut = (plan.cut.as_ref()).is_some_and(|cut| cut.blocks(sent.from, sent.to));
+    is_cut || plan.restarts || failed.contains(sent.from) || failed.contains(sent.to)
+}
+
 /// The steps of a recovery, as lines for a trace.
 pub(crate) fn lines(
     world: &AnyWorld,
@@ -116,7 +127,14 @@ pub(crate) fn lines(
     limit: Within,
     start: Start<'_>,
 ) -> Vec<String> {
-    let fate = if start.delivers { "arrive" } else { "are lost" };
+    let is_lost = |sent: &Shared<AnyEnvelope>| breaks_link(&start.case.plan, start.failed, sent);
+    let fate = if !start.delivers {
+        "are lost"
+    } else if world.faults.network.is_ordered() && state.network.iter().any(is_lost) {
+        "arrive, except where a crash or the cut breaks their link"
+    } else {
+        "arrive"
+    };
     let log = vec![format!("The messages on their way {fate}.")];
     let mut schedule = Schedule::new(world, state, start, Some(log));
     schedule.recovers(limit);
@@ -264,7 +282,10 @@ impl<'a> Schedule<'a> {
         log: Option<Vec<String>>,
     ) -> Self {
         let plan = &start.case.plan;
-        let in_flight = state.network.iter().filter(|_| start.delivers);
+        let is_ordered = world.faults.network.is_ordered();
+        let in_flight = state.network.iter().filter(|sent| {
+            start.delivers && !(is_ordered && breaks_link(plan, start.failed, sent))
+        });
         let mut schedule = Self {
             world: world.recovering(),
             goal: &start.case.condition,

@@ -41,7 +41,7 @@ pub enum Instruction {
     },
     /// A process is killed.
     Kill(usize),
-    /// No process is involved in the step: a cut begins or heals.
+    /// No process is involved in the step: a cut begins or heals, or a link is reset.
     Nothing,
 }
 
@@ -126,7 +126,7 @@ pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
                 node: place(*node),
                 lost: *lost,
             },
-            Action::Cut(_) | Action::Heal => Instruction::Nothing,
+            Action::Cut(_) | Action::Heal | Action::Reset { .. } => Instruction::Nothing,
         };
         let writes = effect.as_ref().is_some_and(|(node, effect)| {
             let disk = |encoded: Option<[Bytes; 2]>| encoded.map(|[disk, _]| disk);

@@ -6,6 +6,7 @@
 
 use std::cell::Cell;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
 use std::ops::Deref;
 
@@ -16,9 +17,10 @@ pub use crate::input::{AnyEnvelope, Envelope};
 pub use crate::node::{AnyNode, Bug, Failure, Node};
 use crate::value::Shared;
 
-/// Every message that was ever sent and is not obsolete. Any of them may be delivered any number of
-/// times, which models loss, duplication and reordering.
-pub type Network = Shared<Vec<Shared<AnyEnvelope>>>;
+/// The messages in flight. On the default [network](crate::Network) these are all that were ever
+/// sent and are not obsolete. Any of them may be delivered any number of times, which models loss,
+/// duplication and reordering. On the other networks, a message is removed when it arrives.
+pub type Messages = Shared<Vec<Shared<AnyEnvelope>>>;
 
 /// The progress of a scripted client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -45,7 +47,7 @@ pub fn nobody_waits(clients: &[Client]) -> bool {
 }
 
 /// The remaining faults, and the cut in force.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Adversary {
     /// Crashes that may still happen.
     pub crashes: u32,
@@ -53,12 +55,26 @@ pub struct Adversary {
     pub cuts: u32,
     /// The cut in force, as an index into the world's list of cuts.
     pub cut: Option<usize>,
+    /// Resets of working links that may still happen, if the links are ordered.
+    pub resets: u8,
+}
+
+impl Hash for Adversary {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.crashes, self.cuts, self.cut).hash(state);
+        // Hashes decide between equally short traces. A field that a world does not use is left
+        // out, so that the stored traces of that world do not depend on it.
+        if self.resets != 0 {
+            self.resets.hash(state);
+        }
+    }
 }
 
 impl Adversary {
     /// Ends all faults.
     pub(crate) fn retire(&mut self) {
         (self.crashes, self.cuts, self.cut) = (0, 0, None);
+        self.resets = 0;
     }
 }
 
@@ -81,7 +97,7 @@ pub struct WorldState {
     /// The nodes; node *i* is `NodeId(i)`.
     pub nodes: Box<[AnyNode]>,
     /// The messages, sorted.
-    pub network: Network,
+    pub network: Messages,
     /// The clients, the ghost and the remaining faults.
     pub environment: Environment,
 }
@@ -105,6 +121,11 @@ impl WorldState {
         self
     }
 
+    pub(crate) fn lose_messages(&mut self, is_lost: impl Fn(&AnyEnvelope) -> bool) {
+        let kept = self.network.iter().filter(|sent| !is_lost(sent));
+        self.network = Shared::new(kept.cloned().collect());
+    }
+
     pub(crate) fn parts(&self) -> Parts<'_> {
         Parts::new(&self.nodes, &*self.network, &self.environment)
     }
@@ -118,7 +139,13 @@ impl fmt::Debug for WorldState {
         let Environment {
             clients,
             ghost,
-            adversary: Adversary { crashes, cuts, cut },
+            adversary:
+                Adversary {
+                    crashes,
+                    cuts,
+                    cut,
+                    resets,
+                },
             failure,
         } = &self.environment;
         for (index, client) in clients.iter().enumerate() {
@@ -134,6 +161,9 @@ impl fmt::Debug for WorldState {
             }
         }
         write!(f, "faults left: {crashes} crashes, {cuts} cuts")?;
+        if *resets > 0 {
+            write!(f, ", {resets} resets")?;
+        }
         match cut {
             Some(cut) => writeln!(f, "; cut {cut} in force")?,
             None => writeln!(f)?,
@@ -143,8 +173,8 @@ impl fmt::Debug for WorldState {
         }
         writeln!(f, "ghost: {ghost:?}")?;
         writeln!(f, "sent:")?;
-        for AnyEnvelope { from, to, message } in self.network.iter().map(|sent| &**sent) {
-            writeln!(f, "  {from} > {to}  {message:?}")?;
+        for sent in self.network.iter() {
+            writeln!(f, "  {} > {}  {:?}", sent.from, sent.to, sent.message)?;
         }
         Ok(())
     }
@@ -296,7 +326,8 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
         Self(WithoutMessages::new(parts))
     }
 
-    /// The messages that were sent, by receiver, then by sender.
+    /// The messages that were sent, by receiver, then by sender. On a [network](crate::Network)
+    /// that does not repeat, only the messages that have not arrived yet.
     pub fn messages(&self) -> impl Iterator<Item = Envelope<'a, M::Message>> + use<'a, M, G> {
         self.parts.messages().iter().map(|sent| sent.typed())
     }

@@ -21,7 +21,7 @@ pub(crate) struct Step {
     kind: StepKind,
     /// The action as a sentence.
     text: String,
-    /// The node at which the action happens. Null for a cut and for its healing.
+    /// The node at which the action happens. Null for a cut, its healing and a reset.
     node: Option<u64>,
     /// The sender of a message that is delivered or forged.
     from: Option<u64>,
@@ -51,6 +51,7 @@ enum StepKind {
     Restart,
     Cut,
     Heal,
+    Reset,
 }
 
 /// The effect of a step.
@@ -126,6 +127,7 @@ impl Step {
             Action::Restart { .. } => StepKind::Restart,
             Action::Cut(_) => StepKind::Cut,
             Action::Heal => StepKind::Heal,
+            Action::Reset { .. } => StepKind::Reset,
         };
         step
     }

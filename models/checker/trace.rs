@@ -285,6 +285,10 @@ fn head(
         let _ = writeln!(page.0, "# {command}");
     }
     page.blank();
+    if let Some(network) = world.describe_network() {
+        page.line("", &format!("It runs on {network}."));
+        page.blank();
+    }
     if let Some(assumption) = &world.assumption {
         page.line("", &format!("It assumes that {}.", assumption.words));
         page.blank();

@@ -99,6 +99,7 @@ impl AnyWorld {
                     crashes: self.faults.crashes,
                     cuts: self.faults.cut_budget,
                     cut: None,
+                    resets: self.faults.network.resets(),
                 },
                 failure: None,
             },
@@ -114,11 +115,12 @@ impl AnyWorld {
 
     /// As [`AnyWorld::apply`], but ignores the world's assumption.
     pub(crate) fn follow(&self, last: &WorldState, action: &Action) -> Option<WorldState> {
-        if last.environment.failure.is_some() {
+        if last.environment.failure.is_some() || self.waits_for_room(last, action) {
             return None;
         }
         match action {
             Action::Call { client, node } => self.make_call(last, *client, *node),
+            Action::Deliver(first) if self.faults.network.has_queues() => self.dequeue(last, first),
             Action::Deliver(envelope) | Action::Forge(envelope) => {
                 self.happen(last, envelope.to, &NodeInput::Message(envelope))
             }
@@ -134,6 +136,7 @@ impl AnyWorld {
                 adversary.cut = Some(*cut);
                 Some(next)
             }
+            Action::Reset { from, to, kept } => self.reset(last, *from, *to, *kept),
             Action::Heal => {
                 let mut next = last.clone();
                 next.environment.adversary.cut = None;
@@ -177,6 +180,10 @@ impl AnyWorld {
         let mut next = last.clone();
         next.nodes[usize::try_from(node.0).ok()?] = crashed;
         self.on_crash(&mut next.environment, node)?;
+        if self.faults.network.is_ordered() {
+            // What the node has sent may still arrive, or be lost in a reset while it is down.
+            next.lose_messages(|sent| sent.to == node);
+        }
         self.drop_obsolete(&mut next, node);
         Some(next)
     }
@@ -244,9 +251,10 @@ impl AnyWorld {
             failure,
             ..
         } = &*effect;
+        let has_queues = self.faults.network.has_queues();
         let is_new = |envelope: &&Shared<AnyEnvelope>| {
             envelope.to.0 < self.machines.len() as u64
-                && last.network.binary_search(envelope).is_err()
+                && (has_queues || last.network.binary_search(envelope).is_err())
         };
         let new: Vec<_> = sent.iter().filter(is_new).cloned().collect();
         let is_idle = events.is_empty() && failure.is_none() && after == before;
@@ -256,11 +264,15 @@ impl AnyWorld {
         let mut next = last.clone();
         next.nodes[usize::try_from(node.0).ok()?] = after.clone();
         if !new.is_empty() {
-            next.network = Shared::new(merge(&last.network, new));
+            next.network = if has_queues {
+                self.enqueue(&last.network, &new)
+            } else {
+                Shared::new(merge(&last.network, new))
+            };
         }
         self.drop_obsolete(&mut next, node);
         if is_idle && next.network == last.network {
-            return None; // Everything sent was obsolete on arrival.
+            return None; // Everything sent was obsolete on arrival, or found its queue full.
         }
         self.observe(&mut next.environment, node, events, failure.as_ref());
         Some(next)
@@ -352,7 +364,7 @@ impl AnyWorld {
             }
             Action::Fire { node, timer } => (*node, NodeInput::Timer(timer)),
             Action::Restart { node, lost } => (*node, NodeInput::Boot { lost: *lost }),
-            Action::Crash(_) | Action::Cut(_) | Action::Heal => return None,
+            Action::Crash(_) | Action::Cut(_) | Action::Heal | Action::Reset { .. } => return None,
         })
     }
 
@@ -398,7 +410,7 @@ impl AnyWorld {
         let cut = cut.and_then(|cut| self.faults.cuts.get(cut));
         for envelope in last.network.iter() {
             let arrives = cut.is_none_or(|cut| !cut.blocks(envelope.from, envelope.to));
-            if arrives && running.contains(envelope.to) {
+            if arrives && envelope.position == 0 && running.contains(envelope.to) {
                 visit(Action::Deliver(envelope.clone()));
             }
         }
@@ -409,6 +421,9 @@ impl AnyWorld {
             }
         }
         self.offer_faults(last, visit);
+        if self.faults.network.is_ordered() {
+            self.offer_resets(last, visit);
+        }
     }
 
     fn offer_faults(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {

@@ -3,7 +3,8 @@
 //!
 //! | fault | the adversary may |
 //! |---|---|
-//! | interleaving | lose, repeat, delay and reorder messages; let any timer fire at any time; choose the node of every call. Always on |
+//! | interleaving | delay messages; fire any timer at any time; choose the node of every call |
+//! | network | lose, repeat and reorder messages, unless the world has a kinder [`Network`] |
 //! | crash | stop nodes and restart them from their disks; a budget over all nodes and time |
 //! | amnesia | lose any number of the last acknowledged writes at a restart |
 //! | partition | cut links and heal them: [`Cut`] |
@@ -33,6 +34,7 @@ use crate::bounded::{TimerBound, Unbounded};
 use crate::ghost::{AnyGhost, Ghost};
 use crate::memo::Memo;
 use crate::mutant::{Mutation, Variant};
+use crate::network::Network;
 pub use crate::node::Disk;
 use crate::node::{AnyMachine, AnyNode, Node};
 use crate::property::{Condition, Kind, Pairs, Plan, Property, Recovery, Within};
@@ -91,6 +93,8 @@ type Forge = Arc<dyn Fn(NodeId, &[&AnyEnvelope]) -> Vec<(NodeId, AnyValue)> + Se
 /// The faults of a world.
 #[derive(Clone)]
 pub(crate) struct Faults {
+    pub(crate) network: Network,
+    pub(crate) link_capacity: Option<u32>,
     pub(crate) can_crash: NodeSet,
     pub(crate) crashes: u32,
     pub(crate) disk: Disk,
@@ -353,6 +357,26 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     // Faults.
 
+    /// Chooses what the network may do to messages. Default: [`Network::Repeating`], the only
+    /// network whose verdicts carry over to quorate's runtime.
+    ///
+    /// On the other networks messages can pile up without end: see [`World::link_capacity`]. Those
+    /// networks also rule out [`World::drop_obsolete`], [`World::fuse_invisible_steps`] and
+    /// [`World::fires_only_in_recovery`], which rely on the repetition of messages.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// fn over_tcp<P: Protocol>(protocol: P) -> WorldOf<P> {
+    ///     World::of("over-tcp", 3, protocol)
+    ///         .network(Network::Ordered { resets: 1 })
+    ///         .link_capacity(2)
+    /// }
+    /// ```
+    #[must_use]
+    pub fn network(self, network: Network) -> Self {
+        self.with(|world| world.faults.network = network)
+    }
+
     /// Lets the nodes in `can_crash`, such as `0..3`, crash and restart. A run has at most
     /// `crashes` crashes in total.
     ///
@@ -433,6 +457,22 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     // Bounds.
+
+    /// Makes the links finite, which a protocol needs if its timers send again and again. The
+    /// verdict can be EXHAUSTED, and names the capacity. A bug that needs fuller links is missed.
+    ///
+    /// - [`Network::Ordered`]: a step waits while a link on which it sends holds `capacity`
+    ///   messages or more. No message is lost.
+    /// - [`Network::AtMostOnce`]: a link holds up to `capacity` copies of each distinct message,
+    ///   and loses further copies. With 1, a resent message is never in flight beside its original.
+    /// - [`Network::Repeating`] needs no capacity, and ignores it.
+    ///
+    /// Without a capacity, the search follows up to 4 messages on an ordered link, or up to 2
+    /// copies of a message, and the verdict is BOUNDED if the protocol can exceed that.
+    #[must_use]
+    pub fn link_capacity(self, capacity: u8) -> Self {
+        self.with(|world| world.faults.link_capacity = Some(capacity.into()))
+    }
 
     /// Limits the search to states in which `boundary` is true. Transitions to other states are
     /// counted, and make the verdict BOUNDED.
@@ -865,6 +905,8 @@ impl AnyWorld {
             machines,
             scripts: Vec::new(),
             faults: Faults {
+                network: Network::Repeating,
+                link_capacity: None,
                 can_crash: NodeSet::EMPTY,
                 crashes: 0,
                 disk: Disk::Honest,
@@ -1221,6 +1263,10 @@ impl AnyWorld {
 
     /// True if the state is within the world's boundary.
     pub fn is_within_boundary(&self, state: &WorldState) -> bool {
+        let overflows = |longest| state.network.iter().any(|sent| longest <= sent.position);
+        if self.queue_boundary().is_some_and(overflows) {
+            return false;
+        }
         let boundary = self.boundary.as_ref();
         boundary.is_none_or(|boundary| boundary.holds(&state.parts()))
     }
@@ -1233,7 +1279,7 @@ impl AnyWorld {
         let _running = Running::new(Code::Forger);
         let forged = forge(from, seen).into_iter();
         forged
-            .map(|(to, message)| Shared::new(AnyEnvelope { to, from, message }))
+            .map(|(to, message)| AnyEnvelope::sent(from, to, message))
             .collect()
     }
 }

@@ -12,7 +12,7 @@ mod courier;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 
-use quorate_checker::engine::network::{Deliver, Hosts, Link, Network, NetworkError};
+use quorate_checker::engine::network::{Connector, Deliver, Hosts, Link, NetworkError};
 
 use courier::Command;
 
@@ -30,7 +30,7 @@ pub fn install() {
 #[derive(Clone, Copy, Debug)]
 pub struct Timely;
 
-impl Network for Timely {
+impl Connector for Timely {
     fn connect(&self, hosts: &Hosts, deliver: Deliver) -> Result<Box<dyn Link>, NetworkError> {
         let sockets = connection::open(hosts)?;
         let (commands, inbox) = channel();

@@ -117,7 +117,11 @@ fn constraint(action: &Action) -> Option<String> {
         | Action::Fire { .. }
         | Action::Restart { lost: 0, .. }
         | Action::Heal => Some(format!("{action:?}")),
-        Action::Restart { .. } | Action::Crash(_) | Action::Cut(_) | Action::Forge(_) => None,
+        Action::Restart { .. }
+        | Action::Crash(_)
+        | Action::Cut(_)
+        | Action::Forge(_)
+        | Action::Reset { .. } => None,
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use proptest::prelude::*;
-use quorate_checker::engine::network::{Deliver, Event, Hosts, Link, Network, NetworkError};
+use quorate_checker::engine::network::{Connector, Deliver, Event, Hosts, Link, NetworkError};
 use quorate_checker::engine::{
     Options, Outcome, Processes, Stop, Subsumption, Workers, ignore_progress, search, search_with,
 };
@@ -26,7 +26,7 @@ struct Memory {
     process: usize,
 }
 
-impl Network for Memory {
+impl Connector for Memory {
     fn connect(&self, hosts: &Hosts, deliver: Deliver) -> Result<Box<dyn Link>, NetworkError> {
         let shares = VecDeque::new();
         self.ports.lock().unwrap().push(Port { deliver, shares });

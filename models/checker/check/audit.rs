@@ -64,6 +64,7 @@ pub(super) fn premises(
     subsumes: bool,
 ) -> Result<Vec<String>, CheckError> {
     let mut premises = guarded(|| audit_reductions(world, budget))??;
+    premises.extend(world.describe_network());
     let mut unchecked = |is_used: bool, what: &str| {
         premises.extend(is_used.then(|| format!("{what} (not audited)")));
     };

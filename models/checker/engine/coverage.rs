@@ -16,7 +16,7 @@ use super::space::Space;
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub struct TransitionCount {
     /// The kind, such as `deliver Query`, `fire Retry`, `call Put`, `crash`, `restart`, `restart, writes lost`,
-    /// `cut`, `heal` or `forge`.
+    /// `cut`, `heal`, `reset` or `forge`.
     pub kind: String,
     /// Number of transitions.
     pub times: u64,
@@ -60,6 +60,9 @@ impl Space<'_> {
         if rules.cut_budget > 0 && !rules.cuts.is_empty() {
             times.insert("cut".to_owned(), cuts);
             times.insert("heal".to_owned(), heals);
+        }
+        if rules.network.resets() > 0 || self.resets > 0 {
+            times.insert("reset".to_owned(), self.resets);
         }
         if !rules.byzantine.is_empty() {
             times.insert("forge".to_owned(), 0);

@@ -60,11 +60,15 @@ pub(super) fn lasso(space: &mut Space<'_>, property: usize) -> Option<Vec<usize>
     Some(retrace(space, &graph, &steps))
 }
 
-/// The action of a step in an environment.
-fn action(space: &Space<'_>, environment: u32, step: u32) -> ActionId {
+/// The action of a step in an environment, which leads to the state `next`.
+fn action(space: &Space<'_>, environment: u32, step: u32, next: &StateVector) -> ActionId {
     let environment = space.environments.get(environment);
     if step == NONE {
-        return (environment.adversary.cut).map_or(ActionId::Fault, |_| ActionId::Heal);
+        let after = space.environments.get(next[space.node_count]);
+        return match (environment.adversary.cut, after.adversary.cut) {
+            (Some(_), None) => ActionId::Heal,
+            _ => ActionId::Fault,
+        };
     }
     let ((node, input), place) = (space.cause(step), space.stepped(step).place);
     match input {
@@ -98,8 +102,14 @@ impl Graph {
             let number = short(at);
             let source = graph.vectors.get(at).0;
             let vectors = space.successors(source, &mut successors);
-            let actions = (0..vectors.len())
-                .map(|at| action(space, source[space.node_count], successors.step(at)));
+            let actions = (0..vectors.len()).map(|at| {
+                action(
+                    space,
+                    source[space.node_count],
+                    successors.step(at),
+                    vectors.get(at).0,
+                )
+            });
             let mut edges: Vec<(usize, ActionId)> = actions.enumerate().collect();
             // The order of edges decides between lassos.
             edges.sort_by_key(|(at, action)| match action {

@@ -253,7 +253,9 @@ impl Space<'_> {
             network: Shared::new(network.cloned().collect()),
             environment: interner.environment_content(environment).clone(),
         };
-        let AnyEnvelope { to, from, message } = &**interner.envelope_content(envelope);
+        let AnyEnvelope {
+            to, from, message, ..
+        } = &**interner.envelope_content(envelope);
         format!(
             "after messages were dropped as obsolete, {message:?} from {from} to {to} {fault} in \
              this state:\n{state:?}"

@@ -210,6 +210,11 @@ impl<'w> Evaluator<'w> {
                     continue;
                 }
             }
+            if space.rules.network.is_ordered() {
+                let mut start = Start::new(space, symmetry, vector, sorting);
+                failed |= u64::from(!recoveries.succeed_in_order(recovering, &mut start)) << *place;
+                continue;
+            }
             let core = &vector[..=space.node_count];
             if is_new_core || plan.when.is_some() {
                 let mut start = Start::new(space, symmetry, core, sorting);

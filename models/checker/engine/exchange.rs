@@ -48,13 +48,19 @@ enum Definition {
         received: Vec<u32>,
         forged: Vec<u32>,
     },
+    /// A message at another position in its queue.
+    Moved {
+        envelope: u32,
+        position: u32,
+        after: u32,
+    },
     /// The environment after the events of a step.
     AfterObservation {
         environment: u32,
         observation: u32,
         after: u32,
     },
-    /// The environment after a call or a crash.
+    /// The environment after a call, a crash or a reset.
     AfterAction {
         environment: u32,
         action: u32,
@@ -145,6 +151,14 @@ impl Encoder {
                     byzantine: short(forgeries.byzantine),
                     received: forgeries.received.to_vec(),
                     forged,
+                }
+            }
+            Origin::Moved(envelope) => {
+                self.part(space, ENVELOPE, envelope);
+                Definition::Moved {
+                    envelope,
+                    position: space.envelopes.get(part).position,
+                    after,
                 }
             }
             Origin::AfterObservation(environment, step) => {
@@ -294,6 +308,14 @@ impl Decoder {
             } => {
                 let ours = space.after_action(self.ours(ENVIRONMENT, *environment)?, *action);
                 put(&mut self.parts[ENVIRONMENT], *after, ours);
+            }
+            Definition::Moved {
+                envelope,
+                position,
+                after,
+            } => {
+                let ours = space.at_position(self.ours(ENVELOPE, *envelope)?, *position);
+                put(&mut self.parts[ENVELOPE], *after, ours);
             }
             Definition::AfterCut { environment, after } => {
                 let ours = space.cuts(self.ours(ENVIRONMENT, *environment)?);

@@ -59,7 +59,11 @@ impl Space<'_> {
             self.forge(vector, &mut sink.source);
         }
         let before = sink.len;
-        self.make_moves::<DROPS>(vector, sink);
+        if !DROPS && self.rules.network.has_queues() {
+            self.make_queued_moves(vector, sink);
+        } else {
+            self.make_moves::<DROPS>(vector, sink);
+        }
         if sink.saturates && sink.saturate(self, before, vector) {
             return;
         }
@@ -202,7 +206,7 @@ impl Space<'_> {
     }
 
     /// Removes the differences from `start` on that lead to an environment which the world assumes to be unreachable.
-    fn exclude(&mut self, before: u32, start: usize, sink: &mut Successors) {
+    pub(super) fn exclude(&mut self, before: u32, start: usize, sink: &mut Successors) {
         for at in start..std::mem::replace(&mut sink.len, start) {
             let (difference, list) = (sink.differences[at], &sink.moves.list);
             let made = &list[difference.made as usize];

@@ -15,6 +15,7 @@ use crate::error::Rule;
 use crate::guard::raise;
 use crate::input::NodeInput;
 use crate::inspector::Inspector;
+use crate::network::Network;
 use crate::node::{AnyNode, Detail, Status};
 use crate::permutation::Permutation;
 use crate::property::{Condition, Kind, Pairs, Property, Scope};
@@ -255,7 +256,9 @@ impl<'w> Interner<'w> {
             Action::Fire { node, timer } => ActionId::Fire(place(node), self.number_timer(timer)),
             Action::Restart { node, lost } => ActionId::Restart(place(node), short(lost)),
             Action::Heal => ActionId::Heal,
-            Action::Crash(_) | Action::Cut(_) | Action::Forge(_) => ActionId::Fault,
+            Action::Crash(_) | Action::Cut(_) | Action::Forge(_) | Action::Reset { .. } => {
+                ActionId::Fault
+            }
         }
     }
 
@@ -274,6 +277,8 @@ impl<'w> Interner<'w> {
                 .map(|client| self.world.contacts_of(client))
                 .collect(),
             scripts: scripts.map(length).collect(),
+            network: faults.network,
+            link_capacity: faults.link_capacity,
             can_crash: faults.can_crash,
             crashes: faults.crashes,
             lying_disk: faults.disk == Disk::Lying,
@@ -286,7 +291,7 @@ impl<'w> Interner<'w> {
             properties: self.world.properties.clone(),
             drops_obsolete: self.world.obsolete.is_some() && !self.world.is_recovering,
             steps: self.world.steps,
-            has_boundary: self.world.boundary.is_some(),
+            has_boundary: self.world.boundary.is_some() || self.world.queue_boundary().is_some(),
         }
     }
 
@@ -346,7 +351,7 @@ impl<'w> Interner<'w> {
         }
     }
 
-    /// Sorts messages by content: by receiver, by sender, by message.
+    /// Sorts messages by content: by receiver, by sender, by position, by message.
     pub(super) fn sort(&self, envelopes: &mut [u32]) {
         envelopes.sort_unstable_by_key(|envelope| self.ranks[*envelope as usize]);
     }
@@ -425,6 +430,13 @@ impl<'w> Interner<'w> {
     pub(super) fn after_crash(&mut self, environment: u32, place: usize) -> u32 {
         let mut next = self.environment_content(environment).clone();
         self.world.on_crash(&mut next, NodeId(place as u64));
+        self.number_environment(next)
+    }
+
+    /// The environment after a reset that the budget allows.
+    pub(super) fn after_reset(&mut self, environment: u32) -> u32 {
+        let mut next = self.environment_content(environment).clone();
+        next.adversary.resets -= 1;
         self.number_environment(next)
     }
 
@@ -570,6 +582,7 @@ impl<'w> Interner<'w> {
                 crashes: 0,
                 cuts: 0,
                 cut: None,
+                resets: 0,
             },
             failure: None,
         }
@@ -771,6 +784,8 @@ pub(super) struct Rules {
     pub(super) contacts: Vec<NodeSet>,
     /// The number of calls of each client.
     pub(super) scripts: Vec<u32>,
+    pub(super) network: Network,
+    pub(super) link_capacity: Option<u32>,
     pub(super) can_crash: NodeSet,
     pub(super) crashes: u32,
     pub(super) lying_disk: bool,

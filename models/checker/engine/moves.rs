@@ -11,7 +11,7 @@ use quorate_machine::NodeId;
 use super::interner::NodeStatus;
 use super::memo::scale;
 use super::numbers::{Fingerprint, Input, NONE, StateVector, select, short};
-use super::space::Space;
+use super::space::{Space, StepEntry};
 use crate::state::Adversary;
 
 /// The number of views that are kept, and of their moves, roughly.
@@ -47,7 +47,7 @@ impl Default for Source {
     }
 }
 
-/// A step that a node can take, or [`NONE`] for a cut or its healing.
+/// A step that a node can take, or [`NONE`] for a cut, its healing or a reset.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Move {
     /// The change of the fingerprint by the new node and the messages that are dropped.
@@ -69,6 +69,31 @@ pub(super) struct Move {
 }
 
 impl Move {
+    /// A move that takes a step, without its messages and the change of the fingerprint.
+    pub(super) fn of_step(step: u32, entry: &StepEntry, action: u32, changes: bool) -> Self {
+        Self {
+            step,
+            after: entry.after,
+            input: entry.input,
+            action,
+            observation: entry.observation,
+            place: entry.place.to_le_bytes()[0],
+            changes,
+            ..Self::default()
+        }
+    }
+
+    /// A move in which the `first` node, like all others, stays as it is.
+    pub(super) fn without_step(first: u32, action: u32) -> Self {
+        Self {
+            step: NONE,
+            after: first,
+            action,
+            observation: NONE,
+            ..Self::default()
+        }
+    }
+
     /// True if it has an action or an observation.
     #[inline]
     pub(super) fn concerns_environment(&self) -> bool {
@@ -95,7 +120,7 @@ pub(super) struct Moves {
     /// The most messages that a move sends.
     pub(super) sent_max: usize,
     /// Buffers for one view: its steps, each with its action; the messages to its node, and those that only it keeps.
-    steps: Vec<(u32, u32)>,
+    pub(super) steps: Vec<(u32, u32)>,
     inbox: Vec<u32>,
     kept: Vec<u32>,
 }
@@ -115,13 +140,18 @@ impl Moves {
 
     /// Adds a move without a step, in which the first node stays as it is, and returns its index.
     pub(super) fn stay(&mut self, first: u32) -> u32 {
+        self.push(Move::without_step(first, NONE), &[])
+    }
+
+    /// Adds a move that belongs to no view and drops these messages, and returns its index.
+    #[inline]
+    pub(super) fn push(&mut self, made: Move, dropped: &[u32]) -> u32 {
         self.list.push(Move {
-            step: NONE,
-            after: first,
-            action: NONE,
-            observation: NONE,
-            ..Move::default()
+            start: short(self.messages.len()),
+            dropped_len: u16::try_from(dropped.len()).expect("fewer than 2^16 messages"),
+            ..made
         });
+        self.messages.extend_from_slice(dropped);
         short(self.list.len() - 1)
     }
 
@@ -253,7 +283,7 @@ impl Space<'_> {
 
     /// Finds the steps of the node at `place`, each with its action: on messages, timers, restarts, calls and a crash.
     #[inline(never)]
-    fn find_steps(
+    pub(super) fn find_steps(
         &mut self,
         vector: &StateVector,
         place: usize,

@@ -86,7 +86,7 @@ impl Hosts {
 }
 
 /// A way to connect processes.
-pub trait Network: Sync {
+pub trait Connector: Sync {
     /// Connects to all other processes. From then on, `deliver` is called with each event in order.
     ///
     /// # Errors

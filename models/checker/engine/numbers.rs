@@ -133,7 +133,7 @@ pub(super) enum ActionId {
     Restart(u32, u32),
     /// The cut heals.
     Heal,
-    /// A crash, a cut or a forged message.
+    /// A crash, a cut, a reset or a forged message.
     Fault,
 }
 

@@ -12,6 +12,7 @@ use super::space::Sizes;
 use super::table::BITS;
 use crate::action::Action;
 use crate::property::{Kind, Property};
+use crate::world::AnyWorld;
 
 /// The condition under which a search stops early.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,6 +76,24 @@ pub enum Obstacle {
     Property(&'static str),
     /// The boundary has read the messages of a state.
     Boundary,
+    /// The links are ordered.
+    OrderedLinks,
+    /// The network delivers at most once, and the world declares no capacity for its links.
+    NoLinkCapacity,
+}
+
+impl Obstacle {
+    /// The reason why more messages in flight may allow fewer steps on the network of a world.
+    ///
+    /// A network that delivers at most once has no such reason if it has a capacity: a further copy
+    /// need never arrive, and a full link prevents no step. Copies are numbered from 0, so a state
+    /// with fewer copies has a subset of the envelopes.
+    pub(crate) fn of_network(world: &AnyWorld) -> Option<Self> {
+        if world.faults.network.is_ordered() {
+            return Some(Self::OrderedLinks);
+        }
+        world.queue_boundary().map(|_| Self::NoLinkCapacity)
+    }
 }
 
 impl fmt::Display for Obstacle {
@@ -89,6 +108,8 @@ impl fmt::Display for Obstacle {
             Self::Eventually(property) => write!(f, "{property:?} needs the graph of all states"),
             Self::Property(property) => write!(f, "{property:?} reads the messages"),
             Self::Boundary => f.write_str("the boundary reads the messages"),
+            Self::OrderedLinks => f.write_str("a message on an ordered link holds up later ones"),
+            Self::NoLinkCapacity => f.write_str("the world declares no `.link_capacity(..)`"),
         }
     }
 }

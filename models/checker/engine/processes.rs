@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::checkpoint::Kept;
 use super::message::{Message, Packet, Status};
-use super::network::{Event, Hosts, Link, Network, NetworkError};
+use super::network::{Connector, Event, Hosts, Link, NetworkError};
 
 /// The connections to the other processes, for one search at a time. They end when the last clone
 /// is dropped. They are not authenticated: use a trusted network.
@@ -63,8 +63,8 @@ impl Processes {
     ///
     /// # Errors
     ///
-    /// As [`Network::connect`].
-    pub fn connect(hosts: Hosts, network: &dyn Network) -> Result<Self, NetworkError> {
+    /// As [`Connector::connect`].
+    pub fn connect(hosts: Hosts, network: &dyn Connector) -> Result<Self, NetworkError> {
         let router = Arc::new(Mutex::default());
         let shared = Arc::clone(&router);
         let link = network.connect(&hosts, Box::new(move |event| lock(&shared).route(event)))?;

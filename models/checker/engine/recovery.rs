@@ -18,10 +18,10 @@ use super::memo::{Cache, pair, scale};
 use super::numbers::{
     ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, low, mix, places, select, short,
 };
-use super::space::Space;
+use super::space::{Space, each_part};
 use super::symmetry::Symmetry;
 use crate::property::{Condition, Plan, Probe, Property, Steadiness, Within};
-use crate::recovery::{Attempts, DELIVERIES_MAX, Watched};
+use crate::recovery::{Attempts, DELIVERIES_MAX, Watched, breaks_link};
 use crate::state::{Client, Parts};
 use crate::world::AnyWorld;
 
@@ -285,6 +285,39 @@ impl<'w> Recoveries<'w> {
     ) -> bool {
         let hash = self.prepare(recovering, start);
         hash.is_some_and(|hash| self.remembering(hash, |this| this.run(recovering, start)))
+    }
+
+    /// True if all recoveries from a start on ordered links succeed. The messages in flight arrive
+    /// in each of them, so no result can be shared among the states of one core.
+    #[inline(never)]
+    pub(super) fn succeed_in_order(
+        &mut self,
+        recovering: &mut Recovering<'_>,
+        start: &mut Start<'_, '_>,
+    ) -> bool {
+        let count = start.searched.node_count;
+        if start.searched.has_failed(start.vector[count]) {
+            return false;
+        }
+        let mut image: SmallVec<[u32; 32]> = each_part(count, start.vector)
+            .map(|(kind, part)| recovering.import(start, kind, part))
+            .collect();
+        let space = &mut recovering.space;
+        image[..count].sort_unstable_by_key(|node| space.interner.place(*node));
+        space.interner.sort(&mut image[count + 1..]);
+        let plan = self.plan();
+        self.path.clear();
+        [NodeSet::EMPTY].iter().chain(&plan.failures).all(|failed| {
+            self.schedule.reset(space, &image);
+            self.schedule.crash(space, *failed);
+            self.schedule.begin(space, *failed);
+            let arriving = image[count + 1..].iter().copied().filter(|envelope| {
+                !breaks_link(plan, *failed, space.interner.envelope_content(*envelope))
+            });
+            // These messages are older than those that the restarted nodes have just sent.
+            self.schedule.in_flight.splice(..0, arriving);
+            self.follow(space)
+        })
     }
 
     /// True if a start with this hash is remembered to succeed.

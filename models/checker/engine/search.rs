@@ -235,6 +235,10 @@ impl<'w> Search<'w> {
 
     /// Takes the states outside the boundary out of the batch.
     fn cut_off(&mut self) {
+        if self.space.interner.world.queue_boundary().is_some() {
+            let outside = self.batch.extract(|vector, _| self.space.overflows(vector));
+            self.tally.cut_off += outside.len();
+        }
         let Some(boundary) = &self.space.interner.world.boundary else {
             return;
         };

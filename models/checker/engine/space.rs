@@ -62,6 +62,9 @@ const IDLE: u32 = 1 << 30;
 /// Marks a message that is obsolete for its sender as soon as it is sent.
 pub(super) const DONE_WITH: u32 = 1 << 31;
 
+/// The key of a reset for [`Space::after_action`]. No crash has it, since no node has this place.
+pub(super) const RESET: u32 = 255;
+
 /// A node, with memos that are empty until they are needed.
 pub(super) struct NodeEntry {
     pub(super) status: NodeStatus,
@@ -75,6 +78,8 @@ pub(super) struct EnvelopeEntry {
     pub(super) fingerprint: Fingerprint,
     pub(super) from: u8,
     pub(super) to: u8,
+    /// The position in its queue, on a network with queues.
+    pub(super) position: u32,
     /// The clock when a state that has it was last expanded.
     pub(super) seen: u64,
 }
@@ -88,9 +93,11 @@ pub(super) enum Origin {
     Step(u32),
     /// Forged messages.
     Forged(u32),
+    /// The same message at another position in its queue.
+    Moved(u32),
     /// The previous environment, and the step whose events it observed.
     AfterObservation(u32, u32),
-    /// The previous environment, and the key of a call or a crash.
+    /// The previous environment, and the key of a call, a crash or a reset.
     AfterAction(u32, u32),
     /// The environment before a cut began or healed.
     AfterCut(u32),
@@ -201,6 +208,8 @@ pub(super) struct Space<'w> {
     /// Inputs, in which a timer has its number, and how often each changed a state.
     pub(super) inputs: Interned<Input>,
     pub(super) fired: Vec<u64>,
+    /// The number of a message at another position in its queue.
+    moved: Memo,
     after_action: Memo,
     after_observation: Memo,
     client_observations: Memo,
@@ -212,6 +221,8 @@ pub(super) struct Space<'w> {
     /// True if no sets of messages are told apart by fingerprints.
     pub(super) is_exact: bool,
     pub(super) cuts_and_healings: [u64; 2],
+    /// The number of transitions in which a link was reset.
+    pub(super) resets: u64,
     pub(super) fusion: Fusion,
     /// The images of all parts, if a search has few permutations.
     pub(super) orbits: Option<Orbits>,
@@ -291,6 +302,7 @@ impl<'w> Space<'w> {
             inputs: Interned::default(),
             fired: Vec::new(),
             obsolete: Obsolescence::default(),
+            moved: Memo::default(),
             after_action: Memo::default(),
             after_observation: Memo::default(),
             client_observations: Memo::default(),
@@ -299,6 +311,7 @@ impl<'w> Space<'w> {
             forgeries_by_view: WordMap::default(),
             is_exact: false,
             cuts_and_healings: [0; 2],
+            resets: 0,
             fusion: Fusion::default(),
             orbits: None,
             clock: 0,
@@ -338,6 +351,7 @@ impl<'w> Space<'w> {
                 fingerprint: widen(fingerprint),
                 from,
                 to,
+                position: self.interner.envelope_content(envelope).position,
                 seen: 0,
             };
             self.envelopes.push(fingerprint, entry, origin);
@@ -358,7 +372,9 @@ impl<'w> Space<'w> {
             Some((u32::try_from(client).ok()?, call))
         });
         let calls: Box<[_]> = numbered.collect();
-        let Adversary { crashes, cuts, cut } = facts.adversary;
+        let Adversary {
+            crashes, cuts, cut, ..
+        } = facts.adversary;
         EnvironmentEntry {
             offers: fingerprint(&(&calls, crashes > 0, cuts > 0, cut)),
             calls,
@@ -479,7 +495,8 @@ impl<'w> Space<'w> {
     /// True if the boundary of the world contains this state.
     pub(super) fn is_within_boundary(&self, vector: &StateVector) -> bool {
         let boundary = self.interner.world.boundary.as_ref();
-        boundary.is_none_or(|boundary| boundary.holds(&self.view(vector)))
+        !self.overflows(vector)
+            && boundary.is_none_or(|boundary| boundary.holds(&self.view(vector)))
     }
 
     /// A state as the properties see it.
@@ -503,6 +520,21 @@ impl<'w> Space<'w> {
 
     pub(super) fn receiver(&self, envelope: u32) -> usize {
         self.ends(envelope).1
+    }
+
+    /// The number of the same message at a position in its queue.
+    #[inline]
+    pub(super) fn at_position(&mut self, envelope: u32, position: u32) -> u32 {
+        if self.envelopes.get(envelope).position == position {
+            return envelope;
+        }
+        self.moved.get(envelope, position).unwrap_or_else(|| {
+            let content = self.interner.envelope_content(envelope);
+            let moved = self.interner.number_envelope(content.at_position(position));
+            let moved = moved.expect("a message to a node of this world");
+            self.register(Origin::Moved(envelope));
+            self.moved.insert(envelope, position, moved)
+        })
     }
 
     /// True if the receiver of a message is a Byzantine node.
@@ -764,6 +796,7 @@ impl<'w> Space<'w> {
         let place = action as usize % 256;
         let after = match (action as usize >> 8).checked_sub(1) {
             Some(client) => self.interner.after_call(environment, client, place),
+            None if action == RESET => self.interner.after_reset(environment),
             None => self.interner.after_crash(environment, place),
         };
         self.register(Origin::AfterAction(environment, action));

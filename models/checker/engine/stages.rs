@@ -101,7 +101,9 @@ impl Stages<'_, '_> {
             ),
             (self.options.exact, Obstacle::Exact),
         ];
-        (obstacles.into_iter()).find_map(|(applies, obstacle)| applies.then_some(obstacle))
+        (obstacles.into_iter())
+            .find_map(|(applies, obstacle)| applies.then_some(obstacle))
+            .or_else(|| Obstacle::of_network(world))
     }
 
     fn all_states_because(&mut self, obstacle: Option<Obstacle>) -> Result<Outcome, String> {

@@ -89,6 +89,10 @@ impl Successors {
                     more.push(*envelope);
                 }
             }
+            // The positions of a second step's messages would depend on those of the first.
+            if space.rules.network.has_queues() {
+                break;
+            }
         }
         if more.is_empty() {
             return false;
@@ -197,7 +201,7 @@ impl Successors {
         }
     }
 
-    /// The step to the successor at an index of the keys; [`NONE`] for a cut or its healing.
+    /// The step to the successor at an index of the keys; [`NONE`] for a change of the network.
     pub(super) fn step(&self, at: usize) -> u32 {
         self.moves.list[self.differences[self.fresh[at] as usize].made as usize].step
     }

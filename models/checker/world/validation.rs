@@ -86,6 +86,9 @@ impl AnyWorld {
 
     fn validate_faults(&self) -> Result<(), String> {
         let faults = &self.faults;
+        require(faults.link_capacity != Some(0), || {
+            "the links have no room for a message: give `.link_capacity(..)` at least 1".into()
+        })?;
         if faults.crashes > 0 {
             self.require_nodes("the nodes that crash are", faults.can_crash)?;
         }
@@ -140,8 +143,26 @@ impl AnyWorld {
         Ok(())
     }
 
+    /// Checks that the network repeats messages if a declaration relies on that.
+    fn validate_network(&self) -> Result<(), String> {
+        let network = self.faults.network;
+        let refuse = |is_used: bool, method: &str, advice: &str| {
+            require(!is_used || !network.has_queues(), || {
+                format!("`.{method}` needs a network that repeats, not {network}: {advice}")
+            })
+        };
+        refuse(self.is_fused(), "fuse_invisible_steps()", "remove it")?;
+        refuse(self.drops_obsolete(), "drop_obsolete(..)", "remove it")?;
+        refuse(
+            self.defers_timers(),
+            "fires_only_in_recovery(..)",
+            "bound the resending with `.link_capacity(..)` or `.timers_fire_if(..)` instead",
+        )
+    }
+
     /// Checks that no reduction skips states which a property or the boundary looks at.
     pub(crate) fn validate_reductions(&self) -> Result<(), CheckError> {
+        (self.validate_network()).map_err(|mistake| self.invalid(&mistake))?;
         if !self.is_fused() {
             return Ok(());
         }

@@ -1,0 +1,18 @@
+//! The choice of a network. These tests need the checker alone, and none of the built-in models.
+
+mod oracle;
+mod random_worlds;
+mod verdicts;
+
+use quorate_checker::engine::{Options, Outcome, ignore_progress, search};
+use quorate_checker::prelude::*;
+use quorate_checker::world::AnyWorld;
+
+const RELIABLE: Network = Network::Ordered { resets: 0 };
+const RESETTING: Network = Network::Ordered { resets: 1 };
+
+/// Visits every state, whatever properties are violated.
+fn exhaust(world: &AnyWorld) -> Outcome {
+    world.validate().unwrap();
+    search(world, Options::default(), &mut ignore_progress)
+}

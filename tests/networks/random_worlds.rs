@@ -1,0 +1,309 @@
+//! The engine against the other searches, on random protocols with random faults.
+
+use fastrand::Rng;
+use quorate_checker::brute_force::{self, Counts};
+use quorate_checker::check::Settings;
+use quorate_checker::engine::{
+    Options, Subsumption, Workers, ignore_progress, search, search_with,
+};
+use quorate_checker::prelude::*;
+use quorate_checker::value::fingerprint;
+use quorate_checker::{subsumption, symmetry, trace};
+
+use crate::{RELIABLE, RESETTING, exhaust, oracle};
+
+state! {
+    /// A protocol whose handlers are drawn from a seed. It treats all nodes alike.
+    pub(crate) struct Dice { seed: u64 }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Stimulus {
+    Start,
+    Timer,
+    Message { from: NodeId, message: u8 },
+}
+
+pub(crate) struct Reaction {
+    pub(crate) disk: u8,
+    pub(crate) sent: Vec<(NodeId, u8)>,
+    pub(crate) sets_timer: bool,
+}
+
+impl Dice {
+    pub(crate) fn react(&self, me: NodeId, all: NodeSet, disk: u8, stimulus: Stimulus) -> Reaction {
+        let (code, sender) = match stimulus {
+            Stimulus::Start => (10, me),
+            Stimulus::Timer => (11, me),
+            Stimulus::Message { from, message } => (message, from),
+        };
+        let mut rng = Rng::with_seed(fingerprint(&(self.seed, disk, code)));
+        let mut sent = Vec::new();
+        for _ in 0..[0, 0, 0, 1, 1, 2][rng.usize(..6)] {
+            let message = rng.u8(..3);
+            if rng.u8(..3) == 0 {
+                sent.push((sender, message));
+            } else {
+                sent.extend(all.iter().filter(|to| *to != me).map(|to| (to, message)));
+            }
+        }
+        Reaction {
+            disk: if rng.bool() { disk } else { rng.u8(..3) },
+            sent,
+            sets_timer: rng.u8(..4) == 0,
+        }
+    }
+
+    fn run(&self, node: &mut Node<Self>, stimulus: Stimulus) {
+        let reaction = self.react(node.id, node.members, node.disk, stimulus);
+        node.disk = reaction.disk;
+        for (to, message) in reaction.sent {
+            node.send(to, message);
+        }
+        if reaction.sets_timer {
+            node.set_timer(());
+        }
+    }
+}
+
+impl Protocol for Dice {
+    type Call = ();
+    type Reply = u8;
+    type Message = u8;
+    type Timer = ();
+    type Disk = u8;
+    type Memory = ();
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        self.run(node, Stimulus::Start);
+    }
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        self.run(node, Stimulus::Timer);
+        node.reply(id, node.disk);
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: u8) {
+        self.run(node, Stimulus::Message { from, message });
+    }
+
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        self.run(node, Stimulus::Timer);
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Case {
+    pub(crate) dice: Dice,
+    pub(crate) nodes: NodeSet,
+    pub(crate) network: Network,
+    pub(crate) capacity: Option<u8>,
+    pub(crate) crashes: u32,
+    pub(crate) cuts: u32,
+}
+
+impl Case {
+    fn new(seed: u64, network: Network) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        Self {
+            dice: Dice { seed },
+            nodes: NodeSet::first(rng.usize(2..=3)),
+            network,
+            capacity: Some(rng.u8(..3)).filter(|capacity| *capacity > 0),
+            crashes: rng.u32(..2),
+            cuts: rng.u32(..2),
+        }
+    }
+
+    fn mutings(&self) -> Vec<Cut> {
+        let mute = |node| Cut::Mute(NodeSet::from_iter([node]));
+        self.nodes.iter().map(mute).collect()
+    }
+
+    /// The world without clients and properties.
+    pub(crate) fn world(&self) -> WorldOf<Dice> {
+        let world = World::of("dice", self.nodes.len(), self.dice.clone())
+            .except(RETURNS)
+            .network(self.network)
+            .crashes(self.nodes, self.crashes)
+            .cuts(self.mutings(), self.cuts);
+        match self.capacity {
+            Some(capacity) => world.link_capacity(capacity),
+            None => world,
+        }
+    }
+
+    fn with_client(&self) -> WorldOf<Dice> {
+        self.world().client([()])
+    }
+
+    fn with_safety(&self) -> WorldOf<Dice> {
+        self.with_client().always("some disk is below 2", |it| {
+            it.disks().any(|(_, disk)| *disk < 2)
+        })
+    }
+}
+
+const NETWORKS: [Network; 4] = [Network::Repeating, Network::AtMostOnce, RELIABLE, RESETTING];
+
+fn up_to(states_max: usize) -> Options {
+    Options {
+        states_max: Some(states_max),
+        without_trace: true,
+        ..Options::default()
+    }
+}
+
+/// The first `count` cases on each network whose worlds are small and have messages that matter.
+fn cases(networks: &[Network], count: usize, make: fn(&Case) -> WorldOf<Dice>) -> Vec<Case> {
+    let is_suitable = |case: &Case| {
+        let outcome = search(&make(case).only(&[]), up_to(1_000), &mut ignore_progress);
+        let delivers = (outcome.coverage.iter()).any(|it| it.kind == "deliver" && it.times > 0);
+        delivers && outcome.waiting == 0 && outcome.unique >= 20
+    };
+    let of_network = |&network| {
+        let all = (0..).map(move |seed| Case::new(seed, network));
+        all.filter(is_suitable).take(count)
+    };
+    networks.iter().flat_map(of_network).collect()
+}
+
+#[track_caller]
+fn assert_equals_brute_force(case: &Case, world: WorldOf<Dice>) -> Counts {
+    let found = Counts::from(&exhaust(&world));
+    assert_eq!(found, brute_force::count(world), "{case:?}");
+    found
+}
+
+#[test]
+fn an_independent_model_has_as_many_states() {
+    for case in cases(&NETWORKS, 40, Case::world) {
+        assert_eq!(
+            exhaust(&case.world()).unique,
+            oracle::count(&case),
+            "{case:?}"
+        );
+    }
+}
+
+#[test]
+fn brute_force_and_stateright_agree_with_the_engine() {
+    for case in cases(&NETWORKS, 25, Case::with_safety) {
+        let counts = assert_equals_brute_force(&case, case.with_safety());
+        let check = Check::unpinned(move || case.with_client());
+        let report = check.run_by_stateright("dice", &Settings::default(), &mut ignore_progress);
+        let report = report.unwrap();
+        assert_eq!(
+            (report.unique, report.generated),
+            (counts.unique, counts.generated)
+        );
+        assert!(!report.mismatch.unwrap_or_default().contains("stateright"));
+    }
+}
+
+#[test]
+fn byzantine_nodes_and_assumptions_agree_with_brute_force() {
+    let make = |case: &Case| {
+        let world = case.with_safety().byzantine_any_of(0..1, [1]);
+        world.assuming("no call returns 2", |calls| {
+            calls.operations().iter().all(|it| it.reply != Some(&2))
+        })
+    };
+    for case in cases(&NETWORKS[1..], 20, make) {
+        assert_equals_brute_force(&case, make(&case));
+        subsumption::compare(&make(&case), Subsumption::Always, 1).unwrap();
+    }
+}
+
+#[test]
+fn symmetry_meets_its_obligations() {
+    for case in cases(&NETWORKS[1..], 15, Case::with_safety) {
+        let make = || case.with_safety().symmetric(case.nodes);
+        let done = symmetry::obligations(make).unwrap();
+        assert!(done.reduced < done.states);
+        let exact = Options {
+            exact: true,
+            ..Options::default()
+        };
+        let exact = Counts::from(&search(&make(), exact, &mut ignore_progress));
+        assert_eq!(exact, assert_equals_brute_force(&case, make()));
+    }
+}
+
+#[test]
+fn subsumption_is_used_only_where_more_messages_allow_more() {
+    for case in cases(&NETWORKS[1..], 30, Case::with_safety) {
+        let is_monotone = case.network == Network::AtMostOnce && case.capacity.is_some();
+        for world in [case.with_safety(), case.with_safety().symmetric(case.nodes)] {
+            let counts = subsumption::compare(&world, Subsumption::Always, 1).unwrap();
+            assert_eq!(counts.is_some(), is_monotone, "{case:?}");
+        }
+    }
+}
+
+#[test]
+fn recoveries_fail_where_their_definition_does() {
+    let mut depths = BTreeSet::new();
+    for case in cases(&NETWORKS[1..], 20, Case::with_client) {
+        let mut world = case.with_client();
+        for value in 0..3 {
+            let name = |kind| &*format!("no disk is {value} {kind}").leak();
+            let goal = move |it: &quorate_checker::state::Snapshot<'_, _, _>| {
+                it.disks().all(|(_, disk): (_, &u8)| *disk != value)
+            };
+            world = world
+                .recovers(name("in the end"), 3, goal)
+                .recovers_with(name("after a failure"), 3, goal, |it| {
+                    it.despite(1, case.nodes)
+                })
+                .recovers_with(name("after restarts"), 3, goal, |it| {
+                    it.from_disks().without_calls()
+                })
+                .tolerates_cuts(
+                    name("in a cut"),
+                    3,
+                    case.mutings(),
+                    move |it, _| goal(it),
+                    |it, _| it,
+                );
+        }
+        depths.extend(assert_equals_brute_force(&case, world).decided.split_off(4));
+    }
+    assert!(depths.contains(&None) && depths.len() > 5, "{depths:?}");
+}
+
+#[test]
+fn lassos_are_runs_that_miss_their_goal() {
+    let mut lassos = 0;
+    for case in cases(&NETWORKS[1..], 20, Case::world) {
+        let world = (case.world()).eventually("silence", |it| it.messages().next().is_none());
+        if let Some(path) = exhaust(&world).trace {
+            let (end, _) = trace::replay(&world, &path).pop().unwrap();
+            assert!(!end.network.is_empty());
+            lassos += 1;
+        }
+    }
+    assert!((5..55).contains(&lassos), "{lassos}");
+}
+
+#[test]
+fn several_workers_resume_from_a_checkpoint() {
+    for case in cases(&NETWORKS[1..], 6, Case::with_safety) {
+        let world = case.with_safety();
+        let whole = exhaust(&world);
+        let folder = tempfile::tempdir().unwrap();
+        let workers = Workers {
+            threads: 2,
+            checkpoint: Some(folder.path().into()),
+            ..Workers::default()
+        };
+        let run = |world, options| search_with(world, options, &workers, &mut ignore_progress);
+        run(&world, up_to(whole.unique / 2)).unwrap();
+        let other = case.with_safety().link_capacity(9);
+        let refusal = run(&other, Options::default()).unwrap_err();
+        assert!(refusal.to_string().contains("another world"));
+        let resumed = run(&world, Options::default()).unwrap();
+        assert_eq!(Counts::from(&resumed), Counts::from(&whole), "{case:?}");
+        assert_eq!(resumed.trace, whole.trace);
+    }
+}

@@ -1,0 +1,259 @@
+//! Small protocols that tell the networks apart, with counts and traces that were derived by hand.
+
+use std::ops::ControlFlow;
+
+use quorate_checker::check::{self, Report, Settings};
+use quorate_checker::engine::ignore_progress;
+use quorate_checker::prelude::*;
+use quorate_checker::random_walk::{Walks, walk};
+use quorate_checker::world::AnyWorld;
+use quorate_checker::{replay, trace};
+use serde_json::json;
+
+use crate::{RELIABLE, RESETTING, exhaust};
+
+state! {
+    /// The first node sends the next number to all others whenever its timer fires. Each node
+    /// keeps the numbers that it has sent, or the first three that it has received.
+    struct Stream { numbers: Vec<u8>, resends_last: bool }
+}
+
+const SENDER: NodeId = NodeId(0);
+
+impl Protocol for Stream {
+    type Call = ();
+    type Reply = ();
+    type Message = u8;
+    type Timer = ();
+    type Disk = Vec<u8>;
+    type Memory = ();
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        if node.id == SENDER && (self.resends_last || node.disk != self.numbers) {
+            node.set_timer(());
+        }
+    }
+
+    fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+    fn on_message(&self, node: &mut Node<Self>, _: NodeId, number: u8) {
+        node.disk.push(number);
+        node.disk.truncate(3);
+    }
+
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        node.disk.extend(self.numbers.get(node.disk.len()));
+        for to in node.members.iter().skip(1) {
+            node.send(to, *node.disk.last().unwrap());
+        }
+        self.on_start(node);
+    }
+}
+
+fn stream(nodes: usize, numbers: &[u8], network: Network) -> WorldOf<Stream> {
+    let protocol = Stream {
+        numbers: numbers.to_vec(),
+        resends_last: false,
+    };
+    World::of("stream", nodes, protocol).network(network)
+}
+
+fn heartbeats(network: Network) -> WorldOf<Stream> {
+    let protocol = Stream {
+        numbers: vec![1],
+        resends_last: true,
+    };
+    World::of("heartbeats", 2, protocol).network(network)
+}
+
+/// A stream of 1 and 2 with a property for each guarantee that a network can give.
+fn judged(nodes: usize, network: Network) -> WorldOf<Stream> {
+    stream(nodes, &[1, 2], network)
+        .always("once", |it| it.disks().all(|(_, log)| *log != [1, 1]))
+        .always("in order", |it| it.disks().all(|(_, log)| log.is_sorted()))
+        .always("no gap", |it| it.disks().all(|(_, log)| *log != [2]))
+        .recovers("complete", 5, |it| {
+            it.disks().all(|(_, log)| log.len() >= 2)
+        })
+}
+
+fn violated(world: &AnyWorld) -> Vec<&'static str> {
+    let findings = exhaust(world).findings.into_iter();
+    findings
+        .filter_map(|it| it.steps.and(Some(it.property)))
+        .collect()
+}
+
+fn check(world: WorldOf<Stream>) -> Report {
+    let world = AnyWorld::from(world);
+    let check = Check::unpinned(move || world.clone());
+    (check.run("stream", &Settings::default(), &mut ignore_progress)).unwrap()
+}
+
+#[test]
+fn states_are_those_counted_by_hand() {
+    let states = |numbers, network| exhaust(&stream(2, numbers, network)).unique;
+    // The terms are for no, one and two messages sent. The log is any word of up to three of them.
+    assert_eq!(states(&[1, 2], Network::Repeating), 1 + 4 + 15);
+    // The log is any word without a repetition.
+    assert_eq!(states(&[1, 2], Network::AtMostOnce), 1 + 2 + 5);
+    // Both copies can arrive.
+    assert_eq!(states(&[1, 1], Network::AtMostOnce), 1 + 2 + 3);
+    // The log is any prefix.
+    assert_eq!(states(&[1, 2], RELIABLE), 1 + 2 + 3);
+    // In addition, all messages are lost, or either of two is left: in flight, or in the log.
+    assert_eq!(states(&[1, 2], RESETTING), 1 + (2 + 1) + (3 + 1 + 2 * 2));
+}
+
+#[test]
+fn each_network_gives_more_guarantees_than_the_one_before() {
+    let all = ["once", "in order", "no gap", "complete"];
+    let networks = [Network::Repeating, Network::AtMostOnce, RESETTING, RELIABLE];
+    for (network, kept) in networks.into_iter().zip([0, 1, 2, 4]) {
+        // Up to three symmetric nodes have keys of another kind than four have.
+        for nodes in [2, 3, 5] {
+            let world =
+                judged(nodes, network).symmetric(NodeSet::first(nodes).iter().skip(1).collect());
+            assert_eq!(violated(&world), all[kept..], "{network}");
+        }
+    }
+}
+
+#[test]
+fn crashes_and_cuts_lose_messages_on_ordered_links_but_keep_their_order() {
+    let world = || judged(2, RELIABLE);
+    let lossy = [
+        world().crashes(0..1, 1),
+        world().crashes(1..2, 1),
+        world().cuts(vec![Cut::Isolate(SENDER)], 1),
+    ];
+    for world in lossy {
+        assert_eq!(violated(&world), ["no gap", "complete"]);
+    }
+    assert!(violated(&world().cuts(vec![Cut::Deaf(SENDER)], 1)).is_empty());
+}
+
+#[test]
+fn the_failure_of_a_third_node_loses_nothing_on_an_ordered_link() {
+    let world = |network| {
+        stream(3, &[1, 2], network).recovers_with(
+            "complete",
+            5,
+            |it| it.running().all(|(_, node)| node.durable.len() >= 2),
+            |it| it.despite(1, (1..3).into()).without_messages(),
+        )
+    };
+    assert!(violated(&world(RELIABLE)).is_empty());
+    assert_eq!(violated(&world(Network::AtMostOnce)), ["complete"]);
+}
+
+#[test]
+fn a_fair_run_delivers_what_no_reset_has_lost() {
+    let live = |world: WorldOf<Stream>| {
+        violated(&world.eventually("heard", |it| it.disks().all(|(_, log)| !log.is_empty())))
+    };
+    assert!(live(stream(2, &[1], RELIABLE)).is_empty());
+    assert_eq!(live(stream(2, &[1], RESETTING)), ["heard"]);
+    // Resets are free during a cut, but a cycle of them is not fair: the cut has to heal.
+    let resending = heartbeats(RESETTING).link_capacity(1);
+    assert!(live(resending.cuts(vec![Cut::Isolate(SENDER)], 1)).is_empty());
+}
+
+#[test]
+fn endless_sending_is_bounded_until_a_capacity_is_declared_and_named() {
+    for (network, unit) in [(RELIABLE, "messages"), (Network::AtMostOnce, "copies")] {
+        let open = check(heartbeats(network));
+        assert_eq!(open.verdict, "BOUNDED");
+        assert!(open.mismatch.unwrap().contains(".link_capacity(..)"));
+        let closed = check(heartbeats(network).link_capacity(5));
+        assert_eq!(closed.verdict, "EXHAUSTED");
+        // The log has 0 to 3 entries, and the link 0 to 5.
+        assert_eq!(closed.unique, 4 * 6);
+        assert!(closed.premises[0].starts_with(&network.to_string()));
+        assert!(closed.premises[0].contains(&format!("5 {unit}")));
+    }
+}
+
+#[test]
+fn a_trace_shows_the_network_and_what_a_reset_loses() {
+    let world = || judged(2, RESETTING).only(&["no gap"]);
+    let report = check(world());
+    let text = report.trace.as_ref().unwrap();
+    let steps = "
+It runs on ordered links with a budget of 1 reset.
+
+ 1  n0's timer fires: ()
+      n0 sends n1: 1
+ 2  the link from n0 to n1 is reset
+      lost from n0 to n1: 1
+ 3  n0's timer fires: ()
+      n0 sends n1: 2
+ 4  n1 receives from n0: 2
+";
+    assert!(text.contains(steps), "{text}");
+    let path = trace::parse("stream", &world(), "no gap", text).unwrap();
+    assert_eq!(replay::script(&world(), &path).lines.len(), 2 + 4);
+    assert!(trace::parse("stream", &world().network(RELIABLE), "no gap", text).is_none());
+    let data = json!(report);
+    assert_eq!(data["network"], json!({ "kind": "ordered", "resets": 1 }));
+    assert_eq!(data["counterexample"]["network"], data["network"]);
+    assert_eq!(data["counterexample"]["steps"][1]["kind"], "reset");
+}
+
+#[test]
+fn random_walks_respect_the_network() {
+    let steps = |network| {
+        let plan = Walks {
+            seed: 1,
+            walks: 500,
+            steps: 10,
+        };
+        let world = judged(2, network).only(&["no gap"]);
+        let found = walk(&world, plan, &mut |_| ControlFlow::Continue(()));
+        found.violated.map(|(_, path)| path.len())
+    };
+    assert_eq!(steps(Network::AtMostOnce), Some(3));
+    assert_eq!(steps(RESETTING), Some(4));
+    assert_eq!(steps(RELIABLE), None);
+}
+
+#[test]
+fn declarations_that_rely_on_repetition_are_refused() {
+    for network in [Network::AtMostOnce, RELIABLE] {
+        let world = move || stream(2, &[1], network).only_observed();
+        let mistakes = [
+            (world().fuse_invisible_steps(), "fuse_invisible_steps"),
+            (
+                world().drop_obsolete(|_, _| true, |_, _| true),
+                "drop_obsolete",
+            ),
+            (
+                world().fires_only_in_recovery(|()| true),
+                "fires_only_in_recovery",
+            ),
+            (world().link_capacity(0), "link_capacity"),
+        ];
+        for (world, method) in mistakes {
+            assert!(world.validate().unwrap_err().to_string().contains(method));
+        }
+        let counts = Check::unpinned(world).reductions(100);
+        assert_eq!((counts.maximal, counts.fused), (None, None));
+    }
+}
+
+#[test]
+fn only_a_world_on_the_default_network_allows_serving() {
+    let serves = |network, other: Option<Check>| {
+        let protocol = check::Protocol::new(judged(2, network).into(), other);
+        protocol.require_runtime_network().is_ok()
+    };
+    let harsh = || judged(2, Network::Repeating);
+    assert!(serves(Network::Repeating, None));
+    assert!(!serves(Network::AtMostOnce, None));
+    assert!(!serves(RESETTING, None));
+    assert!(serves(RESETTING, Some(Check::unpinned(harsh))));
+    assert!(!serves(
+        RESETTING,
+        Some(Check::violates("once", None, harsh))
+    ));
+}
