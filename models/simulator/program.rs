@@ -20,6 +20,9 @@ use crate::{cli, cluster, recordings};
 pub trait Main: Sized {
     /// Checks this world, or serves its protocol on at least as many members. In simulated clusters and under the
     /// nemesis, clients make the calls of this world over and over.
+    ///
+    /// `serve` and `nemesis` refuse to run unless some world has the default
+    /// [network](quorate_checker::Network), since the runtime gives no further guarantees.
     fn main(self) -> ExitCode {
         self.main_with([])
     }
@@ -195,6 +198,12 @@ pub fn main(checks: &[check::Protocol]) -> ExitCode {
         let mistake =
             format!("`{name}` judges the replies to calls: add some with `.client([..])`");
         return runtime::fail(runtime::INVALID, &mistake);
+    }
+    // The nemesis starts members with `serve`, and would only report that they have ended.
+    if matches!(matches.subcommand_name(), Some("serve" | "nemesis"))
+        && let Err(refusal) = (checks.iter()).try_for_each(check::Protocol::require_runtime_network)
+    {
+        return runtime::fail(runtime::INVALID, &refusal.to_string());
     }
     match Command::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         Command::Member(command) => command.run(),
