@@ -374,7 +374,7 @@ impl<'w> Inspector<'w> {
             return;
         };
         let expected = world.permuted_effect(&swap, effect);
-        if !found.is_equivalent(&expected) {
+        if !found.is_equivalent(&expected) || !world.queues_alike(&found.sent, &expected.sent) {
             let evidence = format!(
                 "swap them, so that {}. {}",
                 Cause::new(swapped.id, swapped.input),

@@ -162,6 +162,17 @@ impl AnyWorld {
         Shared::new(messages)
     }
 
+    /// False if the network tells two lists of the same messages apart, by their order on a link
+    /// or by their numbers of copies.
+    pub(crate) fn queues_alike(
+        &self,
+        one: &[Shared<AnyEnvelope>],
+        other: &[Shared<AnyEnvelope>],
+    ) -> bool {
+        let queued = |sent| self.enqueue(&Shared::new(Vec::new()), sent);
+        !self.faults.network.has_queues() || queued(one) == queued(other)
+    }
+
     /// Delivers the `first` message of a queue. That is a transition even if the receiver ignores
     /// the message, since the queue advances.
     pub(crate) fn dequeue(

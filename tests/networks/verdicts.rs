@@ -3,7 +3,8 @@
 use std::ops::ControlFlow;
 
 use quorate_checker::check::{self, Report, Settings};
-use quorate_checker::engine::ignore_progress;
+use quorate_checker::engine::{Workers, ignore_progress, search_with};
+use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
 use quorate_checker::random_walk::{Walks, walk};
 use quorate_checker::world::AnyWorld;
@@ -239,6 +240,52 @@ fn declarations_that_rely_on_repetition_are_refused() {
         let counts = Check::unpinned(world).reductions(100);
         assert_eq!((counts.maximal, counts.fused), (None, None));
     }
+}
+
+state! {
+    /// Sends the ids of all members, in ascending order.
+    struct RollCall;
+}
+
+impl Protocol for RollCall {
+    type Call = ();
+    type Reply = ();
+    type Message = NodeId;
+    type Timer = ();
+    type Disk = ();
+    type Memory = ();
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        node.members.iter().for_each(|id| node.broadcast(id));
+    }
+
+    fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, _: NodeId) {}
+}
+
+#[test]
+fn sending_in_the_order_of_ids_breaks_symmetry_only_on_ordered_links() {
+    let run = |network| {
+        let world = World::of("roll-call", 2, RollCall)
+            .network(network)
+            .symmetric(NodeSet::first(2));
+        search_with(
+            &world,
+            Settings::default().options,
+            &Workers::default(),
+            &mut ignore_progress,
+        )
+    };
+    assert!(run(Network::AtMostOnce).is_ok());
+    let error = run(RELIABLE).unwrap_err();
+    assert!(matches!(
+        error,
+        CheckError::Broken {
+            rule: Rule::Symmetric,
+            ..
+        }
+    ));
 }
 
 #[test]
