@@ -339,7 +339,7 @@ pub struct Recovery<M, G> {
 impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// Requires the goal to be reached even if up to `count` of `nodes` fail permanently. Those
     /// nodes crash in the state from which the recovery starts, regardless of the budget of
-    /// crashes, and all messages in flight are lost.
+    /// crashes, and all messages in flight are lost. Ordered links lose only those nodes' messages.
     pub fn despite(mut self, count: usize, nodes: NodeSet) -> Self {
         self.plan.failures.extend(subsets(count, nodes));
         self
@@ -447,6 +447,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// Tries only the recovery in which the messages in flight are lost, and not the one in which
     /// they arrive. This is much cheaper and hardly weaker, since the state after their arrival is
     /// also a state of the world, from which a recovery starts.
+    ///
+    /// This has no effect on [ordered links](crate::Network::Ordered), where the messages arrive.
     pub fn without_messages(mut self) -> Self {
         self.plan.delivers = false;
         self

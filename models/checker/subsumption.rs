@@ -40,6 +40,10 @@
 //! search expands only reachable states. So it finds every reachable core, and ends with exactly
 //! the maximal states, in any order and with any number of workers.
 //!
+//! The argument carries over to [`Network::AtMostOnce`](crate::Network::AtMostOnce) with a declared
+//! capacity, where *t* has at least as many copies of each message as *s*: a delivery takes one
+//! copy from both, and a send adds one to both, up to the capacity. It fails on ordered links.
+//!
 //! # What is checked
 //!
 //! - A property that does not read the messages is checked exactly, as is a boundary that does not.

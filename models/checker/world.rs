@@ -743,7 +743,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// From every reachable state, a fair schedule reaches `goal` `within` the bound although one
     /// of these `cuts` begins there and never heals. Each cut is tried, whatever the budget of
     /// faults. All nodes run, the messages on their way are lost, and the scripts of the clients
-    /// stop.
+    /// stop. [Ordered links](Network::Ordered) lose only the messages that the cut blocks.
     ///
     /// The goal and the options get the cut, so that they can ask for progress where it is
     /// possible, such as at the nodes that are [well connected](Cut::well_connected). Use
