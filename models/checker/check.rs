@@ -458,14 +458,10 @@ impl Check {
                 finding.property
             ));
         }
-        if let (Some(mismatch), Some(longest), Verdict::Bounded { cut_off: 1.., .. }) =
-            (&mut mismatch, world.queue_boundary(), &outcome.verdict)
+        if let (Some(mismatch), Verdict::Bounded { cut_off: 1.., .. }) =
+            (&mut mismatch, &outcome.verdict)
         {
-            *mismatch += &format!(
-                "; links are searched up to {}, unless `.link_capacity(..)` makes a capacity part \
-                 of the world",
-                world.faults.network.describe_queue(longest)
-            );
+            mismatch.extend(queue_advice(world));
         }
         // A panic in a recovery ends it, and would otherwise look like a lack of progress.
         let failure = counterexample
@@ -656,6 +652,15 @@ fn counterexample(world: &AnyWorld, outcome: &Outcome) -> Option<(&'static str, 
     } else {
         Some((property, shrink(world, property, path)))
     }
+}
+
+/// A clause that names the limit on queues, if that limit may have made a search BOUNDED.
+fn queue_advice(world: &AnyWorld) -> Option<String> {
+    let queue = world.faults.network.describe_queue(world.queue_boundary()?);
+    Some(format!(
+        "; links are searched up to {queue}, unless `.link_capacity(..)` makes a capacity part of \
+         the world"
+    ))
 }
 
 /// The reason why every state of a large world was visited, although the settings allow subsumption.

@@ -245,15 +245,7 @@ impl Decoder {
     /// Computes the parts of a definition and maps their numbers.
     fn define(&mut self, space: &mut Space<'_>, definition: &Definition) -> Result<(), Mismatch> {
         match definition {
-            Definition::Initial(theirs) => {
-                let (ours, _) = space.initial();
-                if ours.len() != theirs.len() {
-                    return Err(Mismatch);
-                }
-                for ((kind, theirs), ours) in each_part(space.node_count, theirs).zip(ours) {
-                    put(&mut self.parts[kind], theirs, ours);
-                }
-            }
+            Definition::Initial(theirs) => self.define_initial(space, theirs)?,
             Definition::Step {
                 before,
                 input,
@@ -321,6 +313,17 @@ impl Decoder {
                 let ours = space.cuts(self.ours(ENVIRONMENT, *environment)?);
                 self.put_all(ENVIRONMENT, after, &ours)?;
             }
+        }
+        Ok(())
+    }
+
+    fn define_initial(&mut self, space: &mut Space<'_>, theirs: &[u32]) -> Result<(), Mismatch> {
+        let (ours, _) = space.initial();
+        if ours.len() != theirs.len() {
+            return Err(Mismatch);
+        }
+        for ((kind, theirs), ours) in each_part(space.node_count, theirs).zip(ours) {
+            put(&mut self.parts[kind], theirs, ours);
         }
         Ok(())
     }
