@@ -48,13 +48,19 @@ enum Definition {
         received: Vec<u32>,
         forged: Vec<u32>,
     },
+    /// A message at another position in its queue.
+    Moved {
+        envelope: u32,
+        position: u32,
+        after: u32,
+    },
     /// The environment after the events of a step.
     AfterObservation {
         environment: u32,
         observation: u32,
         after: u32,
     },
-    /// The environment after a call or a crash.
+    /// The environment after a call, a crash or a reset.
     AfterAction {
         environment: u32,
         action: u32,
@@ -147,6 +153,14 @@ impl Encoder {
                     forged,
                 }
             }
+            Origin::Moved(envelope) => {
+                self.part(space, ENVELOPE, envelope);
+                Definition::Moved {
+                    envelope,
+                    position: space.envelopes.get(part).position,
+                    after,
+                }
+            }
             Origin::AfterObservation(environment, step) => {
                 self.part(space, ENVIRONMENT, environment);
                 let observation = space.stepped(step).observation;
@@ -231,15 +245,7 @@ impl Decoder {
     /// Computes the parts of a definition and maps their numbers.
     fn define(&mut self, space: &mut Space<'_>, definition: &Definition) -> Result<(), Mismatch> {
         match definition {
-            Definition::Initial(theirs) => {
-                let (ours, _) = space.initial();
-                if ours.len() != theirs.len() {
-                    return Err(Mismatch);
-                }
-                for ((kind, theirs), ours) in each_part(space.node_count, theirs).zip(ours) {
-                    put(&mut self.parts[kind], theirs, ours);
-                }
-            }
+            Definition::Initial(theirs) => self.define_initial(space, theirs)?,
             Definition::Step {
                 before,
                 input,
@@ -295,10 +301,29 @@ impl Decoder {
                 let ours = space.after_action(self.ours(ENVIRONMENT, *environment)?, *action);
                 put(&mut self.parts[ENVIRONMENT], *after, ours);
             }
+            Definition::Moved {
+                envelope,
+                position,
+                after,
+            } => {
+                let ours = space.at_position(self.ours(ENVELOPE, *envelope)?, *position);
+                put(&mut self.parts[ENVELOPE], *after, ours);
+            }
             Definition::AfterCut { environment, after } => {
                 let ours = space.cuts(self.ours(ENVIRONMENT, *environment)?);
                 self.put_all(ENVIRONMENT, after, &ours)?;
             }
+        }
+        Ok(())
+    }
+
+    fn define_initial(&mut self, space: &mut Space<'_>, theirs: &[u32]) -> Result<(), Mismatch> {
+        let (ours, _) = space.initial();
+        if ours.len() != theirs.len() {
+            return Err(Mismatch);
+        }
+        for ((kind, theirs), ours) in each_part(space.node_count, theirs).zip(ours) {
+            put(&mut self.parts[kind], theirs, ours);
         }
         Ok(())
     }
