@@ -34,6 +34,18 @@ pub enum CheckError {
     Search(String),
 }
 
+impl CheckError {
+    /// Ends the running check with this error. A machine that wraps other code calls this from a
+    /// handler when it finds a rule broken, since a panic there would count as a counterexample.
+    ///
+    /// # Panics
+    ///
+    /// If no check is running on this thread.
+    pub fn raise(self) -> ! {
+        crate::guard::raise(self)
+    }
+}
+
 /// For programs whose errors are only ever printed.
 impl From<CheckError> for String {
     fn from(error: CheckError) -> Self {
@@ -59,6 +71,8 @@ pub enum Rule {
     Symmetric,
     /// Messages that the world drops as obsolete never have an effect again.
     Obsolete,
+    /// Two states of a foreign library that have the same digest behave alike.
+    CompleteDigest,
 }
 
 impl Rule {
@@ -93,6 +107,10 @@ impl Rule {
             }
             Self::Obsolete => {
                 "Narrow the conditions of `.drop_obsolete(..)`, so that this message is kept."
+            }
+            Self::CompleteDigest => {
+                "The search would take two different states for one. Find what the two lists of \
+                 inputs leave different in the core, and add it to `Library::digest`."
             }
         }
     }

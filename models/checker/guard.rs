@@ -58,8 +58,12 @@ pub(crate) fn guarded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, Che
 }
 
 /// Runs `attempt`. If it panics, returns the panic's message as the error, and prints nothing.
+/// An error that `attempt` [raises](raise) is passed on.
 pub(crate) fn quietly<T>(attempt: &mut dyn FnMut() -> T) -> Result<T, String> {
-    catch(attempt).map_err(|payload| message_of(&*payload))
+    catch(attempt).map_err(|payload| match payload.downcast() {
+        Ok(error) => raise(*error),
+        Err(payload) => message_of(&*payload),
+    })
 }
 
 fn catch<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {

@@ -179,6 +179,8 @@ pub struct AnyWorld {
     pub(crate) expects_violation: bool,
     /// True after [`World::timers_fire_if`].
     pub(crate) bounds_timers: bool,
+    /// The premises that [`World::rests_on`] has added.
+    pub(crate) premises: Vec<String>,
     /// The mistakes that the builder noticed. [`AnyWorld::validate`] reports the first.
     mistakes: Vec<String>,
 }
@@ -211,6 +213,7 @@ impl Clone for AnyWorld {
             specification: self.specification.clone(),
             expects_violation: self.expects_violation,
             bounds_timers: self.bounds_timers,
+            premises: self.premises.clone(),
             mistakes: self.mistakes.clone(),
             recovering: OnceLock::new(),
             memo: Memo::default(),
@@ -279,6 +282,13 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     #[must_use]
     pub fn named(self, name: &str) -> Self {
         self.with(|world| world.name = name.into())
+    }
+
+    /// Names a premise that the checker cannot see, such as an abstraction inside the machine.
+    /// The verdict lists it beside the world's reductions and assumptions.
+    #[must_use]
+    pub fn rests_on(self, premise: &str) -> Self {
+        self.with(|world| world.premises.push(premise.into()))
     }
 
     /// Changes the initial ghost.
@@ -890,6 +900,7 @@ impl AnyWorld {
             specification: None,
             expects_violation: false,
             bounds_timers: false,
+            premises: Vec::new(),
             mistakes: Vec::new(),
             recovering: OnceLock::new(),
             memo: Memo::default(),

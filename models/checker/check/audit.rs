@@ -83,6 +83,7 @@ pub(super) fn premises(
     if let Some(assumption) = &world.assumption {
         premises.push(format!("the assumption that {}", assumption.words));
     }
+    premises.extend(world.premises.iter().cloned());
     Ok(premises)
 }
 
