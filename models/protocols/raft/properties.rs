@@ -111,12 +111,23 @@ pub(super) fn is_leader<A: Application>(volatile: &Volatile<A>) -> bool {
     matches!(volatile.role, Role::Leader(_))
 }
 
+/// The state of Raft at a running node.
+pub(super) struct Running<'a, A: Application> {
+    pub(super) id: NodeId,
+    pub(super) disk: &'a Durable<A>,
+    pub(super) memory: &'a Volatile<A>,
+}
+
 /// The running nodes, each with its durable state and the volatile state of its Raft member.
 pub(super) fn running<'a, M: HasRaft, G: Ghost<M>>(
     snapshot: &Snapshot<'a, M, G>,
-) -> impl Iterator<Item = (NodeId, &'a M::Durable, &'a Volatile<M::Application>)> + use<'a, M, G> {
+) -> impl Iterator<Item = Running<'a, M::Application>> + use<'a, M, G> {
     let running = snapshot.running();
-    running.map(|(id, state)| (id, &state.durable, M::raft(&state.volatile)))
+    running.map(|(id, state)| Running {
+        id,
+        disk: &state.durable,
+        memory: M::raft(&state.volatile),
+    })
 }
 
 fn every_pair<T>(items: &[T], is_sound: impl Fn(&T, &T) -> bool) -> bool {
@@ -125,7 +136,10 @@ fn every_pair<T>(items: &[T], is_sound: impl Fn(&T, &T) -> bool) -> bool {
 }
 
 pub(super) fn two_leaders<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
-    running(snapshot).filter(|(.., it)| is_leader(it)).count() > 1
+    running(snapshot)
+        .filter(|Running { memory: it, .. }| is_leader(it))
+        .count()
+        > 1
 }
 
 fn log_matching<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
@@ -218,8 +232,8 @@ fn leader_append_only<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G
 }
 
 fn leader_completeness<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
-    let mut leaders = running(snapshot).filter(|(.., memory)| is_leader(memory));
-    leaders.all(|(_, disk, _)| {
+    let mut leaders = running(snapshot).filter(|Running { memory, .. }| is_leader(memory));
+    leaders.all(|Running { disk, .. }| {
         let committed = &snapshot.ghost.as_ref().committed;
         let mut committed = (1..).map(Index).zip(committed);
         committed.all(|(index, (entry, since))| {
@@ -232,14 +246,14 @@ fn leader_completeness<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, 
 /// True if a voter leads, and all running members have that leader's term, log and commit index.
 /// Unless the log ends in an earlier term, it must be fully committed and all reads answered.
 pub(super) fn has_converged<'a, A: Application>(
-    running: impl Iterator<Item = (NodeId, &'a Durable<A>, &'a Volatile<A>)>,
+    running: impl Iterator<Item = Running<'a, A>>,
 ) -> bool {
     let running: Vec<_> = running.collect();
-    running.iter().any(|(id, disk, memory)| {
+    running.iter().any(|Running { id, disk, memory }| {
         let (last, members) = (disk.log.last(), memory.members.membership);
         let mut followers = running
             .iter()
-            .filter(|(id, ..)| members.everyone().contains(*id));
+            .filter(|Running { id, .. }| members.everyone().contains(*id));
         let Role::Leader(leader) = &memory.role else {
             return false;
         };
@@ -248,7 +262,11 @@ pub(super) fn has_converged<'a, A: Application>(
             last.term < disk.term || last.index == memory.commit && leader.reads.is_empty();
         // A follower may have a longer log: entries of a deposed leader stay until new ones replace
         // them.
-        let has_log = |(_, other, known): &(_, &Durable<A>, &Volatile<A>)| {
+        let has_log = |Running {
+                           disk: other,
+                           memory: known,
+                           ..
+                       }: &Running<'_, A>| {
             other.term == disk.term && has(other, last) && memory.commit <= known.commit
         };
         is_settled && is_done && followers.all(has_log)
@@ -264,9 +282,10 @@ pub(super) fn a_leader_committed<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_
 /// for the candidate with the most up-to-date log.
 pub(super) fn lacks_quorum<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
     let up = snapshot.running().map(|(id, _)| id).collect();
-    let candidates = running(snapshot).filter(|(id, _, memory)| may_campaign(*id, memory));
-    let best = candidates.max_by_key(|(_, disk, _)| disk.log.last());
-    best.is_none_or(|(.., memory)| !memory.members.membership.is_quorum(up))
+    let candidates =
+        running(snapshot).filter(|Running { id, memory, .. }| may_campaign(*id, memory));
+    let best = candidates.max_by_key(|Running { disk, .. }| disk.log.last());
+    best.is_none_or(|Running { memory, .. }| !memory.members.membership.is_quorum(up))
 }
 
 /// True for a voter, and for a removed node that does not yet know that its removal is committed.
@@ -285,7 +304,8 @@ pub(super) fn stores<M: HasRaft, G: HasHistory<M>>(
     clients_max: u32,
 ) -> bool {
     let store_at = |index| snapshot.ghost.as_ref().store(index, clients_max);
-    running(snapshot).all(|(.., memory)| store_at(memory.commit).as_ref() == Some(&memory.store))
+    running(snapshot)
+        .all(|Running { memory, .. }| store_at(memory.commit).as_ref() == Some(&memory.store))
 }
 
 /// True if any two nodes that could be elected now, given all logs, have majorities that intersect.

@@ -25,8 +25,8 @@ use serde::{Deserialize, Serialize};
 
 use super::history::History;
 use super::properties::{
-    ELECTION_SAFETY, OWN_TERM, STATE_MACHINE_SAFETY, SURVIVES, has_converged, is_on_quorum,
-    is_unviolated,
+    ELECTION_SAFETY, OWN_TERM, Running, STATE_MACHINE_SAFETY, SURVIVES, has_converged,
+    is_on_quorum, is_unviolated,
 };
 use super::script::Op::Put;
 use super::script::Script;
@@ -235,11 +235,11 @@ fn world(
         world,
         false,
         |snapshot| {
-            has_converged(
-                snapshot
-                    .running()
-                    .map(|(id, state)| (id, &state.volatile.durable, &state.volatile.volatile)),
-            )
+            has_converged(snapshot.running().map(|(id, state)| Running {
+                id,
+                disk: &state.volatile.durable,
+                memory: &state.volatile.volatile,
+            }))
         },
         is_new_reply,
     );

@@ -9,7 +9,7 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Role, Term};
 
 use super::super::NEW_CLIENT;
-use super::super::properties::running;
+use super::super::properties::{Running, running};
 use super::history::ServerHistory;
 use super::{Member, Model, SOON, calls};
 use crate::raft::script::Op::Put;
@@ -121,7 +121,7 @@ fn then_stays_and_serves(
 /// The leader that has committed its whole log at every member that it is connected to, with its
 /// term. These members have no call left, and the leader has its lease, if there are leases.
 fn working_leader(state: &State<'_>, cut: &Cut) -> Option<(NodeId, Term)> {
-    let mut leaders = running(state).filter(|(id, disk, memory)| {
+    let mut leaders = running(state).filter(|Running { id, disk, memory }| {
         let Role::Leader(leader) = &memory.role else {
             return false;
         };
@@ -140,5 +140,7 @@ fn working_leader(state: &State<'_>, cut: &Cut) -> Option<(NodeId, Term)> {
                     && node.volatile.poll.is_none()
             })
     });
-    leaders.next().map(|(id, disk, _)| (id, disk.term))
+    leaders
+        .next()
+        .map(|Running { id, disk, .. }| (id, disk.term))
 }

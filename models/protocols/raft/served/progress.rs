@@ -7,7 +7,7 @@ use quorate_checker::state::Snapshot;
 use quorate_machine::NodeSet;
 use quorate_protocols::consensus::raft::Role;
 
-use super::super::properties::{is_leader, running};
+use super::super::properties::{Running, is_leader, running};
 use super::history::ServerHistory;
 use super::properties::is_at_rest;
 use super::{Member, Model};
@@ -32,11 +32,12 @@ type State<'a> = Snapshot<'a, Member, ServerHistory>;
 pub(super) fn with_quorum_checks(world: Model) -> Model {
     let all = NodeSet::first(3);
     let has_stepped_down = |state: &State<'_>| {
-        2 <= state.running().count() || !running(state).any(|(.., memory)| is_leader(memory))
+        2 <= state.running().count()
+            || !running(state).any(|Running { memory, .. }| is_leader(memory))
     };
     let has_stayed = |state: &State<'_>| {
         running(state)
-            .any(|(.., it)| matches!(&it.role, Role::Leader(leader) if 25 <= leader.round))
+            .any(|Running { memory: it, .. }| matches!(&it.role, Role::Leader(leader) if 25 <= leader.round))
     };
     world
         .recovers_with(
@@ -53,7 +54,7 @@ pub(super) fn with_quorum_checks(world: Model) -> Model {
 /// Adds [`PROMPT`]. A millisecond is enough for the timer after which a leader writes its log.
 pub(super) fn with_prompt_answers(world: Model) -> Model {
     let is_done = |state: &State<'_>| {
-        running(state).any(|(_, disk, memory)| {
+        running(state).any(|Running { disk, memory, .. }| {
             let Role::Leader(leader) = &memory.role else {
                 return false;
             };
@@ -67,11 +68,12 @@ pub(super) fn with_prompt_answers(world: Model) -> Model {
     let is_idle = |state: &State<'_>| {
         let knows_leader =
             |role: &Role<_>| matches!(role, Role::Leader(_) | Role::Follower { leader: Some(_) });
-        let mut members = running(state)
-            .filter(|(id, _, memory)| memory.members.membership.everyone().contains(*id));
+        let mut members = running(state).filter(|Running { id, memory, .. }| {
+            memory.members.membership.everyone().contains(*id)
+        });
         is_at_rest(state)
             && state.running().count() == state.nodes().count()
-            && members.all(|(.., memory)| knows_leader(&memory.role))
+            && members.all(|Running { memory, .. }| knows_leader(&memory.role))
     };
     world.recovers_with(PROMPT, Duration::from_millis(1), is_done, |it| {
         it.without_history().without_messages().when(is_idle)
@@ -82,7 +84,8 @@ pub(super) fn with_prompt_answers(world: Model) -> Model {
 pub(super) fn with_catching_up(world: Model, within: Duration) -> Model {
     let has_leader = |state: &State<'_>| {
         let latest = state.disks().map(|(_, disk)| disk.term).max();
-        running(state).any(|(_, disk, memory)| is_leader(memory) && Some(disk.term) == latest)
+        running(state)
+            .any(|Running { disk, memory, .. }| is_leader(memory) && Some(disk.term) == latest)
     };
     world.recovers_with(CATCHES_UP, within, is_at_rest, |it| {
         let it = it.without_history().without_calls().without_messages();

@@ -14,7 +14,9 @@ use quorate_protocols::values::keyspace::Keyspace;
 use serde::Serialize;
 
 use super::super::leases::Timeouts;
-use super::super::properties::{HasHistory, HasRaft, a_leader_committed, is_leader, running};
+use super::super::properties::{
+    HasHistory, HasRaft, Running, a_leader_committed, is_leader, running,
+};
 use super::Member;
 
 /// A snapshot holds the store and the membership as of its last entry. A node uses the latest
@@ -103,7 +105,7 @@ pub(super) fn snapshots_match_the_log<M: HasServer, G: HasHistory<M>>(
         index: Index(0),
         membership: Membership::of(first),
     };
-    running(snapshot).all(|(_, disk, memory)| {
+    running(snapshot).all(|Running { disk, memory, .. }| {
         let last = disk.snapshot.position.index;
         let whole_log = committed(disk.log.base().index).chain(disk.log.entries());
         history.store(last, clients_max).as_ref() == Some(&disk.snapshot.store)
@@ -214,10 +216,11 @@ pub(super) fn message_fits(server: &Server, message: &Message) -> bool {
 /// True if a leader has committed its log, and nothing is left of any call, message or snapshot
 /// that was in progress. A node that is not a member may still wait for a leader.
 pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
-    let mut leaders = running(snapshot).filter_map(|(_, disk, memory)| match &memory.role {
-        Role::Leader(leader) => Some((disk, memory.members.membership, leader)),
-        Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
-    });
+    let mut leaders =
+        running(snapshot).filter_map(|Running { disk, memory, .. }| match &memory.role {
+            Role::Leader(leader) => Some((disk, memory.members.membership, leader)),
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
+        });
     let is_quiet = |(disk, members, leader): (&M::Durable, Membership, &raft::Leader<Keyspace>)| {
         let mut nodes = (snapshot.running()).filter(|(id, _)| members.everyone().contains(*id));
         leader.waiting.is_empty()
