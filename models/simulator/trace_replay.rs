@@ -42,10 +42,10 @@ pub type NodeCommand<'a> = dyn Fn(&NodeArguments) -> Command + 'a;
 pub enum ReplayError {
     /// The folder for the journals cannot be created.
     #[error("no temporary folder: {0}")]
-    Folder(std::io::Error),
+    Folder(io::Error),
     /// The controller cannot bind its sockets.
     #[error("the controller cannot listen: {0}")]
-    Listen(std::io::Error),
+    Listen(io::Error),
     /// A process did not take the step that `sentence` describes.
     #[error("{sentence}: {problem}")]
     Step { sentence: String, problem: String },

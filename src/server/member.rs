@@ -5,7 +5,6 @@ use std::fmt;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::ParseError;
 use crate::changes::{ChangeLog, Readiness};
 use crate::clock_guard::ClockGuard;
 use crate::metrics::{self, Scrape};
@@ -583,9 +582,13 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 return Ok(None);
             }
             RequestKind::Session(key) => self.token(connection, key.as_deref()),
-            RequestKind::Resume(token) => done(self.requests.resume(connection, &token)),
+            RequestKind::Resume(token) => {
+                let resumed = self.requests.resume(connection, &token);
+                done(resumed.map_err(|error| error.to_string()))
+            }
             RequestKind::Consistency(chosen) => {
-                done(self.requests.set_consistency(connection, &chosen))
+                let set = self.requests.set_consistency(connection, &chosen);
+                done(set.map_err(|error| error.to_string()))
             }
             RequestKind::Status => Value::Bulk(self.status()),
             RequestKind::Metrics => Value::Bulk(self.metrics()),
@@ -734,7 +737,7 @@ fn page(keyspace: &Keyspace, after: Option<Bytes>) -> Value {
     Value::Array(page)
 }
 
-fn done(outcome: Result<(), ParseError>) -> Value {
+fn done(outcome: Result<(), String>) -> Value {
     match outcome {
         Ok(()) => Value::Simple("OK".into()),
         Err(why) => Value::Error(format!("ERR {why}")),

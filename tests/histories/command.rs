@@ -91,8 +91,8 @@ fn every_format_is_told_by_its_content_with_or_without_gzip() {
         let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         packed.write_all(text.as_bytes()).unwrap();
         let (packed, plain) = (packed.finish().unwrap(), run(&text, "--initial nil"));
-        assert_eq!(plain.0, status, "{text}: {}", plain.1);
-        assert_eq!(run(&packed, "--initial nil").output, plain.1);
+        assert_eq!(plain.status, status, "{text}: {}", plain.output);
+        assert_eq!(run(&packed, "--initial nil").output, plain.output);
         assert_eq!(run(&packed[..packed.len() - 3], "").status, 2);
     }
 }

@@ -288,12 +288,33 @@ fn the_client_command_reports_values_and_unknown_outcomes() {
         |members: &Members, arguments: &str| members.client(&format!("--insecure {arguments}"));
     let nothing = String::new;
     let write = client(&members, "put key -- -value");
-    assert_eq!(write, (0, nothing(), nothing()));
+    assert_eq!(
+        write,
+        Finished {
+            status: 0,
+            output: nothing(),
+            errors: nothing()
+        }
+    );
     let read = client(&members, "get key");
-    assert_eq!(read, (0, "-value\n".into(), nothing()));
+    assert_eq!(
+        read,
+        Finished {
+            status: 0,
+            output: "-value\n".into(),
+            errors: nothing()
+        }
+    );
     let absent = "quorate: the key \"nothing\" has no value\n";
     let read = client(&members, "get nothing");
-    assert_eq!(read, (1, nothing(), absent.into()));
+    assert_eq!(
+        read,
+        Finished {
+            status: 1,
+            output: nothing(),
+            errors: absent.into()
+        }
+    );
     let long = format!("put key {}", "v".repeat(769));
     let Finished { status, errors, .. } = client(&members, &long);
     assert_eq!(status, 2);

@@ -292,7 +292,7 @@ pub fn protocol() -> Protocol {
 
 fn worlds() -> Vec<Check> {
     let mut all = single_transactions();
-    all.extend(successive_or_concurrent_transactions());
+    all.extend(conflicts_and_lasting_cuts());
     all
 }
 
@@ -339,7 +339,7 @@ fn single_transactions() -> Vec<Check> {
     ]
 }
 
-fn successive_or_concurrent_transactions() -> Vec<Check> {
+fn conflicts_and_lasting_cuts() -> Vec<Check> {
     vec![
         Check::holds(999, 1_989, || {
             correct(

@@ -282,7 +282,7 @@ impl Protocol for Vsr {
                 requests,
             } => on_new_state(node, view, after, commit, requests),
             Message::StartViewChange { view, crashes } => {
-                on_start_view_change(node, from, view, crashes)
+                on_start_view_change(node, from, view, crashes);
             }
             Message::DoViewChange {
                 view,
@@ -290,7 +290,7 @@ impl Protocol for Vsr {
                 log,
             } => on_do_view_change(node, from, view, last_normal, log),
             Message::StartView { view, log } if node.memory.is_before(view) => {
-                enter_view(node, view, log)
+                enter_view(node, view, log);
             }
             Message::StartView { .. } => {}
             Message::Recovery { nonce } => on_recovery(node, from, nonce),
