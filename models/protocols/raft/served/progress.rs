@@ -37,7 +37,7 @@ pub(super) fn with_quorum_checks(world: Model) -> Model {
     };
     let has_stayed = |state: &State<'_>| {
         running(state)
-            .any(|Running { memory: it, .. }| matches!(&it.role, Role::Leader(leader) if 25 <= leader.round))
+            .any(|it| matches!(&it.memory.role, Role::Leader(leader) if 25 <= leader.round))
     };
     world
         .recovers_with(
