@@ -9,21 +9,24 @@ use std::ops::ControlFlow;
 
 use serde::Serialize;
 
-use crate::action::Action;
-use crate::counterexample::Counterexample;
 use crate::engine::{
     Finding, Obstacle, Options, Outcome, SMALL, Stop, Subsumed, Subsumption, TransitionCount,
     Verdict, Watch, Workers, check_dropped, collision, ignore_progress, search, search_with,
 };
 use crate::error::{CheckError, KinderNetwork};
-use crate::guard::guarded;
-use crate::inspector::SAMPLES;
-use crate::network::Network;
-use crate::property::Kind;
-use crate::random_walk::{Walked, Walks, shrink, walk};
-use crate::trace::{self, Source};
+use crate::oracles::brute_force;
+use crate::oracles::random_walk::{Walked, Walks, shrink, walk};
+use crate::reductions::fusion;
+use crate::reductions::obsolete;
+use crate::reductions::symmetry;
+use crate::report::counterexample::Counterexample;
+use crate::report::trace::{self, Source};
+use crate::rules::guard::guarded;
+use crate::rules::inspector::SAMPLES;
+use crate::world::action::Action;
+use crate::world::network::Network;
+use crate::world::property::Kind;
 use crate::world::{AnyWorld, NO_PANIC};
-use crate::{brute_force, fusion, obsolete, symmetry};
 pub use second_opinion::Confirmation;
 pub use witness::Trace;
 
@@ -233,7 +236,7 @@ impl Check {
         )
     }
 
-    /// Expects every property to hold in a [search by subsumption](crate::subsumption), which finds
+    /// Expects every property to hold in a [search by subsumption](crate::reductions::subsumption), which finds
     /// so many cores and maximal states. `check` prints both for a large world that is not pinned yet.
     pub fn holds_by_subsumption<W: Into<AnyWorld> + 'static>(
         cores: usize,
@@ -634,10 +637,15 @@ impl Check {
     /// # Errors
     ///
     /// As [`Check::run`].
-    pub fn script(&self) -> Result<Option<crate::replay::Script>, CheckError> {
+    pub fn script(&self) -> Result<Option<crate::report::replay::Script>, CheckError> {
         let world = self.world();
         world.validate()?;
-        guarded(|| Some(crate::replay::script(&world, &self.violation(&world)?.1)))
+        guarded(|| {
+            Some(crate::report::replay::script(
+                &world,
+                &self.violation(&world)?.1,
+            ))
+        })
     }
 }
 

@@ -22,13 +22,13 @@ use crate::check::{Check, Count, Depth, Engine, Expected, Protocol, Reductions, 
 use crate::engine::network::{Connector, Hosts};
 use crate::engine::{Options, Processes, Progress, Subsumption, Workers};
 use crate::error::CheckError;
-use crate::explorer::{Explorer, Violation};
-use crate::export::{Listed, WalkReport, export, json, render, schema};
-use crate::growth::growing_fields;
-use crate::guard::guarded;
-use crate::random_walk::Walks;
-use crate::record::Recorder;
-use crate::trace::{self, Source, quoted, set_program, wrap};
+use crate::oracles::random_walk::Walks;
+use crate::report::explorer::{Explorer, Violation};
+use crate::report::export::{Listed, WalkReport, export, json, render, schema};
+use crate::report::growth::growing_fields;
+use crate::report::record::Recorder;
+use crate::report::trace::{self, Source, quoted, set_program, wrap};
+use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
 
 /// Checks distributed protocols in every reachable state of finite worlds, and shows how seeded bugs violate them.

@@ -1,5 +1,5 @@
 //! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World), or
-//! [by subsumption](crate::subsumption) over its maximal states. `stages.rs` chooses between the two.
+//! [by subsumption](crate::reductions::subsumption) over its maximal states. `stages.rs` chooses between the two.
 //!
 //! The engine finds the states that a search over [`AnyWorld::apply`](crate::world::AnyWorld::apply) finds; a
 //! test compares the two on random worlds. A state is a short vector of numbers (see `space.rs`), which
@@ -69,12 +69,12 @@ mod workers;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use crate::action::Action;
 use crate::error::CheckError;
-use crate::guard::{guarded, raise};
-use crate::property::Kind;
-pub use crate::value::variant;
+use crate::rules::guard::{guarded, raise};
 use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::property::Kind;
+pub use crate::world::value::variant;
 pub use coverage::TransitionCount;
 pub use dropped::check_dropped;
 pub use outcome::{

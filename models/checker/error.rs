@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::network::Network;
+use crate::world::network::Network;
 
 /// The reason why a check has no verdict. Each message says what to change.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -44,7 +44,7 @@ impl CheckError {
     ///
     /// If no check is running on this thread.
     pub fn raise(self) -> ! {
-        crate::guard::raise(self)
+        crate::rules::guard::raise(self)
     }
 }
 

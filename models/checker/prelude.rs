@@ -11,11 +11,11 @@ pub use quorate_machine::protocol::{Node, Protocol};
 pub use quorate_machine::{CallId, Data, Machine, NodeId, NodeSet, Outbox, State, state};
 pub use serde;
 
-pub use crate::action::Cut;
-pub use crate::calls::{LINEARIZABLE, RETURNS, WorldOf};
 pub use crate::check::Check;
 #[cfg(feature = "cli")]
 pub use crate::cli::Main;
-pub use crate::ghost::{Ghost, NoGhost};
-pub use crate::network::Network;
 pub use crate::world::World;
+pub use crate::world::action::Cut;
+pub use crate::world::calls::{LINEARIZABLE, RETURNS, WorldOf};
+pub use crate::world::ghost::{Ghost, NoGhost};
+pub use crate::world::network::Network;

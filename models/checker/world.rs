@@ -19,7 +19,25 @@
 //! collide. So an [`AnyWorld`] is a [`stateright::Model`] of its own, for stateright's checkers and
 //! its Explorer.
 
+pub mod action;
+pub mod bounded;
+pub mod calls;
+pub mod causality;
+pub(crate) mod encoded;
+pub(crate) mod encoding;
+pub mod ghost;
+pub(crate) mod input;
+pub(crate) mod memo;
+pub mod mutant;
+pub(crate) mod network;
+pub(crate) mod node;
+pub mod property;
+pub mod recovery;
+pub mod state;
+pub mod timed;
+pub(crate) mod transitions;
 mod validation;
+pub mod value;
 
 use std::any::Any;
 use std::fmt;
@@ -29,21 +47,21 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State, Value};
 
-use crate::action::Cut;
-use crate::bounded::{TimerBound, Unbounded};
-use crate::ghost::{AnyGhost, Ghost};
-use crate::memo::Memo;
-use crate::mutant::{Mutation, Variant};
-use crate::network::Network;
-pub use crate::node::Disk;
-use crate::node::{AnyMachine, AnyNode, Node};
-use crate::property::{Condition, Kind, Pairs, Plan, Property, Recovery, Within};
-use crate::signature::{Permute, Typed};
-use crate::state::{
+use crate::reductions::signature::{Permute, Typed};
+use crate::rules::watchdog::{Code, Running};
+use crate::world::action::Cut;
+use crate::world::bounded::{TimerBound, Unbounded};
+use crate::world::ghost::{AnyGhost, Ghost};
+use crate::world::memo::Memo;
+use crate::world::mutant::{Mutation, Variant};
+use crate::world::network::Network;
+pub use crate::world::node::Disk;
+use crate::world::node::{AnyMachine, AnyNode, Node};
+use crate::world::property::{Condition, Kind, Pairs, Plan, Property, Recovery, Within};
+use crate::world::state::{
     AnyEnvelope, Bug, Client, Envelope, Observed, Parts, Snapshot, WithoutMessages, WorldState,
 };
-use crate::value::{AnyValue, Shared};
-use crate::watchdog::{Code, Running};
+use crate::world::value::{AnyValue, Shared};
 
 /// A function that takes a cut, the default plan of a recovery under it, and the world's list of
 /// probe calls. It returns the goal, the completed plan and the updated list.
@@ -175,7 +193,7 @@ pub struct AnyWorld {
     recovering: OnceLock<Box<Self>>,
     /// True if this world is the copy in which recoveries run.
     pub(crate) is_recovering: bool,
-    /// The [`Specification`](crate::calls::Specification), if there is one.
+    /// The [`Specification`](crate::world::calls::Specification), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
     /// True for the world of a seeded bug, whose steps and reductions are not tested against the
     /// [rules](crate::error::Rule). A bug may break them on purpose, say by erasing the disk, and
@@ -498,7 +516,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// in the [coverage](crate::engine::TransitionCount). Any other kind that never happens is
     /// reported as a mismatch.
     ///
-    /// A [search by subsumption](crate::subsumption) may overlook that a step of this kind sends a
+    /// A [search by subsumption](crate::reductions::subsumption) may overlook that a step of this kind sends a
     /// message which another step sends, too.
     #[must_use]
     pub fn never(self, kind: &'static str) -> Self {
@@ -506,7 +524,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Starts the search after a fixed prefix of actions, each identified by the start of its
-    /// [sentence](crate::action::Action::sentence). Use this for properties that hold only once
+    /// [sentence](crate::world::action::Action::sentence). Use this for properties that hold only once
     /// something has happened. Other orders of these actions are not checked. Traces print the
     /// prefix.
     #[must_use]
@@ -552,7 +570,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// that sent it, and `receiver`, of the message and the node to which it is addressed.
     ///
     /// This reduction is sound only if the two conditions are right. The command `audit` checks
-    /// them in this world. For a small world, [`crate::obsolete::obligations`] checks them in every
+    /// them in this world. For a small world, [`crate::reductions::obsolete::obligations`] checks them in every
     /// state of the world without the reduction. Properties and boundaries see only the messages
     /// that are kept.
     #[must_use]
@@ -577,7 +595,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// refused: see [`World::only_observed`].
     ///
     /// This reduction assumes that the network and the Byzantine nodes forget nothing;
-    /// [`crate::fusion::obligations`] checks it. stateright's checkers ignore the reduction, and
+    /// [`crate::reductions::fusion::obligations`] checks it. stateright's checkers ignore the reduction, and
     /// traces show every step.
     #[must_use]
     pub fn fuse_invisible_steps(self) -> Self {
@@ -595,7 +613,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Declares `nodes` interchangeable. Among states that differ only by a renaming of these
     /// nodes, the engine then visits one. Call this once for each set of interchangeable nodes.
     ///
-    /// [`crate::symmetry::obligations`] checks this reduction in every state of the world without
+    /// [`crate::reductions::symmetry::obligations`] checks this reduction in every state of the world without
     /// it. stateright's checkers ignore the reduction.
     #[must_use]
     pub fn symmetric(self, nodes: NodeSet) -> Self {
@@ -606,7 +624,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Adds a safety property: `condition` must be true in every reachable state.
     ///
-    /// A condition that reads the messages rules out a [search by subsumption](crate::subsumption).
+    /// A condition that reads the messages rules out a [search by subsumption](crate::reductions::subsumption).
     #[must_use]
     pub fn always(
         self,
@@ -715,7 +733,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// From every reachable state, once all faults end, a fair schedule reaches `goal` `within` a
-    /// number of timers or a time: see [`crate::recovery`].
+    /// number of timers or a time: see [`crate::world::recovery`].
     #[must_use]
     pub fn recovers(
         self,
@@ -952,7 +970,7 @@ impl AnyWorld {
                 let failure = parts.environment.failure.as_ref();
                 failure.is_none_or(|failure| !is_it(&failure.bug))
             };
-            Condition::Of(crate::property::Scope::Observed, Arc::new(condition))
+            Condition::Of(crate::world::property::Scope::Observed, Arc::new(condition))
         };
         let panics = without(|bug| matches!(bug, Bug::Panic(_)));
         world.add_property(NO_PANIC, Kind::Always, panics);
@@ -1247,7 +1265,10 @@ impl AnyWorld {
     }
 
     /// The machine of a node, for a process that replays a trace.
-    pub fn encoded_machine(&self, node: usize) -> Option<Arc<dyn crate::encoded::EncodedMachine>> {
+    pub fn encoded_machine(
+        &self,
+        node: usize,
+    ) -> Option<Arc<dyn crate::world::encoded::EncodedMachine>> {
         self.machines
             .get(node)
             .map(|machine| machine.encoded_machine())

@@ -3,10 +3,10 @@
 use super::{Check, Expected, Size};
 use crate::engine::{Options, Stop, Workers, check_dropped, ignore_progress, search_with};
 use crate::error::{CheckError, Rule};
-use crate::guard::guarded;
-use crate::property::{Kind, Property};
-use crate::symmetry;
+use crate::reductions::symmetry;
+use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
+use crate::world::property::{Kind, Property};
 
 /// Limits on the number of states that an audit examines.
 #[derive(Clone, Copy)]

@@ -1,13 +1,13 @@
 //! Repeats a check with stateright's own search, and compares the result with the engine's.
 
 use super::{Check, Engine, Expected, Report, Settings, Size};
-use crate::action::Action;
 use crate::engine::{Subsumption, Verdict, Watch, ignore_progress};
 use crate::error::CheckError;
-use crate::guard::guarded;
-use crate::property::Kind;
-use crate::reference::{self, Found};
+use crate::oracles::reference::{self, Found};
+use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::property::Kind;
 
 /// The way in which stateright confirmed a seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

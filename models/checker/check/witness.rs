@@ -6,16 +6,17 @@
 use std::sync::Arc;
 
 use super::{Check, Settings};
-use crate::action::Action;
-use crate::counterexample::Counterexample;
 use crate::engine::{Options, example, ignore_progress, search};
 use crate::error::CheckError;
-use crate::guard::guarded;
-use crate::property::{Condition, Kind, Scope};
-use crate::state::Parts;
-use crate::trace::{self, Source};
+use crate::oracles::brute_force;
+use crate::reductions::symmetry;
+use crate::report::counterexample::Counterexample;
+use crate::report::trace::{self, Source};
+use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
-use crate::{brute_force, symmetry};
+use crate::world::action::Action;
+use crate::world::property::{Condition, Kind, Scope};
+use crate::world::state::Parts;
 
 const ALL_RETURN: &str = "all calls return";
 const MOST_HOLD: &str = "the most `sometimes` properties hold at once";

@@ -7,7 +7,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use super::thousands;
 use crate::check::{Expected, Size};
 use crate::engine::Progress;
-use crate::watchdog::resident_megabytes;
+use crate::rules::watchdog::resident_megabytes;
 
 /// The time before the first line of progress where standard error is not a terminal.
 const FIRST_LINE: Duration = Duration::from_secs(3);

@@ -1,6 +1,6 @@
 //! The maximal sets of messages of each core, shared by all workers.
 //!
-//! [`crate::subsumption`] says what they are for. Here a core is a fingerprint, and a message is a
+//! [`crate::reductions::subsumption`] says what they are for. Here a core is a fingerprint, and a message is a
 //! number that all workers agree on. Many cores have the same sets, so a set is stored once for
 //! each worker that finds it, and a core with one set takes only a slot of 16 bytes.
 

@@ -31,8 +31,8 @@ use super::state_vectors::StateVectors;
 use super::subsumer::Subsumer;
 use super::symmetry::Symmetry;
 use super::table::{Key, fingerprints_of, key_of};
-use crate::value::fingerprint;
 use crate::world::AnyWorld;
+use crate::world::value::fingerprint;
 
 const COMMITTED: &str = "manifest";
 const PREPARED: &str = "manifest.new";

@@ -15,10 +15,10 @@ use super::numbers::{Fingerprint, Input, NONE, StateVector, bits, short};
 use super::space::{Forgeries, Origin, Space};
 use super::state_vectors::StateVectors;
 use super::successors::Successors;
-use crate::random_walk::WALK;
-use crate::state::{AnyEnvelope, WorldState};
-use crate::value::Shared;
+use crate::oracles::random_walk::WALK;
 use crate::world::AnyWorld;
+use crate::world::state::{AnyEnvelope, WorldState};
+use crate::world::value::Shared;
 
 /// Numbers of messages: a bit for each.
 #[derive(Clone, Default)]

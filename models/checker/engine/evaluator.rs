@@ -10,9 +10,9 @@ use super::numbers::{ENVELOPE, NODE, NONE, StateVector, bits, hash_all, low, mix
 use super::recovery::{Recoveries, Recovering, Start};
 use super::space::Space;
 use super::symmetry::Symmetry;
-use crate::property::{Condition, Kind, Pairs, Property, Scope};
-use crate::value::{AnyValue, fingerprint};
 use crate::world::AnyWorld;
+use crate::world::property::{Condition, Kind, Pairs, Property, Scope};
+use crate::world::value::{AnyValue, fingerprint};
 
 /// Evaluates each property in every new state until it is decided.
 #[derive(Default)]

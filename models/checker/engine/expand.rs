@@ -12,7 +12,7 @@ use super::numbers::{NONE, StateVector, low, only_if, places};
 use super::space::{DONE_WITH, Space};
 use super::state_vectors::StateVectors;
 use super::successors::{Difference, Successors};
-use crate::state::Adversary;
+use crate::world::state::Adversary;
 
 impl Space<'_> {
     /// Finds the successors of states as differences from them, for fewer than 2¹⁶ at a time, and returns the number of transitions.

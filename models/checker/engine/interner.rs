@@ -10,20 +10,22 @@ use quorate_machine::{NodeId, NodeSet};
 use super::interned::Interned;
 
 use super::numbers::{ActionId, ENVELOPE, Input, NODE, NONE};
-use crate::action::{Action, Cut};
 use crate::error::Rule;
-use crate::guard::raise;
-use crate::input::NodeInput;
-use crate::inspector::Inspector;
-use crate::network::Network;
-use crate::node::{AnyNode, Detail, Status};
-use crate::permutation::Permutation;
-use crate::property::{Condition, Kind, Pairs, Property, Scope};
-use crate::recovery;
-use crate::signature::Signature;
-use crate::state::{Adversary, AnyEnvelope, Client, Environment, Failure, Parts, WorldState};
-use crate::value::{AnyValue, Shared, fingerprint, variant};
+use crate::reductions::permutation::Permutation;
+use crate::reductions::signature::Signature;
+use crate::rules::guard::raise;
+use crate::rules::inspector::Inspector;
 pub(super) use crate::world::Steps;
+use crate::world::action::{Action, Cut};
+use crate::world::input::NodeInput;
+use crate::world::network::Network;
+use crate::world::node::{AnyNode, Detail, Status};
+use crate::world::property::{Condition, Kind, Pairs, Property, Scope};
+use crate::world::recovery;
+use crate::world::state::{
+    Adversary, AnyEnvelope, Client, Environment, Failure, Parts, WorldState,
+};
+use crate::world::value::{AnyValue, Shared, fingerprint, variant};
 use crate::world::{AnyWorld, Disk};
 
 /// The fingerprint of content at an index: mixes every bit of both.

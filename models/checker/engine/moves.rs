@@ -12,7 +12,7 @@ use super::interner::NodeStatus;
 use super::memo::scale;
 use super::numbers::{Fingerprint, Input, NONE, StateVector, select, short};
 use super::space::{Space, StepEntry};
-use crate::state::Adversary;
+use crate::world::state::Adversary;
 
 /// The number of views that are kept, and of their moves, roughly.
 const VIEWS: usize = 1 << 13;

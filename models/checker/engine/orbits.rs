@@ -11,7 +11,7 @@ use quorate_machine::NodeId;
 use super::interner::Interner;
 use super::memo::WordMap;
 use super::numbers::{ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, mix, short};
-use crate::permutation::Permutation;
+use crate::reductions::permutation::Permutation;
 
 /// The size of a group at most: three symmetric nodes, or two pairs.
 pub(super) const IMAGES: usize = 6;

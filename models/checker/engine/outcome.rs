@@ -10,9 +10,9 @@ use super::coverage::{self, TransitionCount};
 use super::numbers::bits;
 use super::space::Sizes;
 use super::table::BITS;
-use crate::action::Action;
-use crate::property::{Kind, Property};
 use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::property::{Kind, Property};
 
 /// The condition under which a search stops early.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Stop {
     AtUnexpectedViolation,
 }
 
-/// The choice of a [search by subsumption](crate::subsumption). No world with an [`Obstacle`] gets one.
+/// The choice of a [search by subsumption](crate::reductions::subsumption). No world with an [`Obstacle`] gets one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Subsumption {
     /// Visit every state.
@@ -36,7 +36,7 @@ pub enum Subsumption {
     IfLarge,
     /// Subsume, however small the world is.
     Always,
-    /// Subsume wrongly, for tests of the [oracle](crate::subsumption::compare).
+    /// Subsume wrongly, for tests of the [oracle](crate::reductions::subsumption::compare).
     WithBug(SubsumptionBug),
 }
 

@@ -1,4 +1,4 @@
-//! The successors of a state on a network with queues. [`crate::network`] is the definition.
+//! The successors of a state on a network with queues. [`crate::world::network`] is the definition.
 //!
 //! What a step adds to such a network depends on the lengths of the queues, which are no part of a
 //! node's view. So the moves are made anew for each state, from steps that are computed only once.

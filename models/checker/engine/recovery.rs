@@ -1,6 +1,6 @@
 //! Recoveries in the numbers of the engine.
 //!
-//! The schedule is that of [`crate::recovery`], which is the oracle in tests. A recovery is deterministic, so
+//! The schedule is that of [`crate::world::recovery`], which is the oracle in tests. A recovery is deterministic, so
 //! its result is remembered at its start and before each timer, and most recoveries soon join another one. Two
 //! states have the same recovery if the arrival of their messages leaves the same nodes, and sends and emits the same:
 //! no time has passed then, so the nodes say which timers are due when. The remaining faults never matter.
@@ -20,10 +20,10 @@ use super::numbers::{
 };
 use super::space::{Space, each_part};
 use super::symmetry::Symmetry;
-use crate::property::{Condition, Plan, Probe, Property, Steadiness, Within};
-use crate::recovery::{Attempts, DELIVERIES_MAX, Watched, breaks_link};
-use crate::state::{Client, Parts};
 use crate::world::AnyWorld;
+use crate::world::property::{Condition, Plan, Probe, Property, Steadiness, Within};
+use crate::world::recovery::{Attempts, DELIVERIES_MAX, Watched, breaks_link};
+use crate::world::state::{Client, Parts};
 
 /// The space of recoveries, which leave the bounds of the world.
 pub(super) struct Recovering<'w> {

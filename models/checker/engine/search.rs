@@ -18,7 +18,7 @@ use super::subsumer::Subsumer;
 use super::successors::Successors;
 use super::symmetry::Symmetry;
 use super::table::Table;
-use crate::inspector::Inspector;
+use crate::rules::inspector::Inspector;
 use crate::world::AnyWorld;
 
 pub(super) struct Search<'w> {

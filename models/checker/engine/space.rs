@@ -29,11 +29,11 @@ use super::numbers::{
 use super::obsolescence::Obsolescence;
 use super::orbits::Orbits;
 
-use crate::permutation::Permutation;
-use crate::property::Probe;
-use crate::state::{Adversary, Client, Parts, nobody_waits};
-use crate::value::fingerprint;
+use crate::reductions::permutation::Permutation;
 use crate::world::AnyWorld;
+use crate::world::property::Probe;
+use crate::world::state::{Adversary, Client, Parts, nobody_waits};
+use crate::world::value::fingerprint;
 
 /// A state vector and its fingerprint.
 pub(super) type Printed = (Vec<u32>, Fingerprint);

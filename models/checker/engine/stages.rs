@@ -12,9 +12,9 @@ use super::outcome::{
 use super::search::Search;
 use super::space::Space;
 use super::workers::{self, Workers};
-use crate::action::Action;
-use crate::property::Kind;
 use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::property::Kind;
 
 /// The states that a breadth-first search may visit to find a shortest trace to a violation that a
 /// search by subsumption has found.

@@ -1,4 +1,4 @@
-//! The part that one worker has in a [search by subsumption](crate::subsumption): it turns states
+//! The part that one worker has in a [search by subsumption](crate::reductions::subsumption): it turns states
 //! into canonical cores and sets of messages for the shared [`Antichains`].
 
 use std::sync::Arc;

@@ -24,8 +24,8 @@ use super::numbers::{
 use super::orbits::{IMAGES, Orbits};
 use super::space::{Space, each_part};
 use super::state_vectors::StateVectors;
-use crate::permutation::Permutation;
-use crate::signature::Signature;
+use crate::reductions::permutation::Permutation;
+use crate::reductions::signature::Signature;
 
 /// Signatures that are added at once.
 const LANES: usize = 4;

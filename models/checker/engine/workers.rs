@@ -34,8 +34,8 @@ use super::processes::{Greeting, Processes};
 use super::search::Search;
 use super::table::{Key, Table, fingerprints_of};
 use crate::error::CheckError;
-use crate::guard::{guarded, raise};
-use crate::watchdog::resident_megabytes;
+use crate::rules::guard::{guarded, raise};
+use crate::rules::watchdog::resident_megabytes;
 use crate::world::AnyWorld;
 
 /// Chunks that change hands at a time, at most.

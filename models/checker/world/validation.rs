@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use quorate_machine::NodeSet;
 
 use super::{AnyWorld, Disk};
-use crate::action::Cut;
 use crate::error::{CheckError, Rule};
-use crate::permutation::Permutation;
-use crate::property::Property;
+use crate::reductions::permutation::Permutation;
+use crate::world::action::Cut;
+use crate::world::property::Property;
 
 /// The limit arises because the search stores a set of properties as the bits of one `u64`.
 const PROPERTIES_MAX: usize = 64;

@@ -1,0 +1,9 @@
+//! The reductions, which make a search smaller, and the tests of their proof obligations.
+
+pub mod fusion;
+pub(crate) mod images;
+pub mod obsolete;
+pub(crate) mod permutation;
+pub(crate) mod signature;
+pub mod subsumption;
+pub mod symmetry;

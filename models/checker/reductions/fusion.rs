@@ -1,0 +1,96 @@
+//! The reduction that fuses invisible steps, and a test of its proof obligations.
+//!
+//! A step is *invisible* if it changes only its own node, and sends and emits nothing new. A node
+//! that counts votes takes many such steps, and each intermediate state combines with the states of
+//! every other node. [`World::fuse_invisible_steps`](crate::world::World::fuse_invisible_steps)
+//! defers invisible steps until they lead to a visible one.
+//!
+//! That is sound if an invisible step commutes with every step at another node, as it does in a
+//! network that keeps all messages. This module checks that they commute in every state of a world,
+//! and that the world reaches the same environments with and without fusion.
+
+use crate::engine::environments;
+use crate::oracles::brute_force::visit;
+use crate::world::action::Action;
+use crate::world::state::WorldState;
+use crate::world::{AnyWorld, Steps};
+
+/// The number of cases in which each proof obligation was checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Discharged {
+    /// The number of states without fusion.
+    pub states: usize,
+    /// The number of times that an invisible step and a step elsewhere had the same effect in
+    /// either order.
+    pub deferred: usize,
+    /// The number of distinct environments, which is the same with and without fusion.
+    pub environments: usize,
+    /// The number of states with fusion.
+    pub reduced: usize,
+}
+
+/// Checks the proof obligations of
+/// [`World::fuse_invisible_steps`](crate::world::World::fuse_invisible_steps) in every state of the
+/// world without fusion. `make` builds the world.
+///
+/// # Errors
+///
+/// Describes the obligation that fails, with the state or the counts that show it.
+pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, String> {
+    let world = || make().into().without_symmetry();
+    check(&world(), &world().without_fusion())
+}
+
+fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
+    let mut done = Discharged::default();
+    visit(world, |state, successors| {
+        done.states += 1;
+        if reduced.steps == Steps::Fused && state.environment.adversary.cuts > 0 {
+            return Ok(()); // Nothing is deferred here.
+        }
+        let invisible = successors.iter().filter(|(step, next)| {
+            // A step that emits an event is visible, even if the event leaves the ghost unchanged.
+            is_invisible(state, next) && world.events(state, step).is_empty()
+        });
+        for (step, then) in invisible {
+            for (other, next) in successors {
+                // A failure ends the run, so the steps need not commute with it.
+                if other.node() == step.node() || next.environment.failure.is_some() {
+                    continue;
+                }
+                if after(world, then, other) != after(world, next, step) {
+                    return Err(format!(
+                        "{step:?} is invisible in {state:?}, but cannot wait for {other:?}"
+                    ));
+                }
+                done.deferred += 1;
+            }
+        }
+        Ok(())
+    })?;
+    let (_, expected) = environments(world);
+    let (states, found) = environments(reduced);
+    (done.reduced, done.environments) = (states, found.len());
+    if expected == found {
+        Ok(done)
+    } else {
+        Err(format!(
+            "step by step there are {} distinct environments, with fused steps {}",
+            expected.len(),
+            found.len()
+        ))
+    }
+}
+
+/// True if the step from `last` to `next` sent no new message and left the environment unchanged.
+fn is_invisible(last: &WorldState, next: &WorldState) -> bool {
+    let is_known = |envelope| last.network.binary_search(envelope).is_ok();
+    next.network.iter().all(is_known) && last.environment == next.environment
+}
+
+/// The state after an action, or the same state if the action is not possible or changes nothing.
+fn after(world: &AnyWorld, state: &WorldState, action: &Action) -> WorldState {
+    let is_offered = world.actions(state).contains(action);
+    let next = is_offered.then(|| world.apply(state, action)).flatten();
+    next.unwrap_or_else(|| state.clone())
+}

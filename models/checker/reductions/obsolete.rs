@@ -1,0 +1,100 @@
+//! The reduction that drops obsolete messages, and a test of its proof obligations.
+//!
+//! The network of a world keeps every message, so the answer to a request that was settled long ago
+//! stays in the state forever. States that differ only in such answers multiply the size of the
+//! search. A message is *obsolete* if delivering it changes nothing, now or in any later state.
+//!
+//! A world may drop obsolete messages
+//! ([`World::drop_obsolete`](crate::world::World::drop_obsolete)). That is sound if the messages
+//! that the world declares obsolete really are. This module checks that exhaustively, in the same
+//! world with every message kept, and so suits only small worlds.
+//! [`check_dropped`](crate::engine::check_dropped) does the same for worlds of millions of states.
+
+use crate::oracles::brute_force::{States, visit};
+use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::state::WorldState;
+use crate::world::value::Shared;
+
+/// The number of cases in which each proof obligation was checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Discharged {
+    /// The number of states with every message kept.
+    pub states: usize,
+    /// The number of deliveries of an obsolete message. Each changed nothing, except that it may
+    /// have sent other obsolete messages.
+    pub inert: usize,
+    /// The number of times that an obsolete message was still obsolete after a transition.
+    pub stays: usize,
+    /// The number of states with obsolete messages dropped.
+    pub reduced: usize,
+}
+
+/// Checks the obligations of [`World::drop_obsolete`](crate::world::World::drop_obsolete), in every
+/// state of the world with every message kept.
+///
+/// # Errors
+///
+/// Describes the obligation that fails, with the state or the counts that show it.
+pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, String> {
+    check(&make().into(), &make().into().with_obsolete())
+}
+
+fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
+    let mut done = Discharged::default();
+    let seen = visit(world, |last, successors| {
+        let obsolete: Vec<_> = (last.network.iter())
+            .filter(|envelope| reduced.is_obsolete(last, envelope))
+            .cloned()
+            .collect();
+        for envelope in &obsolete {
+            done.inert += 1;
+            let Some(next) = world.apply(last, &Action::Deliver(envelope.clone())) else {
+                continue;
+            };
+            let is_inert = relevant(reduced, &next) == relevant(reduced, last);
+            if last
+                .node(envelope.to)
+                .is_some_and(crate::world::node::AnyNode::is_up)
+                && !is_inert
+            {
+                return Err(format!(
+                    "{envelope:?} was called obsolete, and changed {last:?}"
+                ));
+            }
+        }
+        for (action, next) in successors {
+            let mut again = obsolete.iter();
+            if let Some(again) = again.find(|envelope| !reduced.is_obsolete(next, envelope)) {
+                return Err(format!(
+                    "{again:?} was obsolete, and is so no more after {action:?} in {last:?}"
+                ));
+            }
+            done.stays += obsolete.len();
+        }
+        Ok(())
+    })?;
+    done.states = seen.len();
+    let expected: States = seen.iter().map(|state| relevant(reduced, state)).collect();
+    let found = visit(reduced, |_, _| Ok(()))?;
+    done.reduced = found.len();
+    if expected == found {
+        Ok(done)
+    } else {
+        Err(format!(
+            "{} states differ in more than obsolete messages, but the reduced world has {}",
+            expected.len(),
+            found.len()
+        ))
+    }
+}
+
+/// The state without its obsolete messages.
+fn relevant(reduced: &AnyWorld, state: &WorldState) -> WorldState {
+    let kept = state.network.iter();
+    let kept = kept.filter(|envelope| !reduced.is_obsolete(state, envelope));
+    WorldState {
+        network: Shared::new(kept.cloned().collect()),
+        ..state.clone()
+    }
+}

@@ -1,0 +1,261 @@
+//! Exports a registry of protocols as JSON, from which `quorate-atlas` generates its pages.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
+use serde::Serialize;
+
+use crate::check::{Check, Depth, Expected, Protocol, Reductions, Report, Settings};
+use crate::engine::ignore_progress;
+use crate::oracles::random_walk::Walked;
+use crate::report::counterexample::{Counterexample, Named};
+use crate::world::network::Network;
+
+/// The output of quorate's checker with `--format json`.
+///
+/// Calls, messages, timers, events and states are strings, as Rust's `Debug` prints them. Later
+/// versions may add fields.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "only its schema is used")]
+enum Output {
+    /// The output of `list`.
+    List(Vec<Listed>),
+    /// The output of `check`.
+    Check(Vec<Report>),
+    /// The output of `trace`.
+    Trace(Counterexample),
+    /// The output of `random-walk`.
+    Walk(WalkReport),
+    /// The output of `reductions`.
+    Reductions(Vec<Reductions>),
+}
+
+/// The JSON Schema of everything that the command line prints as JSON. The descriptions are the doc
+/// comments of the types.
+pub fn schema() -> String {
+    let generator = SchemaSettings::draft2020_12()
+        .for_serialize()
+        .into_generator();
+    format!(
+        "{:#}\n",
+        generator.into_root_schema_for::<Output>().as_value()
+    )
+}
+
+/// A protocol of the registry.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Listed {
+    /// The name that commands take.
+    name: &'static str,
+    /// A description in one sentence.
+    summary: &'static str,
+    /// The worlds in which every property is expected to hold.
+    worlds: Vec<ListedWorld>,
+    /// The seeded bugs.
+    mutants: Vec<ListedWorld>,
+}
+
+/// A finite model and its expected result. Nothing is searched to list it.
+#[derive(Serialize, JsonSchema)]
+struct ListedWorld {
+    /// The name, which is unique within the protocol.
+    name: String,
+    /// A description in one sentence, or empty.
+    summary: String,
+    /// The number of nodes. They are printed as n0, n1 and so on.
+    nodes: usize,
+    /// The calls of each client, in order.
+    clients: Vec<Vec<String>>,
+    /// What the network may do to messages.
+    network: Network,
+    /// The declared capacity of a link: in messages if the links are ordered, and in copies of one
+    /// message if the network delivers at most once.
+    link_capacity: Option<u32>,
+    /// The most crashes in a run.
+    crashes: u32,
+    /// The most partitions in a run. The faults of the network happen without any.
+    cuts: u32,
+    /// The number of Byzantine nodes.
+    byzantine: usize,
+    /// The properties; for a seeded bug, only the one that it violates.
+    properties: Vec<Named>,
+    /// True if `check` skips the world unless it is named or `--deep` is given.
+    deep: bool,
+    /// The pinned result.
+    expected: Expected,
+}
+
+impl Listed {
+    pub(crate) fn new(protocol: &Protocol) -> Self {
+        let list = |checks: &[Check]| checks.iter().map(ListedWorld::new).collect();
+        Self {
+            name: protocol.name,
+            summary: protocol.summary,
+            worlds: list(&protocol.worlds),
+            mutants: list(&protocol.mutants),
+        }
+    }
+}
+
+impl ListedWorld {
+    fn new(check: &Check) -> Self {
+        let world = check.world();
+        let print = |calls: &Vec<_>| calls.iter().map(|call| format!("{call:?}")).collect();
+        Self {
+            nodes: world.len(),
+            clients: world.scripts.iter().map(print).collect(),
+            network: world.faults.network,
+            link_capacity: world.faults.link_capacity,
+            crashes: world.faults.crashes,
+            cuts: world.faults.cut_budget,
+            byzantine: world.faults.byzantine.len(),
+            properties: world.properties().iter().map(Named::new).collect(),
+            deep: check.depth == Depth::Deep,
+            expected: check.expected,
+            name: world.name,
+            summary: world.summary,
+        }
+    }
+}
+
+/// The result of random walks. Without a counterexample it proves nothing.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct WalkReport {
+    /// The name of the protocol.
+    protocol: &'static str,
+    /// The name of the world or of the seeded bug.
+    world: String,
+    /// The seed. Two runs with one seed take the same walks.
+    seed: u64,
+    /// The number of walks that were taken.
+    walks: usize,
+    /// The number of steps of all walks together.
+    steps: usize,
+    /// The `sometimes` properties that no walk reached.
+    unreached: Vec<&'static str>,
+    /// The last walk without its needless steps, if it violates a property.
+    counterexample: Option<Counterexample>,
+}
+
+impl WalkReport {
+    pub(crate) fn new(protocol: &'static str, check: &Check, seed: u64, found: &Walked) -> Self {
+        let world = check.world();
+        let unreached = found.reached.iter().filter(|(_, reached)| !reached);
+        Self {
+            protocol,
+            seed,
+            walks: found.walks,
+            steps: found.steps,
+            unreached: unreached.map(|(property, _)| *property).collect(),
+            counterexample: found.violated.as_ref().and_then(|(property, path)| {
+                Counterexample::new(
+                    protocol,
+                    &world,
+                    property,
+                    path,
+                    crate::report::trace::Source::Walk,
+                )
+            }),
+            world: world.name,
+        }
+    }
+}
+
+/// Writes `schema.json`, `list.json` and each counterexample as `PROTOCOL/WORLD.json` into the
+/// folder `out`. If the folder `kept` has a stored trace `PROTOCOL/WORLD.txt` for a mutant, that
+/// trace is replayed. Other mutants, and worlds without pinned counts, are searched.
+///
+/// # Errors
+///
+/// If `out` holds anything but an earlier export, a file cannot be written, or a mutant is not
+/// caught as expected.
+pub fn export(registry: &[Protocol], kept: Option<&Path>, out: &Path) -> Result<(), String> {
+    let is_used = fs::read_dir(out.join(".")).is_ok_and(|mut files| files.next().is_some());
+    if is_used && !(out.join("list.json").exists() && out.join("schema.json").exists()) {
+        let out = out.display();
+        return Err(format!(
+            "{out} holds other files: name a new or empty folder"
+        ));
+    }
+    let list: Vec<Listed> = registry.iter().map(Listed::new).collect();
+    write(&out.join("schema.json"), &schema())?;
+    write(&out.join("list.json"), &json(&list))?;
+    for protocol in registry {
+        for check in protocol.checks() {
+            let name = format!("{}/{}", file_name(protocol.name), file_name(&check.name()));
+            let text =
+                kept.and_then(|kept| fs::read_to_string(kept.join(format!("{name}.txt"))).ok());
+            let file = out.join(format!("{name}.json"));
+            match find(protocol.name, check, text)? {
+                Some(found) => write(&file, &json(&found))?,
+                // Remove the counterexample of an earlier export, since that bug may have been
+                // fixed.
+                None => _ = fs::remove_file(file),
+            }
+        }
+    }
+    Ok(())
+}
+
+fn file_name(name: &str) -> String {
+    name.replace(
+        |letter: char| !letter.is_alphanumeric() && letter != '_',
+        "-",
+    )
+}
+
+fn find(
+    protocol: &str,
+    check: &Check,
+    kept: Option<String>,
+) -> Result<Option<Counterexample>, String> {
+    let replayed = match check.expected {
+        Expected::Holds { .. } => return Ok(None),
+        Expected::Unpinned => None,
+        Expected::Violates { property, .. } => {
+            kept.and_then(|text| Counterexample::replay(protocol, &check.world(), property, &text))
+        }
+    };
+    if replayed.is_some() {
+        return Ok(replayed);
+    }
+    eprintln!("searching {protocol}/{}: no kept trace fits", check.name());
+    let report = check.run(protocol, &Settings::default(), &mut ignore_progress)?;
+    match report
+        .mismatch
+        .filter(|_| check.expected != Expected::Unpinned)
+    {
+        Some(mismatch) => Err(format!("{protocol}/{}: {mismatch}", report.world)),
+        None => Ok(report.counterexample),
+    }
+}
+
+/// Serializes a value as compact JSON.
+pub fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("keys are strings")
+}
+
+fn write(file: &Path, text: &str) -> Result<(), String> {
+    (file.parent().map_or(Ok(()), fs::create_dir_all))
+        .and_then(|()| fs::write(file, text))
+        .map_err(|error| format!("cannot write {}: {error}", file.display()))
+}
+
+/// Runs `command`, which starts `quorate-atlas`, and waits for it to finish.
+///
+/// # Errors
+///
+/// If the program cannot be started, or exits with a failure.
+pub fn render(command: &mut Command) -> Result<(), String> {
+    match command.status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(_) => Err("the JSON is written, the pages are not".to_owned()),
+        Err(error) => Err(format!(
+            "cannot run {command:?}: {error}; in a clone of quorate, `cargo install --path models/atlas` installs it"
+        )),
+    }
+}

@@ -1,0 +1,119 @@
+//! Steps as sentences, for traces, diagrams and the Explorer.
+
+use quorate_machine::NodeId;
+
+use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::mutant::as_correct;
+use crate::world::node::Effect;
+use crate::world::state::{Bug, Failure, WorldState};
+use crate::world::value::AnyValue;
+
+/// Describes an action that is taken in the state `last`. Unlike [`Action::sentence`], this prints
+/// a call with its arguments.
+pub fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> String {
+    if let Action::Call { client, node } = action
+        && let Some(at) = last.environment.clients.get(*client)
+        && let Some(call) = world.call(*client, *at)
+    {
+        return format!("client {client} calls {node}: {call:?}");
+    }
+    action.sentence(&world.faults.cuts)
+}
+
+/// The visible effects of a step: the events, and the messages sent for the first time. On a
+/// network that does not repeat, every message that is sent or lost.
+pub fn consequences(
+    world: &AnyWorld,
+    last: &WorldState,
+    action: &Action,
+    next: &WorldState,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (node, event) in world.events(last, action) {
+        lines.push(format!("{node} emits {event:?}"));
+    }
+    if !world.faults.network.has_queues() {
+        let new = next.network.iter();
+        let new = new.filter(|sent| last.network.binary_search(sent).is_err());
+        lines.extend(sends(new.map(|sent| (sent.from, sent.to, &sent.message))));
+    } else if let Some((_, effect)) = world.effect(last, action) {
+        // The order and the number of messages matter here, so only a broadcast shares a line.
+        let sent = &effect.sent;
+        for run in sent.chunk_by(|one, next| one.message == next.message && one.to < next.to) {
+            lines.extend(sends(run.iter().map(|it| (it.from, it.to, &it.message))));
+        }
+    } else {
+        for lost in last.network.iter().filter(|it| !next.network.contains(it)) {
+            let (from, to) = lost.link();
+            lines.push(format!("lost from {from} to {to}: {:?}", lost.message));
+        }
+    }
+    lines.extend(next.environment.failure.as_deref().map(failure));
+    lines
+}
+
+pub(crate) fn failure(Failure { node, bug }: &Failure) -> String {
+    match bug {
+        Bug::Panic(words) => format!("{node} panics: {words}"),
+        Bug::Invariant => format!("{node} violates its local invariant"),
+    }
+}
+
+/// Describes messages, one line for each. A message that a node sends to several receivers takes
+/// one line.
+fn sends<'a>(sent: impl Iterator<Item = (NodeId, NodeId, &'a AnyValue)>) -> Vec<String> {
+    let mut groups: Vec<(NodeId, &AnyValue, Vec<NodeId>)> = Vec::new();
+    for (from, to, message) in sent {
+        let mut known = groups.iter_mut();
+        match known.find(|group| group.0 == from && group.1 == message) {
+            Some((.., receivers)) => receivers.push(to),
+            None => groups.push((from, message, vec![to])),
+        }
+    }
+    let lines = groups.into_iter().map(|(from, message, to)| {
+        let to: Vec<String> = to.iter().map(ToString::to_string).collect();
+        format!("{from} sends {}: {message:?}", to.join(", "))
+    });
+    lines.collect()
+}
+
+/// Describes what the correct machine would do for `action`, if the mutant does something else.
+/// Returns `None` if both do the same.
+pub(crate) fn deviation(world: &AnyWorld, last: &WorldState, action: &Action) -> Option<String> {
+    let (node, input) = world.input(last, action)?;
+    let effect = world.effect_of(last, node, &input)?;
+    let correct = as_correct(|| world.recompute(last, node, &input))?;
+    if correct.sent == effect.sent && correct.events == effect.events {
+        let (timers, others) = (correct.after.timers(), effect.after.timers());
+        if timers != others {
+            return Some(format!(
+                "The correct machine now has the timers {timers:?}, not {others:?}."
+            ));
+        }
+        let differs = correct.after != effect.after;
+        return differs.then(|| "The correct machine goes to another state here.".to_owned());
+    }
+    Some(match output_clauses(node, &correct).join("; ").as_str() {
+        "" => "The correct machine sends and emits nothing here.".to_owned(),
+        words => format!("The correct machine does this instead: {words}."),
+    })
+}
+
+fn output_clauses(node: NodeId, effect: &Effect) -> Vec<String> {
+    let events = effect.events.iter();
+    let events = events.map(|event| format!("{node} emits {event:?}"));
+    let sent = effect.sent.iter();
+    let sent = sends(sent.map(|sent| (sent.from, sent.to, &sent.message)));
+    events.chain(sent).collect()
+}
+
+/// Describes the messages, the events and the failure of a step of `node`, in one clause.
+pub(crate) fn outputs(node: NodeId, effect: &Effect) -> String {
+    let mut clauses = output_clauses(node, effect);
+    clauses.extend(effect.failure.as_deref().map(failure));
+    if clauses.is_empty() {
+        return format!("{node} sends and emits nothing");
+    }
+    clauses.join(" and ")
+}

@@ -1,0 +1,182 @@
+//! A counterexample in encoded form, to be replayed by real processes, one for each node.
+//!
+//! The simulator runs those processes. A [`Script`] says which inputs each process gets, and what
+//! the process must send, emit and store. An [`EncodedMachine`] is the machine that a process runs.
+
+use quorate_machine::NodeId;
+use serde::{Deserialize, Serialize};
+
+use crate::report::trace;
+use crate::world::action::Action;
+pub use crate::world::encoded::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
+use crate::world::node::Effect;
+use crate::world::state::AnyEnvelope;
+use crate::world::{AnyWorld, Disk};
+
+/// One step of a script.
+#[derive(Clone, Debug)]
+pub enum Instruction {
+    /// A process starts from its disk.
+    Boot {
+        /// The node.
+        node: usize,
+        /// The number of most recent writes that the disk has lost.
+        lost: usize,
+    },
+    /// A process is given an input.
+    Input {
+        /// The node.
+        node: usize,
+        /// The input.
+        input: LocalInput,
+    },
+    /// A message of another node arrives.
+    Deliver {
+        /// The sender.
+        from: usize,
+        /// The receiver.
+        to: usize,
+        /// The message.
+        message: Bytes,
+    },
+    /// A process is killed.
+    Kill(usize),
+    /// No process is involved in the step: a cut begins or heals, or a link is reset.
+    Nothing,
+}
+
+/// The observable result of a step.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcome {
+    /// The events emitted.
+    pub emitted: Vec<Bytes>,
+    /// The messages that the node sent to itself.
+    pub own: Vec<Bytes>,
+    /// The whole state.
+    pub state: Bytes,
+}
+
+/// An instruction, and its expected result.
+#[derive(Clone, Debug)]
+pub struct Line {
+    /// The number of the step in the trace, counted from 1. `None` for the initial boots and the
+    /// steps of the world's prefix.
+    pub step: Option<usize>,
+    /// The step as a sentence.
+    pub sentence: String,
+    /// The instruction.
+    pub instruction: Instruction,
+    /// The expected outcome, and the messages sent to other nodes, each with its receiver. `None`
+    /// if the step runs no handler, or if the machine fails.
+    pub expected: Option<(Outcome, Vec<(usize, Bytes)>)>,
+    /// True if the step changes the disk.
+    pub writes: bool,
+}
+
+/// A trace as a list of instructions for real processes.
+#[derive(Clone, Debug)]
+pub struct Script {
+    /// For each node, whether it is Byzantine.
+    pub byzantine: Vec<bool>,
+    /// The kind of disks.
+    pub disk: Disk,
+    /// The lines, in order.
+    pub lines: Vec<Line>,
+}
+
+fn place(node: NodeId) -> usize {
+    usize::try_from(node.0).unwrap_or(usize::MAX)
+}
+
+/// Converts a path into a script, which begins with the boots of the nodes and the world's prefix.
+///
+/// # Panics
+///
+/// If `path` is not a path of this world.
+pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
+    let count = world.len();
+    let byzantine = (0..count).map(|node| world.faults.byzantine.contains(NodeId(node as u64)));
+    let byzantine: Vec<bool> = byzantine.collect();
+    let mut lines = Vec::new();
+    let mut last = world.unbooted();
+    let boots = (0..count).filter(|node| !byzantine[*node]).map(|node| {
+        let node = NodeId(node as u64);
+        Action::Restart { node, lost: 0 }
+    });
+    let (_, prefix) = world.begin();
+    let before = boots.chain(prefix).map(|action| (None, action));
+    for (step, action) in before.chain((1..).map(Some).zip(path.iter().cloned())) {
+        let effect = world.effect(&last, &action);
+        let instruction = match &action {
+            Action::Call { client, node } => {
+                let at = last.environment.clients.get(*client);
+                let call = at.and_then(|at| world.call(*client, *at));
+                Instruction::Input {
+                    node: place(*node),
+                    input: LocalInput::Call(call.expect("a call of the script").encode()),
+                }
+            }
+            Action::Deliver(sent) | Action::Forge(sent) => deliver(sent),
+            Action::Fire { node, timer } => Instruction::Input {
+                node: place(*node),
+                input: LocalInput::Timer(timer.encode()),
+            },
+            Action::Crash(node) => Instruction::Kill(place(*node)),
+            Action::Restart { node, lost } => Instruction::Boot {
+                node: place(*node),
+                lost: *lost,
+            },
+            Action::Cut(_) | Action::Heal | Action::Reset { .. } => Instruction::Nothing,
+        };
+        let writes = effect.as_ref().is_some_and(|(node, effect)| {
+            let disk = |encoded: Option<[Bytes; 2]>| encoded.map(|[disk, _]| disk);
+            let before = last.node(*node).and_then(|node| disk(node.encode()));
+            disk(effect.after.encode()) != before
+        });
+        lines.push(Line {
+            step,
+            sentence: trace::sentence_in(world, &last, &action),
+            instruction,
+            expected: effect.and_then(|(node, effect)| expected(node, count, &effect)),
+            writes,
+        });
+        // No trace has a step that changes nothing, but a boot may.
+        last = world.follow(&last, &action).unwrap_or(last);
+    }
+    Script {
+        byzantine,
+        disk: world.faults.disk,
+        lines,
+    }
+}
+
+fn deliver(sent: &AnyEnvelope) -> Instruction {
+    let (from, to, message) = (place(sent.from), place(sent.to), sent.message.encode());
+    if from == to {
+        let input = LocalInput::Own(message);
+        Instruction::Input { node: to, input }
+    } else {
+        Instruction::Deliver { from, to, message }
+    }
+}
+
+/// The outcome of a step, and the messages to other nodes of the world. Returns `None` if the
+/// machine fails.
+fn expected(node: NodeId, count: usize, effect: &Effect) -> Option<(Outcome, Vec<(usize, Bytes)>)> {
+    let [_, state] = effect.after.encode().filter(|_| effect.failure.is_none())?;
+    let (own, sent): (Vec<_>, Vec<_>) = (effect.sent.iter()).partition(|sent| sent.to == node);
+    let outcome = Outcome {
+        emitted: effect
+            .events
+            .iter()
+            .map(crate::world::value::AnyValue::encode)
+            .collect(),
+        own: own.iter().map(|sent| sent.message.encode()).collect(),
+        state,
+    };
+    let sent = sent
+        .iter()
+        .map(|sent| (place(sent.to), sent.message.encode()));
+    // Drop messages to ids outside the world, such as clients, which have no process.
+    Some((outcome, sent.filter(|(to, _)| *to < count).collect()))
+}

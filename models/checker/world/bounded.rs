@@ -1,0 +1,133 @@
+//! Bounds that are enforced inside a machine: a timer does not fire if it would take the node out
+//! of the world's bounds, such as a highest term.
+//!
+//! A world's boundary could cut off the same states, but the verdict would then be BOUNDED. A
+//! bounded machine never takes those transitions, so its search ends as EXHAUSTED.
+//! [Recoveries](crate::world::recovery) run with the bounds lifted.
+
+use std::cell::Cell;
+use std::fmt::Debug;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_machine::{Input, Machine, NodeId, Outbox, State};
+
+use crate::world::input::NodeInput;
+use crate::world::mutant::{Mutation, Variant};
+use crate::world::node::{AnyMachine, AnyNode, Detail, Disk, Effect};
+use crate::world::value::AnyValue;
+
+/// Limits that make a machine finite. Within the limits, the bounded machine has the same states
+/// and transitions as the original.
+pub trait Bound<M: Machine>: Debug + Send + Sync + 'static {
+    /// True if firing `timer` in `state` would exceed the bounds. The timer then stays set, and its
+    /// handler does not run.
+    fn is_beyond(&self, state: &State<M>, timer: &M::Timer) -> bool;
+
+    /// True if this message is never delivered. A network may lose any message, so this adds no
+    /// behaviour. Default: false.
+    fn is_lost(&self, from: NodeId, message: &M::Message) -> bool {
+        let _ = (from, message);
+        false
+    }
+}
+
+/// A [`Bound`] made from a function that returns true if a timer may fire.
+pub(crate) struct TimerBound<F>(pub(crate) F);
+
+impl<F> Debug for TimerBound<F> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("bounded timers")
+    }
+}
+
+impl<M: Machine, F: Fn(&State<M>, &M::Timer) -> bool + Send + Sync + 'static> Bound<M>
+    for TimerBound<F>
+{
+    fn is_beyond(&self, state: &State<M>, timer: &M::Timer) -> bool {
+        !self.0(state, timer)
+    }
+}
+
+#[derive(Debug)]
+struct Bounded<B>(B);
+
+impl<M: Machine, B: Bound<M>> Mutation<M> for Bounded<B> {
+    fn mutates_outputs(&self) -> bool {
+        false
+    }
+
+    fn mutate_input(
+        &self,
+        _: &M,
+        state: &mut State<M>,
+        input: Input<M>,
+        out: &mut Outbox<M>,
+    ) -> Option<Input<M>> {
+        if LIFTED.get() {
+            return Some(input);
+        }
+        match input {
+            Input::Timer(timer) if self.0.is_beyond(state, &timer) => {
+                out.set_timer(timer);
+                None
+            }
+            Input::Message { from, message } if self.0.is_lost(from, &message) => None,
+            input @ (Input::Call(_) | Input::Message { .. } | Input::Timer(_)) => Some(input),
+        }
+    }
+}
+
+impl<M: Machine> Variant<M> {
+    /// Restricts the timers and the messages of this machine by `bound`.
+    #[must_use]
+    pub fn within(self, bound: impl Bound<M>) -> Self {
+        self.bounded(Bounded(bound))
+    }
+}
+
+thread_local! {
+    static LIFTED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// A machine that runs with all its bounds lifted. A thread-local flag lifts them, so that bounds
+/// nested inside wrapper machines are lifted too.
+pub(crate) struct Unbounded(pub(crate) Arc<dyn AnyMachine>);
+
+impl AnyMachine for Unbounded {
+    fn unbooted(&self) -> AnyNode {
+        self.0.unbooted()
+    }
+
+    fn byzantine(&self) -> AnyNode {
+        self.0.byzantine()
+    }
+
+    fn step(
+        &self,
+        _: Disk,
+        me: NodeId,
+        before: &AnyNode,
+        input: &NodeInput<'_>,
+        detail: Detail,
+    ) -> Option<Effect> {
+        let were_lifted = LIFTED.replace(true);
+        // Disks lose nothing in a recovery.
+        let effect = self.0.step(Disk::Honest, me, before, input, detail);
+        LIFTED.set(were_lifted);
+        effect
+    }
+
+    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
+        self.0.still_holds(before, after)
+    }
+
+    fn delay(&self, timer: &AnyValue) -> Range<Duration> {
+        self.0.delay(timer)
+    }
+
+    fn encoded_machine(&self) -> Arc<dyn crate::world::encoded::EncodedMachine> {
+        self.0.encoded_machine()
+    }
+}

@@ -1,0 +1,203 @@
+//! A memo table: each distinct step of a node and each distinct update of a ghost is computed once.
+//!
+//! A step is a pure function of one node's state and one input, and a world of a million states may
+//! hold a few thousand distinct steps.
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use quorate_machine::NodeId;
+
+use crate::world::ghost::AnyGhost;
+use crate::world::input::NodeInput;
+use crate::world::node::{AnyMachine, AnyNode, Detail, Disk, Effect};
+use crate::world::state::AnyEnvelope;
+use crate::world::value::{AnyValue, Shared, fingerprint};
+
+impl NodeInput<'_> {
+    fn fingerprint(&self) -> u64 {
+        match self {
+            Self::Boot { lost } => fingerprint(&(0_u8, *lost as u64)),
+            Self::Call(call) => fingerprint(&(1_u8, call)),
+            Self::Message(envelope) => envelope.fingerprint(),
+            Self::Timer(timer) => fingerprint(&(2_u8, timer)),
+        }
+    }
+}
+
+/// The known effect of an input on a node.
+enum Known {
+    /// The node cannot take the input in this state.
+    Impossible,
+    /// The node stays the same, and sends and emits nothing. At most, it restarts timers that are
+    /// already set.
+    Idle(Arc<Effect>),
+    Busy(Arc<Effect>),
+}
+
+impl Known {
+    fn new(before: &AnyNode, effect: Option<Effect>) -> Self {
+        let Some(effect) = effect else {
+            return Self::Impossible;
+        };
+        let is_silent =
+            effect.sent.is_empty() && effect.events.is_empty() && effect.failure.is_none();
+        if is_silent && effect.after == *before {
+            Self::Idle(Arc::new(effect))
+        } else {
+            Self::Busy(Arc::new(effect))
+        }
+    }
+}
+
+type Table<V> = RwLock<HashMap<(u64, u64), V, FixedState>>;
+
+/// The sender or the receiver of a message.
+#[derive(Clone, Copy)]
+pub(crate) enum End {
+    Sender,
+    Receiver,
+}
+
+/// The steps of nodes and the updates of ghosts computed so far, by content hash.
+pub(crate) struct Memo {
+    enabled: bool,
+    effects: Table<Known>,
+    /// Whether a message is obsolete at one of its ends.
+    obsolete: Table<bool>,
+    ghosts: Table<AnyGhost>,
+}
+
+impl Default for Memo {
+    fn default() -> Self {
+        Self {
+            enabled: true,
+            effects: RwLock::default(),
+            obsolete: RwLock::default(),
+            ghosts: RwLock::default(),
+        }
+    }
+}
+
+/// The node that takes an input: its machine, its kind of disk, its id and its state.
+#[derive(Clone, Copy)]
+pub(crate) struct At<'a> {
+    pub(crate) machine: &'a dyn AnyMachine,
+    pub(crate) disk: Disk,
+    pub(crate) id: NodeId,
+    pub(crate) node: &'a AnyNode,
+}
+
+impl Memo {
+    /// A table that remembers nothing, so that no result rests on a content hash.
+    pub(crate) fn disabled() -> Self {
+        Self {
+            enabled: false,
+            ..Self::default()
+        }
+    }
+
+    /// The effect of an input, or `None` if the node cannot take the input in this state.
+    pub(crate) fn effect(&self, at: At<'_>, input: &NodeInput<'_>) -> Option<Arc<Effect>> {
+        self.look_up(at, input, |known| match known {
+            Known::Impossible => None,
+            Known::Idle(effect) | Known::Busy(effect) => Some(Arc::clone(effect)),
+        })
+    }
+
+    /// As `effect`, but also returns `None` if the input changes nothing.
+    pub(crate) fn busy_effect(&self, at: At<'_>, input: &NodeInput<'_>) -> Option<Arc<Effect>> {
+        self.look_up(at, input, |known| match known {
+            Known::Impossible | Known::Idle(_) => None,
+            Known::Busy(effect) => Some(Arc::clone(effect)),
+        })
+    }
+
+    fn look_up<T>(&self, at: At<'_>, input: &NodeInput<'_>, take: impl FnOnce(&Known) -> T) -> T {
+        let At {
+            machine,
+            disk,
+            id,
+            node,
+        } = at;
+        let compute = || Known::new(node, machine.step(disk, id, node, input, Detail::Quick));
+        if !self.enabled {
+            return take(&compute());
+        }
+        // Nodes may be configured differently, so equal states of two nodes need different keys.
+        let place = id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let key = (node.fingerprint() ^ place, input.fingerprint());
+        recall(&self.effects, key, compute, take)
+    }
+
+    /// Returns the cached result of `is_obsolete` for a message and the `node` at one `end` of it.
+    pub(crate) fn is_obsolete(
+        &self,
+        end: End,
+        envelope: &Shared<AnyEnvelope>,
+        node: &AnyNode,
+        is_obsolete: &dyn Fn(&AnyEnvelope, &AnyNode) -> bool,
+    ) -> bool {
+        let compute = || is_obsolete(envelope, node);
+        if !self.enabled {
+            return compute();
+        }
+        let place = (end as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let key = (node.fingerprint() ^ place, envelope.fingerprint());
+        recall(&self.obsolete, key, compute, |is_obsolete| *is_obsolete)
+    }
+
+    pub(crate) fn on_call(
+        &self,
+        ghost: &AnyGhost,
+        client: usize,
+        node: NodeId,
+        call: &AnyValue,
+    ) -> AnyGhost {
+        let input = || fingerprint(&(0_u8, client as u64, node, call));
+        self.fold(ghost, input, || ghost.on_call(client, node, call))
+    }
+
+    pub(crate) fn on_event(&self, ghost: &AnyGhost, node: NodeId, event: &AnyValue) -> AnyGhost {
+        let input = || fingerprint(&(1_u8, node, event));
+        self.fold(ghost, input, || ghost.on_event(node, event))
+    }
+
+    pub(crate) fn on_crash(&self, ghost: &AnyGhost, node: NodeId) -> AnyGhost {
+        let input = || fingerprint(&(2_u8, node));
+        self.fold(ghost, input, || ghost.on_crash(node))
+    }
+
+    fn fold(
+        &self,
+        ghost: &AnyGhost,
+        input: impl FnOnce() -> u64,
+        compute: impl FnOnce() -> AnyGhost,
+    ) -> AnyGhost {
+        if !self.enabled {
+            return compute();
+        }
+        let key = (ghost.fingerprint(), input());
+        recall(&self.ghosts, key, compute, AnyGhost::clone)
+    }
+}
+
+fn recall<V, T>(
+    known: &Table<V>,
+    key: (u64, u64),
+    compute: impl FnOnce() -> V,
+    take: impl FnOnce(&V) -> T,
+) -> T {
+    if let Some(value) = known
+        .read()
+        .unwrap_or_else(PoisonError::into_inner)
+        .get(&key)
+    {
+        return take(value);
+    }
+    let value = compute();
+    let mut known = known.write().unwrap_or_else(PoisonError::into_inner);
+    // Another thread may have inserted the key meanwhile. Its value is equal, so either will do.
+    take(known.entry(key).or_insert(value))
+}

@@ -1,0 +1,242 @@
+//! The choice of a network, and the definition of the networks that deliver no message twice.
+//!
+//! On those networks every message waits in a *queue*, and only the first message of a queue can
+//! arrive. On ordered links there is one queue for each sender and receiver. On a network that
+//! reorders, each distinct message has a queue of its own, which holds its copies.
+//!
+//! Each envelope carries its position in its queue. The messages of a state are therefore a set on
+//! every network, and fingerprints, symmetry and checkpoints need not know about queues.
+//!
+//! Messages to Byzantine nodes are not queued: the adversary reads them at once and forgets none.
+//!
+//! The search runs a faster, equivalent implementation, `engine/queues.rs`.
+
+use std::fmt;
+
+use quorate_machine::NodeId;
+use serde::Serialize;
+
+use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::input::NodeInput;
+use crate::world::state::{AnyEnvelope, AnyNode, Messages, WorldState};
+use crate::world::value::Shared;
+
+/// What the network of a world may do to messages. Every network may delay them for any time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Network {
+    /// Messages are lost, repeated and reordered. This is what quorate's runtime provides.
+    #[default]
+    Repeating,
+    /// Messages are lost and reordered, but never repeated. A message that is sent twice may
+    /// arrive twice.
+    AtMostOnce,
+    /// The messages from one node to another arrive once and in order, as over TCP. They are lost
+    /// only if their receiver crashes or their link is reset.
+    Ordered {
+        /// The most resets of working links in one run. A reset loses the newest messages in one
+        /// direction, or all of them. A link that is cut, or that has a crashed node at either
+        /// end, can be reset regardless of this budget.
+        resets: u8,
+    },
+}
+
+impl Network {
+    /// True if a message leaves the network when it arrives.
+    pub(crate) fn has_queues(self) -> bool {
+        self != Self::Repeating
+    }
+
+    pub(crate) fn is_ordered(self) -> bool {
+        matches!(self, Self::Ordered { .. })
+    }
+
+    pub(crate) fn resets(self) -> u8 {
+        match self {
+            Self::Repeating | Self::AtMostOnce => 0,
+            Self::Ordered { resets } => resets,
+        }
+    }
+
+    fn is_one_queue(self, one: &AnyEnvelope, other: &AnyEnvelope) -> bool {
+        one.link() == other.link() && (self.is_ordered() || one.message == other.message)
+    }
+
+    /// Describes a queue of this length.
+    pub(crate) fn describe_queue(self, length: u32) -> String {
+        match (self.is_ordered(), length) {
+            (true, 1) => "1 message".to_owned(),
+            (true, _) => format!("{length} messages"),
+            (false, 1) => "1 copy of a message".to_owned(),
+            (false, _) => format!("{length} copies of a message"),
+        }
+    }
+}
+
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Repeating => f.write_str("a network that loses, repeats and reorders messages"),
+            Self::AtMostOnce => f.write_str("a network that delivers each message at most once"),
+            Self::Ordered { resets: 1 } => f.write_str("ordered links with a budget of 1 reset"),
+            Self::Ordered { resets } => write!(f, "ordered links with a budget of {resets} resets"),
+        }
+    }
+}
+
+impl AnyWorld {
+    /// The network: see [`World::network`](crate::world::World::network).
+    pub fn chosen_network(&self) -> Network {
+        self.faults.network
+    }
+
+    /// The longest queue that is searched, if the world has queues and declares no capacity. The
+    /// author has not asked for this limit, so it acts as a boundary: a search that meets it is
+    /// BOUNDED. It is small because one timer that resends fills the queues in every combination.
+    pub(crate) fn queue_boundary(&self) -> Option<u32> {
+        match (self.faults.network, self.faults.link_capacity) {
+            (Network::Repeating, _) | (_, Some(_)) => None,
+            (Network::AtMostOnce, None) => Some(2),
+            (Network::Ordered { .. }, None) => Some(4),
+        }
+    }
+
+    /// Describes the network and its capacity, unless the network is the default one.
+    pub(crate) fn describe_network(&self) -> Option<String> {
+        let network = Some(self.faults.network).filter(|network| network.has_queues())?;
+        let Some(capacity) = self.faults.link_capacity else {
+            return Some(network.to_string());
+        };
+        let queue = network.describe_queue(capacity);
+        Some(if network.is_ordered() {
+            format!("{network}, where a sender waits while its link holds {queue}")
+        } else {
+            format!("{network}, where a link holds at most {queue}")
+        })
+    }
+
+    /// True if `action` must wait because it would send on an ordered link that is full. A link
+    /// with any room takes all messages of a step, so that no step is too large ever to be taken.
+    pub(crate) fn waits_for_room(&self, last: &WorldState, action: &Action) -> bool {
+        let (Network::Ordered { .. }, Some(capacity)) =
+            (self.faults.network, self.faults.link_capacity)
+        else {
+            return false;
+        };
+        let Some((_, effect)) = self.effect(last, action) else {
+            return false;
+        };
+        effect.sent.iter().any(|sent| {
+            let makes_room = matches!(action, Action::Deliver(it) if it.link() == sent.link());
+            !self.faults.byzantine.contains(sent.to)
+                && capacity + u32::from(makes_room) <= self.queue_length(&last.network, sent)
+        })
+    }
+
+    /// The length of the queue to which `envelope` belongs.
+    fn queue_length(&self, messages: &[Shared<AnyEnvelope>], envelope: &AnyEnvelope) -> u32 {
+        let network = self.faults.network;
+        let queue = (messages.iter()).filter(|other| network.is_one_queue(envelope, other));
+        queue.map(|other| other.position + 1).max().unwrap_or(0)
+    }
+
+    /// Appends each of the `sent` messages to its queue.
+    pub(crate) fn enqueue(&self, before: &Messages, sent: &[Shared<AnyEnvelope>]) -> Messages {
+        let mut messages = before.to_vec();
+        for envelope in sent {
+            if self.faults.byzantine.contains(envelope.to) {
+                messages.push(envelope.clone());
+                continue;
+            }
+            let position = self.queue_length(&messages, envelope);
+            let is_lost = self.faults.network == Network::AtMostOnce
+                && self.faults.link_capacity == Some(position);
+            if !is_lost {
+                messages.push(envelope.at_position(position));
+            }
+        }
+        messages.sort_unstable();
+        messages.dedup();
+        Shared::new(messages)
+    }
+
+    /// False if the network tells two lists of the same messages apart, by their order on a link
+    /// or by their numbers of copies.
+    pub(crate) fn queues_alike(
+        &self,
+        one: &[Shared<AnyEnvelope>],
+        other: &[Shared<AnyEnvelope>],
+    ) -> bool {
+        let queued = |sent| self.enqueue(&Shared::new(Vec::new()), sent);
+        !self.faults.network.has_queues() || queued(one) == queued(other)
+    }
+
+    /// Delivers the `first` message of a queue. That is a transition even if the receiver ignores
+    /// the message, since the queue advances.
+    pub(crate) fn dequeue(
+        &self,
+        last: &WorldState,
+        first: &Shared<AnyEnvelope>,
+    ) -> Option<WorldState> {
+        if first.position != 0 || !last.node(first.to)?.is_up() {
+            return None;
+        }
+        let mut messages = last.network.to_vec();
+        messages.remove(messages.binary_search(first).ok()?);
+        for other in &mut messages {
+            if self.faults.network.is_one_queue(first, other) {
+                *other = other.at_position(other.position - 1);
+            }
+        }
+        messages.sort_unstable();
+        let mut next = last.clone();
+        next.network = Shared::new(messages);
+        let after = self.happen(&next, first.to, &NodeInput::Message(first));
+        Some(after.unwrap_or(next))
+    }
+
+    /// True if a link is cut or has a crashed node at an end, so that a reset costs no budget.
+    fn is_broken(&self, state: &WorldState, from: NodeId, to: NodeId) -> bool {
+        let is_up = |node| state.node(node).is_some_and(AnyNode::is_up);
+        let cut = state.environment.adversary.cut;
+        let cut = cut.and_then(|cut| self.faults.cuts.get(cut));
+        !is_up(from) || !is_up(to) || cut.is_some_and(|cut| cut.blocks(from, to))
+    }
+
+    /// Offers the resets of ordered links, one for each message that can be the first lost one.
+    pub(crate) fn offer_resets(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+        for envelope in last.network.iter() {
+            let (from, to) = envelope.link();
+            if from == to || self.faults.byzantine.contains(to) {
+                continue;
+            }
+            // The messages that survive a reset are those in the receiver's buffer, and a node
+            // that is down has no buffer.
+            let kept = envelope.position;
+            let is_possible = kept == 0 || last.node(to).is_some_and(AnyNode::is_up);
+            let has_budget = last.environment.adversary.resets > 0;
+            if is_possible && (has_budget || self.is_broken(last, from, to)) {
+                visit(Action::Reset { from, to, kept });
+            }
+        }
+    }
+
+    /// The state after [`Action::Reset`]. Returns `None` if nothing is lost or no budget is left.
+    pub(crate) fn reset(
+        &self,
+        last: &WorldState,
+        from: NodeId,
+        to: NodeId,
+        kept: u32,
+    ) -> Option<WorldState> {
+        let mut next = last.clone();
+        if !self.is_broken(last, from, to) {
+            let resets = &mut next.environment.adversary.resets;
+            *resets = resets.checked_sub(1)?;
+        }
+        next.lose_messages(|sent| sent.link() == (from, to) && kept <= sent.position);
+        (next.network != last.network).then_some(next)
+    }
+}

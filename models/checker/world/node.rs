@@ -1,0 +1,675 @@
+//! Type-erased nodes, and the computation of a node's step.
+//!
+//! The search, the traces and the reference checks are not generic over the machine. The code that
+//! is compiled for each machine is in this file: one step, equality, hashing and printing.
+
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::fmt::{self, Debug};
+use std::hash::{Hash, Hasher};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State, handle};
+
+use crate::rules::guard::quietly;
+use crate::rules::watchdog::{Code, Running};
+use crate::world::encoding::{Encoding, JournalFault, encoding, replay_journal, round_trip};
+use crate::world::input::{AnyEnvelope, NodeInput};
+use crate::world::value::{AnyValue, Hashed, Shared, fingerprint};
+
+/// A node of a world.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Node<M: Machine> {
+    /// The node runs.
+    Up {
+        /// Its state.
+        state: State<M>,
+        /// The timers that are set, sorted.
+        timers: Vec<M::Timer>,
+        /// Earlier contents of the disk, oldest first. A disk that loses writes may revert to any
+        /// of them in a crash. Empty if disks are honest.
+        unflushed: Vec<M::Durable>,
+    },
+    /// The node has crashed.
+    Down {
+        /// The content of its disk.
+        durable: M::Durable,
+        /// Earlier contents of the disk, oldest first, from which the node may restart instead.
+        unflushed: Vec<M::Durable>,
+    },
+    /// The node is controlled by the adversary.
+    Byzantine,
+}
+
+impl<M: Machine> Node<M> {
+    /// The state of a node that runs.
+    pub fn up(&self) -> Option<&State<M>> {
+        match self {
+            Self::Up { state, .. } => Some(state),
+            Self::Down { .. } | Self::Byzantine => None,
+        }
+    }
+
+    /// The content of the disk, whether the node runs or not.
+    pub fn durable(&self) -> Option<&M::Durable> {
+        match self {
+            Self::Up { state, .. } => Some(&state.durable),
+            Self::Down { durable, .. } => Some(durable),
+            Self::Byzantine => None,
+        }
+    }
+
+    /// The content of the disk if it has lost its last `lost` writes.
+    fn disk_without(&self, lost: usize) -> Option<&M::Durable> {
+        match self {
+            Self::Up { unflushed, .. } | Self::Down { unflushed, .. } if lost > 0 => {
+                unflushed.get(unflushed.len().checked_sub(lost)?)
+            }
+            Self::Up { .. } | Self::Down { .. } | Self::Byzantine => self.durable(),
+        }
+    }
+
+    /// The timers that are set, sorted. Empty unless the node runs.
+    pub fn timers(&self) -> &[M::Timer] {
+        match self {
+            Self::Up { timers, .. } => timers,
+            Self::Down { .. } | Self::Byzantine => &[],
+        }
+    }
+}
+
+/// A node of any machine, with its content hash.
+#[derive(Clone)]
+pub struct AnyNode(Arc<dyn ErasedNode>);
+
+/// Whether a node is up, down or Byzantine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Status {
+    Up,
+    /// The node has crashed. Its disk may have lost up to `unflushed` of the last writes.
+    Down {
+        unflushed: usize,
+    },
+    Byzantine,
+}
+
+trait ErasedNode: Any + Send + Sync {
+    fn fingerprint(&self) -> u64;
+    fn equals(&self, other: &dyn Any) -> bool;
+    fn status(&self) -> Status;
+    fn timers(&self) -> Vec<AnyValue>;
+    fn crashed(&self) -> Option<AnyNode>;
+    fn print(&self) -> Printed;
+    fn encode(&self) -> Option<[Vec<u8>; 2]>;
+    fn parts(&self) -> [&dyn Debug; 2];
+    fn disk_fingerprint(&self) -> u64;
+    fn equal_parts(&self, other: &AnyNode) -> [bool; 2];
+    fn encodings(&self) -> [Encoding; 2];
+    fn round_trip_disk(&self) -> Result<(), String>;
+    fn round_trip_memory(&self) -> Result<(), String>;
+    fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault>;
+}
+
+impl<M: Machine> ErasedNode for Hashed<Node<M>> {
+    fn fingerprint(&self) -> u64 {
+        self.fingerprint
+    }
+
+    fn equals(&self, other: &dyn Any) -> bool {
+        let other: Option<&Self> = other.downcast_ref();
+        other.is_some_and(|other| other.value == self.value)
+    }
+
+    fn status(&self) -> Status {
+        match &self.value {
+            Node::Up { .. } => Status::Up,
+            Node::Down { unflushed, .. } => Status::Down {
+                unflushed: unflushed.len(),
+            },
+            Node::Byzantine => Status::Byzantine,
+        }
+    }
+
+    fn timers(&self) -> Vec<AnyValue> {
+        let timers = self.value.timers().iter();
+        timers.cloned().map(AnyValue::new).collect()
+    }
+
+    fn crashed(&self) -> Option<AnyNode> {
+        let Node::Up {
+            state, unflushed, ..
+        } = &self.value
+        else {
+            return None;
+        };
+        Some(AnyNode::new(Node::<M>::Down {
+            durable: state.durable.clone(),
+            unflushed: unflushed.clone(),
+        }))
+    }
+
+    fn print(&self) -> Printed {
+        match &self.value {
+            Node::Up {
+                state,
+                timers,
+                unflushed,
+            } => Printed::new("up", &[&state.durable, unflushed, &state.volatile, timers]),
+            Node::Down { durable, unflushed } => Printed::new("down", &[durable, unflushed]),
+            Node::Byzantine => Printed::new("byzantine", &[]),
+        }
+    }
+
+    fn encode(&self) -> Option<[Vec<u8>; 2]> {
+        let durable = self.value.durable()?;
+        let state = self.value.up().map(|up| (&up.durable, &up.volatile));
+        let state = state.map(|state| crate::world::value::encode(&state));
+        Some([
+            crate::world::value::encode(durable),
+            state.unwrap_or_default(),
+        ])
+    }
+
+    fn parts(&self) -> [&dyn Debug; 2] {
+        match &self.value {
+            Node::Up { state, .. } => [&state.durable, &state.volatile],
+            Node::Down { durable, .. } => [durable, &()],
+            Node::Byzantine => [&(), &()],
+        }
+    }
+
+    fn disk_fingerprint(&self) -> u64 {
+        fingerprint(&self.value.durable())
+    }
+
+    fn equal_parts(&self, other: &AnyNode) -> [bool; 2] {
+        let (one, other) = (&self.value, other.typed::<M>());
+        let states = one.up().zip(other.up());
+        [
+            one.durable() == other.durable(),
+            states.is_some_and(|(one, other)| one.volatile == other.volatile),
+        ]
+    }
+
+    fn encodings(&self) -> [Encoding; 2] {
+        let memory = self.value.up().map(|state| &state.volatile);
+        [
+            self.value.durable().map_or(Ok(Vec::new()), encoding),
+            memory.map_or(Ok(Vec::new()), encoding),
+        ]
+    }
+
+    fn round_trip_disk(&self) -> Result<(), String> {
+        (self.value.durable()).map_or(Ok(()), |disk| round_trip(disk).map(drop))
+    }
+
+    fn round_trip_memory(&self) -> Result<(), String> {
+        (self.value.up()).map_or(Ok(()), |state| round_trip(&state.volatile).map(drop))
+    }
+
+    fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault> {
+        let old = since.and_then(|(node, lost)| node.typed::<M>().disk_without(lost));
+        match (old, self.value.durable()) {
+            (Some(old), Some(new)) => replay_journal(old, new),
+            (None, Some(new)) => replay_journal(&M::Durable::default(), new),
+            (_, None) => Ok(()),
+        }
+    }
+}
+
+/// The state of a node. Its parts are strings, as `Debug` prints them.
+#[derive(Clone, Debug, PartialEq, serde::Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
+pub(crate) struct Printed {
+    /// A Byzantine node has no state, and a node that is down has only its disk.
+    #[cfg_attr(feature = "cli", schemars(extend("enum" = ["up", "down", "byzantine"])))]
+    status: &'static str,
+    /// The durable state.
+    disk: Option<String>,
+    /// Earlier contents of the disk, to which a disk that loses writes may fall back.
+    unflushed: Option<String>,
+    /// The volatile state.
+    memory: Option<String>,
+    /// The timers that are set.
+    timers: Option<String>,
+}
+
+impl Printed {
+    /// Prints the parts that a node has, in the order of the fields.
+    fn new(status: &'static str, parts: &[&dyn Debug]) -> Self {
+        let mut parts = parts.iter().map(|part| format!("{part:?}"));
+        Self {
+            status,
+            disk: parts.next(),
+            unflushed: parts.next().filter(|list| list != "[]"),
+            memory: parts.next(),
+            timers: parts.next(),
+        }
+    }
+}
+
+impl AnyNode {
+    /// Erases the machine type of a node.
+    pub fn new<M: Machine>(node: Node<M>) -> Self {
+        Self(Arc::new(Hashed::new(node)))
+    }
+
+    /// Downcasts the node. Returns `None` unless its machine has the type `M`.
+    pub fn get<M: Machine>(&self) -> Option<&Node<M>> {
+        let node: Option<&Hashed<Node<M>>> = (&*self.0 as &dyn Any).downcast_ref();
+        node.map(|node| &node.value)
+    }
+
+    /// Downcasts the node. Panics unless its machine has the type `M`.
+    pub(crate) fn typed<M: Machine>(&self) -> &Node<M> {
+        self.get().expect("the nodes of a world have one machine")
+    }
+
+    /// The content hash.
+    pub fn fingerprint(&self) -> u64 {
+        self.0.fingerprint()
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.0.status()
+    }
+
+    /// True if the node runs.
+    pub fn is_up(&self) -> bool {
+        self.status() == Status::Up
+    }
+
+    /// The timers that are set, sorted.
+    pub(crate) fn timers(&self) -> Vec<AnyValue> {
+        self.0.timers()
+    }
+
+    /// The node after a crash, if it runs.
+    pub(crate) fn crashed(&self) -> Option<Self> {
+        self.0.crashed()
+    }
+
+    /// Prints the node's disk, memory and timers, each on a line of its own.
+    pub(crate) fn write(&self, id: NodeId, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let node = self.print();
+        let Some(disk) = node.disk else {
+            return writeln!(f, "{id} is Byzantine");
+        };
+        writeln!(f, "{id} disk    {disk}")?;
+        match node.memory.zip(node.timers) {
+            Some((memory, timers)) => writeln!(f, "   memory  {memory}\n   timers  {timers}")?,
+            None => writeln!(f, "   down")?,
+        }
+        (node.unflushed).map_or(Ok(()), |disks| {
+            writeln!(f, "   a crash may bring back {disks}")
+        })
+    }
+
+    pub(crate) fn print(&self) -> Printed {
+        self.0.print()
+    }
+
+    /// The encodings of the disk and of the whole state. The second is empty if the node is down.
+    /// Returns `None` for a Byzantine node.
+    pub fn encode(&self) -> Option<[Vec<u8>; 2]> {
+        self.0.encode()
+    }
+}
+
+/// Methods for the [inspector](crate::rules::inspector). A part that the node lacks, such as the memory of
+/// a crashed node, counts as empty.
+impl AnyNode {
+    pub(crate) fn is_same_allocation(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// The disk and the memory, for printing.
+    pub(crate) fn parts(&self) -> [&dyn Debug; 2] {
+        self.0.parts()
+    }
+
+    /// The content hash of the disk.
+    pub(crate) fn disk_fingerprint(&self) -> u64 {
+        self.0.disk_fingerprint()
+    }
+
+    /// Compares two nodes by `Eq`. Returns whether their disks are equal, and whether their
+    /// memories are.
+    pub(crate) fn equal_parts(&self, other: &Self) -> [bool; 2] {
+        self.0.equal_parts(other)
+    }
+
+    /// The encodings of the disk and of the memory.
+    pub(crate) fn encodings(&self) -> [Encoding; 2] {
+        self.0.encodings()
+    }
+
+    pub(crate) fn round_trip_disk(&self) -> Result<(), String> {
+        self.0.round_trip_disk()
+    }
+
+    pub(crate) fn round_trip_memory(&self) -> Result<(), String> {
+        self.0.round_trip_memory()
+    }
+
+    /// Tests that replaying the journal reproduces this node's disk. `since` gives the node before
+    /// the step and the number of writes that its disk lost. With `None`, the replay starts from an
+    /// empty disk.
+    pub(crate) fn replay_journal(&self, since: Option<(&Self, usize)>) -> Result<(), JournalFault> {
+        self.0.replay_journal(since)
+    }
+}
+
+impl PartialEq for AnyNode {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+            || (self.fingerprint() == other.fingerprint() && self.0.equals(&*other.0))
+    }
+}
+
+impl Eq for AnyNode {}
+
+impl Hash for AnyNode {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u64(self.fingerprint());
+    }
+}
+
+impl Debug for AnyNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {:016x}", self.fingerprint())
+    }
+}
+
+/// A panic or a violated local invariant at one node. It ends the run: no action is possible
+/// afterwards.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Failure {
+    /// The node.
+    pub node: NodeId,
+    /// The bug.
+    pub bug: Bug,
+}
+
+/// A kind of failure that every world detects, whatever properties its author has added.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Bug {
+    /// A handler panicked, with this message.
+    Panic(String),
+    /// [`Machine::holds`] is false.
+    Invariant,
+}
+
+impl Failure {
+    pub(crate) fn new(node: NodeId, bug: Bug) -> Shared<Self> {
+        Shared::new(Self { node, bug })
+    }
+}
+
+/// The fault model of disks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Disk {
+    /// The disk keeps every write that it has acknowledged.
+    Honest,
+    /// In a crash, the disk may lose any number of its most recent writes, back to the last boot.
+    Lying,
+}
+
+/// Whether the computation of a step may take a shortcut.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Detail {
+    /// If a message leaves the state equal and causes no outputs, the old node is reused.
+    Quick,
+    /// The new node is always built, so that it can be inspected without trusting its `Eq`.
+    Full,
+}
+
+/// The result of one step of one node.
+#[derive(PartialEq)]
+pub(crate) struct Effect {
+    /// The node after the step.
+    pub(crate) after: AnyNode,
+    /// The messages that the node sent, in order.
+    pub(crate) sent: Vec<Shared<AnyEnvelope>>,
+    /// The timers that the node set, including those that were already set.
+    pub(crate) timers: Vec<AnyValue>,
+    /// The events that the node emitted, in order.
+    pub(crate) events: Vec<AnyValue>,
+    /// A panic or a violated invariant.
+    pub(crate) failure: Option<Shared<Failure>>,
+}
+
+/// A machine of any type.
+pub(crate) trait AnyMachine: Any + Send + Sync {
+    /// A node with an empty disk that has not booted.
+    fn unbooted(&self) -> AnyNode;
+    /// A Byzantine node in place of this one.
+    fn byzantine(&self) -> AnyNode;
+    /// The effect of an input, or `None` if the node cannot take it: for example, a message to a
+    /// node that is down, or a timer that is not set.
+    fn step(
+        &self,
+        disk: Disk,
+        me: NodeId,
+        before: &AnyNode,
+        input: &NodeInput<'_>,
+        detail: Detail,
+    ) -> Option<Effect>;
+    /// Evaluates [`Machine::still_holds`]. Returns true if the node is not up both before and
+    /// after.
+    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool;
+    /// The range of delays of a timer: see [`Machine::delay`].
+    fn delay(&self, timer: &AnyValue) -> Range<Duration>;
+    /// The machine for a process that replays a trace.
+    fn encoded_machine(&self) -> Arc<dyn crate::world::encoded::EncodedMachine>;
+}
+
+impl<M: Machine> AnyMachine for M {
+    fn unbooted(&self) -> AnyNode {
+        AnyNode::new(Node::<M>::Down {
+            durable: M::Durable::default(),
+            unflushed: Vec::new(),
+        })
+    }
+
+    fn byzantine(&self) -> AnyNode {
+        AnyNode::new(Node::<M>::Byzantine)
+    }
+
+    fn step(
+        &self,
+        disk: Disk,
+        me: NodeId,
+        before: &AnyNode,
+        input: &NodeInput<'_>,
+        detail: Detail,
+    ) -> Option<Effect> {
+        let _running = Running::handler(me, input);
+        compute(self, disk, me, before, input, detail)
+    }
+
+    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
+        let states = before.typed::<M>().up().zip(after.typed::<M>().up());
+        states.is_none_or(|(before, after)| Machine::still_holds(self, before, after))
+    }
+
+    fn delay(&self, timer: &AnyValue) -> Range<Duration> {
+        let _running = Running::new(Code::Delay);
+        Machine::delay(self, timer.typed())
+    }
+
+    fn encoded_machine(&self) -> Arc<dyn crate::world::encoded::EncodedMachine> {
+        Arc::new(self.clone())
+    }
+}
+
+enum Begin<'a, M: Machine> {
+    Boot,
+    Step(&'a State<M>, Input<M>),
+}
+
+fn compute<M: Machine>(
+    machine: &M,
+    disk: Disk,
+    me: NodeId,
+    before: &AnyNode,
+    input: &NodeInput<'_>,
+    detail: Detail,
+) -> Option<Effect> {
+    // Collect the disk before the step, its earlier contents, and the timers that stay set.
+    let (durable, mut unflushed, timers, begin) = match (before.typed(), input) {
+        (node @ Node::Down { .. }, NodeInput::Boot { lost }) => {
+            let durable = node.disk_without(*lost)?;
+            (durable, Vec::new(), Vec::new(), Begin::Boot)
+        }
+        (
+            Node::Up {
+                state,
+                timers,
+                unflushed,
+            },
+            input,
+        ) => {
+            let mut timers = timers.clone();
+            let input = match input {
+                NodeInput::Boot { .. } => return None,
+                NodeInput::Call(call) => Input::Call(call.typed::<M::Call>().clone()),
+                NodeInput::Message(envelope) => Input::Message {
+                    from: envelope.from,
+                    message: envelope.message.typed::<M::Message>().clone(),
+                },
+                NodeInput::Timer(timer) => {
+                    let timer: &M::Timer = timer.typed();
+                    Input::Timer(timers.remove(timers.binary_search(timer).ok()?))
+                }
+            };
+            let begin = Begin::Step(state, input);
+            (&state.durable, unflushed.clone(), timers, begin)
+        }
+        (Node::Down { .. } | Node::Byzantine, _) => return None,
+    };
+    let (state, outputs) = match attempt(machine, durable, begin) {
+        Ok(done) => done,
+        Err(words) => return Some(Effect::failed(before, me, words)),
+    };
+    // Most messages change nothing. Reusing the old node then saves hashing it and checking its
+    // invariant, which was done when that node was built.
+    let may_be_idle = detail == Detail::Quick && matches!(input, NodeInput::Message(_));
+    if may_be_idle && outputs.is_empty() && before.typed::<M>().up() == Some(&state) {
+        return Some(Effect::none(before));
+    }
+    if disk == Disk::Lying && state.durable != *durable {
+        unflushed.push(durable.clone());
+    }
+    Some(collect(machine, me, state, timers, unflushed, outputs))
+}
+
+/// The effect of a step that ended in `state` with these outputs.
+fn collect<M: Machine>(
+    machine: &M,
+    me: NodeId,
+    state: State<M>,
+    mut timers: Vec<M::Timer>,
+    unflushed: Vec<M::Durable>,
+    outputs: Vec<Output<M>>,
+) -> Effect {
+    let (mut sent, mut set, mut events) = (Vec::new(), Vec::new(), Vec::new());
+    for output in outputs {
+        match output {
+            Output::Send { to, message } => {
+                sent.push(AnyEnvelope::sent(me, to, AnyValue::new(message)));
+            }
+            Output::SetTimer(timer) => {
+                if let Err(place) = timers.binary_search(&timer) {
+                    timers.insert(place, timer.clone());
+                }
+                set.push(timer);
+            }
+            Output::CancelTimer(timer) => {
+                if let Ok(place) = timers.binary_search(&timer) {
+                    timers.remove(place);
+                }
+                set.retain(|other| *other != timer);
+            }
+            Output::Event(event) => events.push(AnyValue::new(event)),
+        }
+    }
+    let holds = quietly(&mut || machine.holds(&state)).unwrap_or(false);
+    Effect {
+        after: AnyNode::new(Node::Up {
+            state,
+            timers,
+            unflushed,
+        }),
+        sent,
+        timers: set.into_iter().map(AnyValue::new).collect(),
+        events,
+        failure: (!holds).then(|| Failure::new(me, Bug::Invariant)),
+    }
+}
+
+impl Effect {
+    /// True if the two effects differ only in what may follow the order of node ids in a symmetric
+    /// protocol: the order of the messages, the order of the events, and the message of a panic.
+    ///
+    /// A ghost that depends on the order of such events is left to the audit on random walks.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        let sorted_events = |effect: &Self| {
+            let mut events = effect.events.clone();
+            events.sort_unstable();
+            events
+        };
+        self.after == other.after
+            && BTreeSet::from_iter(&self.sent) == BTreeSet::from_iter(&other.sent)
+            && sorted_events(self) == sorted_events(other)
+            && self.failure.is_some() == other.failure.is_some()
+    }
+
+    fn none(before: &AnyNode) -> Self {
+        Self {
+            after: before.clone(),
+            sent: Vec::new(),
+            timers: Vec::new(),
+            events: Vec::new(),
+            failure: None,
+        }
+    }
+
+    fn failed(before: &AnyNode, me: NodeId, words: String) -> Self {
+        Self {
+            failure: Some(Failure::new(me, Bug::Panic(words))),
+            ..Self::none(before)
+        }
+    }
+}
+
+/// Runs a handler of the machine.
+///
+/// This is [`quorate_machine::step`] without the changes for the journal. The disk of a world never
+/// fails, so nothing here waits for them, and the inspector tests them once for each pair of disks
+/// instead of once for each step.
+fn attempt<M: Machine>(
+    machine: &M,
+    durable: &M::Durable,
+    begin: Begin<'_, M>,
+) -> Result<(State<M>, Vec<Output<M>>), String> {
+    let mut begin = Some(begin);
+    quietly(&mut || {
+        let mut out = Outbox::default();
+        let state = match begin.take() {
+            Some(Begin::Step(state, input)) => {
+                let mut state = state.clone();
+                handle(machine, &mut state, input, &mut out);
+                state
+            }
+            Some(Begin::Boot) | None => {
+                let mut durable = durable.clone();
+                let volatile = machine.boot(&mut durable, &mut out);
+                State { durable, volatile }
+            }
+        };
+        (state, out.drain().collect())
+    })
+}

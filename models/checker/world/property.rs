@@ -1,0 +1,474 @@
+//! Properties, the part of a state that each one reads, and the options of recoveries.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::hash::Hash;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_machine::{Machine, NodeSet};
+
+use crate::reductions::permutation::Permutation;
+use crate::rules::watchdog::{Code, Running};
+use crate::world::action::Cut;
+use crate::world::ghost::Ghost;
+use crate::world::input::AnyEnvelope;
+use crate::world::node::{AnyNode, Node};
+use crate::world::state::{Client, Observed, Parts, Snapshot, WithoutMessages};
+use crate::world::value::{AnyValue, fingerprint};
+
+/// The kind of a property.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Kind {
+    /// Safety: true of every reachable state.
+    Always,
+    /// Reachability: true of some reachable state. Such a property shows that the others do not
+    /// hold vacuously.
+    Sometimes,
+    /// Liveness that is checked state by state: from every reachable state, once all faults end,
+    /// the goal is reached in time. See [`crate::world::recovery`].
+    Recovers {
+        /// The time, or the number of timers, within which the goal must be reached.
+        within: Within,
+    },
+    /// Liveness of runs: on every weakly fair run, the goal is reached, and is reached again
+    /// whenever it stops being true.
+    ///
+    /// Weak fairness means that an action which stays possible is not postponed forever. It applies
+    /// to the delivery of a message that would change something, a timer that is set, a restart, a
+    /// client's next call and the healing of a cut. Further faults may or may not happen.
+    Eventually,
+}
+
+/// The bound of a recovery. A number converts to timers, a `Duration` to time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Within {
+    /// At most this many timers fire.
+    Timers(u32),
+    /// At most this much time passes, measured by the delays of the timers that fire. Each timer
+    /// counts as at least 1/100,000 of the bound, so that every recovery ends.
+    Time(Duration),
+}
+
+impl Within {
+    /// The total cost that a recovery may spend: a number of timers, or a time in nanoseconds.
+    pub(crate) fn budget(self) -> u64 {
+        match self {
+            Self::Timers(count) => count.into(),
+            Self::Time(time) => nanoseconds(time),
+        }
+    }
+
+    /// The cost of a timer that fires `waited` after the previous timer. The cost is never 0, so
+    /// that every recovery ends.
+    pub(crate) fn cost(self, waited: Duration) -> u64 {
+        match self {
+            Self::Timers(_) => 1,
+            Self::Time(_) => nanoseconds(waited).max(self.budget() / 100_000 + 1),
+        }
+    }
+}
+
+/// Converts to nanoseconds. Saturates at 2^62, about 146 years, so that the sum of two results does
+/// not overflow.
+fn nanoseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos())
+        .unwrap_or(u64::MAX)
+        .min(1 << 62)
+}
+
+impl From<u32> for Within {
+    fn from(timers: u32) -> Self {
+        Self::Timers(timers)
+    }
+}
+
+impl From<Duration> for Within {
+    fn from(time: Duration) -> Self {
+        Self::Time(time)
+    }
+}
+
+impl fmt::Display for Within {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Timers(1) => f.write_str("within 1 timer that fired"),
+            Self::Timers(count) => write!(f, "within {count} timers that fired"),
+            Self::Time(time) => write!(f, "within {time:?}"),
+        }
+    }
+}
+
+/// The part of a state that a condition reads. The condition needs to be evaluated only once for
+/// each distinct value of that part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// The environment.
+    Observed,
+    /// The nodes alone.
+    Nodes,
+    /// The state without its messages.
+    WithoutMessages,
+    /// The whole state.
+    Whole,
+}
+
+/// A condition on the clients.
+pub(crate) type ClientCondition = Arc<dyn Fn(&[Client]) -> bool + Send + Sync>;
+
+/// Functions that extract key-value pairs from nodes and messages, for [`Condition::OneValue`].
+pub(crate) struct Pairs {
+    pub(crate) of_node: Box<dyn Fn(&AnyNode) -> Vec<[AnyValue; 2]> + Send + Sync>,
+    pub(crate) of_message: Box<dyn Fn(&AnyEnvelope) -> Vec<[AnyValue; 2]> + Send + Sync>,
+}
+
+/// A condition on a state.
+#[derive(Clone)]
+pub(crate) enum Condition {
+    /// A condition that reads only the clients.
+    Clients(ClientCondition),
+    /// No key has two values.
+    OneValue(Arc<Pairs>),
+    /// A condition that reads the part of the state that the [`Scope`] names.
+    Of(Scope, Arc<dyn Fn(&Parts<'_>) -> bool + Send + Sync>),
+}
+
+impl Condition {
+    pub(crate) fn holds(&self, parts: &Parts<'_>) -> bool {
+        let _running = Running::new(Code::Property);
+        match self {
+            Self::Clients(condition) => condition(&parts.environment.clients),
+            Self::OneValue(pairs) => {
+                let kept = parts.nodes().iter().flat_map(|node| (pairs.of_node)(node));
+                let sent = parts
+                    .messages()
+                    .iter()
+                    .flat_map(|sent| (pairs.of_message)(sent));
+                let mut known = BTreeMap::new();
+                kept.chain(sent)
+                    .all(|[key, value]| *known.entry(key).or_insert(value.clone()) == value)
+            }
+            Self::Of(_, condition) => condition(parts),
+        }
+    }
+
+    pub(crate) fn any_of(conditions: Vec<Self>) -> Self {
+        let any = move |parts: &Parts<'_>| conditions.iter().any(|it| it.holds(parts));
+        Self::Of(Scope::Whole, Arc::new(any))
+    }
+
+    pub(crate) fn clients(condition: impl Fn(&[Client]) -> bool + Send + Sync + 'static) -> Self {
+        Self::Clients(Arc::new(condition))
+    }
+
+    pub(crate) fn observed<M: Machine, G: Ghost<M>>(
+        condition: impl Fn(&Observed<'_, G>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let erased = move |parts: &Parts<'_>| condition(&Observed::new::<M>(parts.environment));
+        Self::Of(Scope::Observed, Arc::new(erased))
+    }
+
+    pub(crate) fn nodes<M: Machine>(
+        condition: impl Fn(&[&Node<M>]) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let erased = move |parts: &Parts<'_>| {
+            let nodes: Vec<&Node<M>> = parts.nodes().iter().map(|node| node.typed()).collect();
+            condition(&nodes)
+        };
+        Self::Of(Scope::Nodes, Arc::new(erased))
+    }
+
+    pub(crate) fn without_messages<M: Machine, G: Ghost<M>>(
+        condition: impl Fn(&WithoutMessages<'_, M, G>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let erased = move |parts: &Parts<'_>| condition(&WithoutMessages::new(parts));
+        Self::Of(Scope::WithoutMessages, Arc::new(erased))
+    }
+
+    pub(crate) fn whole<M: Machine, G: Ghost<M>>(
+        condition: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let erased = move |parts: &Parts<'_>| condition(&Snapshot::new(parts));
+        Self::Of(Scope::Whole, Arc::new(erased))
+    }
+}
+
+/// A property of a world.
+#[derive(Clone)]
+pub struct Property {
+    /// The name, which is unique within a world. The protocol's documentation uses the same name.
+    pub name: &'static str,
+    /// The kind.
+    pub kind: Kind,
+    /// The condition, or for [`Kind::Recovers`] and [`Kind::Eventually`] the goal.
+    pub(crate) condition: Condition,
+    /// The options of the recovery, for [`Kind::Recovers`].
+    pub(crate) plan: Plan,
+    /// For a property that must hold while a cut lasts, one case for each cut, with its own goal
+    /// and plan. Otherwise empty.
+    pub(crate) under_cuts: Vec<Property>,
+}
+
+impl Property {
+    /// The cases of a [`Kind::Recovers`] property, all of which must succeed: one for each lasting
+    /// cut, or else the property itself.
+    pub(crate) fn recoveries(&self) -> &[Property] {
+        if self.under_cuts.is_empty() {
+            std::slice::from_ref(self)
+        } else {
+            &self.under_cuts
+        }
+    }
+
+    /// Pairs each of the [recoveries](Self::recoveries) with the recovery whose cut is the image of
+    /// its cut under `permutation`. A recovery without a cut is paired with itself.
+    pub(crate) fn recoveries_with_images(&self, permutation: &Permutation) -> Vec<(&Self, &Self)> {
+        let cuts = self.lasting_cuts();
+        let cases = self.recoveries().iter().filter_map(|case| {
+            let image = match &case.plan.cut {
+                Some(cut) => &self.under_cuts[permutation.find_cut(&cuts, cut)?],
+                None => case,
+            };
+            Some((case, image))
+        });
+        cases.collect()
+    }
+
+    /// The cuts under which the goal must be reached:
+    /// [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
+    pub fn lasting_cuts(&self) -> Vec<Cut> {
+        let cuts = self.under_cuts.iter().map(|case| case.plan.cut.clone());
+        cuts.flatten().collect()
+    }
+
+    /// The sets of nodes whose permanent failure must not prevent the goal: see
+    /// [`Recovery::despite`].
+    pub fn failures(&self) -> &[NodeSet] {
+        &self.plan.failures
+    }
+
+    /// True for an `always` or `sometimes` property that reads only the environment.
+    pub(crate) fn is_of_environment(&self) -> bool {
+        let looks_there = match &self.condition {
+            Condition::Clients(_) | Condition::Of(Scope::Observed, _) => true,
+            Condition::OneValue(_)
+            | Condition::Of(Scope::Nodes | Scope::WithoutMessages | Scope::Whole, _) => false,
+        };
+        looks_there && matches!(self.kind, Kind::Always | Kind::Sometimes)
+    }
+}
+
+impl fmt::Debug for Property {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} {:?}", self.kind, self.name)
+    }
+}
+
+/// The options of a [`Recovery`], without types.
+#[derive(Clone)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is an option of its own"
+)]
+pub(crate) struct Plan {
+    pub(crate) when: Option<Condition>,
+    pub(crate) failures: Vec<NodeSet>,
+    /// The cut that lasts throughout the recovery.
+    pub(crate) cut: Option<Cut>,
+    pub(crate) steadiness: Option<Steadiness>,
+    pub(crate) probe: Option<Probe>,
+    pub(crate) has_history: bool,
+    pub(crate) has_calls: bool,
+    pub(crate) delivers: bool,
+    pub(crate) restarts: bool,
+}
+
+impl Default for Plan {
+    fn default() -> Self {
+        Self {
+            when: None,
+            failures: Vec::new(),
+            cut: None,
+            steadiness: None,
+            probe: None,
+            has_history: true,
+            has_calls: true,
+            delivers: true,
+            restarts: false,
+        }
+    }
+}
+
+/// The demand that a goal stays reached, and that a value stays the same: [`Recovery::then_keeps`].
+#[derive(Clone)]
+pub(crate) struct Steadiness {
+    pub(crate) period: Within,
+    value: Arc<dyn Fn(&Parts<'_>) -> u64 + Send + Sync>,
+}
+
+impl Steadiness {
+    /// The hash of the value in a state.
+    pub(crate) fn value(&self, parts: &Parts<'_>) -> u64 {
+        let _running = Running::new(Code::Property);
+        (self.value)(parts)
+    }
+}
+
+/// A new call that is made once a recovery has reached its goal. The call succeeds when a node
+/// emits an event for which `serves` is true, or when the condition `until` holds.
+#[derive(Clone)]
+pub(crate) struct Probe {
+    pub(crate) contacts: NodeSet,
+    /// The index of the call among the probes of the world.
+    pub(crate) call: usize,
+    pub(crate) serves: Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>,
+    pub(crate) until: Option<Condition>,
+}
+
+/// The options of a [recovery](crate::world::recovery), for
+/// [`World::recovers_with`](crate::world::World::recovers_with).
+#[must_use]
+pub struct Recovery<M, G> {
+    pub(crate) plan: Plan,
+    /// The calls that the world's recoveries make after reaching their goals, without duplicates.
+    pub(crate) probes: Vec<AnyValue>,
+    pub(crate) types: PhantomData<fn(M, G)>,
+}
+
+impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
+    /// Requires the goal to be reached even if up to `count` of `nodes` fail permanently. Those
+    /// nodes crash in the state from which the recovery starts, regardless of the budget of
+    /// crashes, and all messages in flight are lost. Ordered links lose only those nodes' messages.
+    pub fn despite(mut self, count: usize, nodes: NodeSet) -> Self {
+        self.plan.failures.extend(subsets(count, nodes));
+        self
+    }
+
+    /// Counts the goal as reached only if it then stays true for this `period`, during which the
+    /// `value` does not change. With the term as the value, a cluster fails that elects one leader
+    /// after another, though it has a leader now and then.
+    ///
+    /// The period does not count towards the bound of the recovery. It is finite, so choose one
+    /// that is several times the longest timeout of the protocol.
+    pub fn then_keeps<V: Hash>(
+        mut self,
+        period: impl Into<Within>,
+        value: impl Fn(&Snapshot<'_, M, G>) -> V + Send + Sync + 'static,
+    ) -> Self {
+        self.plan.steadiness = Some(Steadiness {
+            period: period.into(),
+            value: Arc::new(move |parts| fingerprint(&value(&Snapshot::new(parts)))),
+        });
+        self
+    }
+
+    /// Requires that a new `call` is served once the goal is reached. This matters because a goal
+    /// such as "every call returns" can be met without serving anybody.
+    ///
+    /// The call is made at one running contact after another, until a node emits an event for which
+    /// `serves` is true. The recovery's bound starts afresh for this call. The ghost records
+    /// neither the call nor its events.
+    pub fn then_serves(
+        self,
+        contacts: NodeSet,
+        call: M::Call,
+        serves: impl Fn(&M::Event) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.probe(
+            contacts,
+            call,
+            Arc::new(move |event| serves(event.typed())),
+            None,
+        )
+    }
+
+    /// As [`Recovery::then_serves`], but the call is made at every running contact, and succeeds
+    /// when `goal` is true of the nodes.
+    pub fn then_reaches(
+        self,
+        contacts: NodeSet,
+        call: M::Call,
+        goal: impl Fn(&[&Node<M>]) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.probe(
+            contacts,
+            call,
+            Arc::new(|_| false),
+            Some(Condition::nodes(goal)),
+        )
+    }
+
+    fn probe(
+        mut self,
+        contacts: NodeSet,
+        call: M::Call,
+        serves: Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>,
+        until: Option<Condition>,
+    ) -> Self {
+        let call = AnyValue::new(call);
+        let known = self.probes.iter().position(|other| *other == call);
+        let call = known.unwrap_or_else(|| {
+            self.probes.push(call);
+            self.probes.len() - 1
+        });
+        self.plan.probe = Some(Probe {
+            contacts,
+            call,
+            serves,
+            until,
+        });
+        self
+    }
+
+    /// Requires a recovery only from states in which `condition` is true. The world also gets a
+    /// `sometimes` property that such a state exists.
+    pub fn when(
+        mut self,
+        condition: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.plan.when = Some(Condition::whole(condition));
+        self
+    }
+
+    /// Declares that the goal does not read the ghost. The ghost is then not updated during the
+    /// recovery, which is much cheaper.
+    pub fn without_history(mut self) -> Self {
+        self.plan.has_history = false;
+        self
+    }
+
+    /// Stops the clients: they make no further scripted calls during the recovery.
+    pub fn without_calls(mut self) -> Self {
+        self.plan.has_calls = false;
+        self
+    }
+
+    /// Tries only the recovery in which the messages in flight are lost, and not the one in which
+    /// they arrive. This is much cheaper and hardly weaker, since the state after their arrival is
+    /// also a state of the world, from which a recovery starts.
+    ///
+    /// This has no effect on [ordered links](crate::Network::Ordered), where the messages arrive.
+    pub fn without_messages(mut self) -> Self {
+        self.plan.delivers = false;
+        self
+    }
+
+    /// Crashes and restarts every node first, so that the recovery depends only on the disks. This
+    /// suits worlds that leave out the memory and the timers that are needed only for progress.
+    pub fn from_disks(mut self) -> Self {
+        self.plan.restarts = true;
+        self.without_messages()
+    }
+}
+
+/// The subsets of 1 to `count` nodes, smallest first.
+fn subsets(count: usize, nodes: NodeSet) -> Vec<NodeSet> {
+    let mut sets = vec![NodeSet::EMPTY];
+    for node in nodes {
+        let open = sets.clone().into_iter().filter(|set| set.len() < count);
+        sets.extend(open.map(|set| set.union(NodeSet::from_iter([node]))));
+    }
+    sets.sort_by_key(|set| set.len());
+    sets.split_off(1)
+}

@@ -1,0 +1,600 @@
+//! Recovery: the fair schedule without faults that follows the last fault.
+//!
+//! `recovers` asks of *every* reachable state: if nothing more goes wrong, is the goal reached, and
+//! how soon? The schedule is this one:
+//!
+//! 1. The cut heals, and every node that is down restarts from its disk. Byzantine nodes fall
+//!    silent. [Bounds](crate::world::bounded) are lifted, so that a bound such as a highest term cannot
+//!    prevent progress.
+//! 2. The messages in flight are either all lost or all delivered once more. Both cases are tried,
+//!    and both must reach the goal. From then on every message arrives once, in the order of
+//!    sending, before any timer fires.
+//! 3. Timers fire in the order in which they are due, by
+//!    [`Machine::delay`](quorate_machine::Machine::delay). Node *i* of *n* takes the delay that
+//!    lies *(i + 1) / (n + 1)* of the way through the range, which breaks ties as random delays
+//!    would.
+//! 4. Clients continue their scripts, and call their contacts in turn. A call that is
+//!    [refused](crate::world::ghost::Ghost::is_refusal) is retried at the next contact. Once all contacts
+//!    have refused, the client waits until a timer fires.
+//!
+//! [Ordered links](crate::Network::Ordered) lose nothing without a fault, and the search itself
+//! tries every fault. So there the messages in flight always arrive, except those of a node that
+//! the recovery crashes and those that a lasting cut blocks. Links have no capacity in a recovery.
+//!
+//! [`Recovery`](crate::world::property::Recovery) can require more: that the goal is reached while some
+//! nodes are permanently down, that the goal stays true, and that a new call is served afterwards.
+//! [`World::tolerates_cuts`](crate::world::World::tolerates_cuts) runs the same schedule while a
+//! cut lasts: the messages that the cut blocks are lost.
+//!
+//! This is one fair schedule, not all of them. If it succeeds from every state, the goal is always
+//! reachable. If it fails, the cluster misses its goal although no fault remains. stateright's
+//! `eventually` would quantify over all schedules, but it misses cycles, and paths that join a
+//! state which it has already visited.
+//!
+//! This module defines the schedule, and prints it in traces. The search runs a faster, equivalent
+//! implementation, `engine/recovery.rs`.
+
+use std::collections::{HashMap, VecDeque};
+use std::time::Duration;
+
+use quorate_machine::{NodeId, NodeSet};
+
+use crate::report::narration::{deviation, failure, sentence_in};
+use crate::report::step::Step;
+use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::input::NodeInput;
+use crate::world::node::Status;
+use crate::world::property::{Condition, Kind, Plan, Probe, Property, Steadiness, Within};
+use crate::world::state::{AnyEnvelope, Client, WorldState};
+use crate::world::value::{AnyValue, Shared, fingerprint};
+
+/// After this many deliveries and calls without a timer in between, the exchange of messages is
+/// considered endless, and the recovery fails.
+pub(crate) const DELIVERIES_MAX: u32 = 10_000;
+
+/// Delays are capped at thirty days, so that their sums do not overflow.
+const DELAY_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+
+/// The conditions under which one recovery starts.
+#[derive(Clone, Copy)]
+pub(crate) struct Start<'a> {
+    /// The goal and the plan: one of the [recoveries](Property::recoveries) of a property.
+    pub(crate) case: &'a Property,
+    /// True if the messages in flight are delivered, false if they are lost.
+    pub(crate) delivers: bool,
+    /// The nodes that are permanently down.
+    pub(crate) failed: NodeSet,
+}
+
+/// The outcome of the period during which a goal must stay true.
+pub(crate) enum Watched {
+    /// The goal held throughout, and the value was the same.
+    Steady,
+    /// The goal became false or the value changed, after timers with a total of this `cost`. No
+    /// period that begins before the change can be steady, so the recovery continues from here.
+    Changed { cost: u64 },
+    /// A machine failed, or messages caused each other without end.
+    Failed,
+}
+
+/// The first recovery from `state` that does not reach the goal within `limit`.
+pub(crate) fn failing<'a>(
+    world: &AnyWorld,
+    state: &WorldState,
+    limit: Within,
+    property: &'a Property,
+) -> Option<Start<'a>> {
+    let mut cases = property.recoveries().iter();
+    cases.find_map(|case| failing_start(world, state, limit, case))
+}
+
+fn failing_start<'a>(
+    world: &AnyWorld,
+    state: &WorldState,
+    limit: Within,
+    case: &'a Property,
+) -> Option<Start<'a>> {
+    let plan = &case.plan;
+    if (plan.when.as_ref()).is_some_and(|when| !when.holds(&state.parts())) {
+        return None;
+    }
+    let is_reliable = world.faults.network.is_ordered();
+    let arrive = (plan.delivers && !is_reliable).then_some((true, NodeSet::EMPTY));
+    let failures = plan.failures.iter().map(|failed| (is_reliable, *failed));
+    let starts = [(is_reliable, NodeSet::EMPTY)]
+        .into_iter()
+        .chain(arrive)
+        .chain(failures);
+    let mut starts = starts.map(|(delivers, failed)| Start {
+        case,
+        delivers,
+        failed,
+    });
+    starts.find(|start| !Schedule::new(world, state, *start, None).recovers(limit))
+}
+
+/// True if the faults with which a recovery begins lose a message in flight on an ordered link.
+pub(crate) fn breaks_link(plan: &Plan, failed: NodeSet, sent: &AnyEnvelope) -> bool {
+    let is_cut = (plan.cut.as_ref()).is_some_and(|cut| cut.blocks(sent.from, sent.to));
+    is_cut || plan.restarts || failed.contains(sent.from) || failed.contains(sent.to)
+}
+
+/// The steps of a recovery, as lines for a trace.
+pub(crate) fn lines(
+    world: &AnyWorld,
+    state: &WorldState,
+    limit: Within,
+    start: Start<'_>,
+) -> Vec<String> {
+    let is_lost = |sent: &Shared<AnyEnvelope>| breaks_link(&start.case.plan, start.failed, sent);
+    let fate = if !start.delivers {
+        "are lost"
+    } else if world.faults.network.is_ordered() && state.network.iter().any(is_lost) {
+        "arrive, except where a crash or the cut breaks their link"
+    } else {
+        "arrive"
+    };
+    let log = vec![format!("The messages on their way {fate}.")];
+    let mut schedule = Schedule::new(world, state, start, Some(log));
+    schedule.recovers(limit);
+    schedule.log.unwrap_or_default()
+}
+
+/// A fair schedule, after the last fault or under a lasting cut, that does not reach its goal.
+#[derive(Clone, Debug, Default, serde::Serialize)]
+#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
+pub(crate) struct Recorded {
+    /// True if the messages that were sent before the schedule arrive, false if they are lost.
+    delivers: bool,
+    /// The nodes that stay down.
+    down: Vec<u64>,
+    /// The cut that lasts throughout the schedule, as a sentence without its full stop.
+    cut: Option<String>,
+    /// The first steps of the schedule.
+    steps: Vec<Step>,
+    /// The number of further steps.
+    omitted: usize,
+    /// The reason why the schedule is given up.
+    end: String,
+    /// The panic or the violated local invariant that ends the schedule, if one does.
+    pub(crate) failure: Option<String>,
+}
+
+impl Recorded {
+    const STEPS_MAX: usize = 40;
+
+    fn push(&mut self, step: impl FnOnce() -> Step) {
+        if self.steps.len() < Self::STEPS_MAX {
+            self.steps.push(step());
+        } else {
+            self.omitted += 1;
+        }
+    }
+}
+
+/// Records the first recovery from `state` that fails. Returns `None` if all succeed, or if the
+/// property is not a `recovers` property.
+pub(crate) fn record(
+    world: &AnyWorld,
+    state: &WorldState,
+    property: &Property,
+) -> Option<Recorded> {
+    let Kind::Recovers { within } = property.kind else {
+        return None;
+    };
+    let start = failing(world, state, within, property)?;
+    let mut schedule = Schedule::new(world, state, start, Some(Vec::new()));
+    schedule.recovers(within);
+    Some(Recorded {
+        delivers: start.delivers,
+        down: start.failed.iter().map(|node| node.0).collect(),
+        cut: start.case.plan.cut.as_ref().map(ToString::to_string),
+        end: schedule.log?.pop()?,
+        failure: schedule.state.environment.failure.as_deref().map(failure),
+        ..schedule.recorded
+    })
+}
+
+/// The time after which a timer fires in a recovery.
+pub(crate) fn delay(world: &AnyWorld, id: NodeId, timer: &AnyValue) -> Duration {
+    let range = (world.machine(id)).map_or(Duration::ZERO..Duration::ZERO, |m| m.delay(timer));
+    let range = range.start.min(DELAY_MAX)..range.end.min(DELAY_MAX);
+    let width = range.end.saturating_sub(range.start);
+    let nodes = u32::try_from(world.len()).unwrap_or(u32::MAX);
+    let place = u32::try_from(id.0).unwrap_or(u32::MAX).saturating_add(1);
+    range.start + width * place / nodes.saturating_add(1)
+}
+
+/// The calls attempted during a recovery, each as the client's index, the position in its script,
+/// and the node that was called.
+#[derive(Default)]
+pub(crate) struct Attempts(smallvec::SmallVec<[(usize, u32, NodeId); 8]>);
+
+impl Attempts {
+    /// Chooses a contact that has not refused the next call of a client.
+    pub(crate) fn choose(
+        &mut self,
+        client: usize,
+        at: Client,
+        contacts: NodeSet,
+    ) -> Option<NodeId> {
+        let fresh = || {
+            contacts
+                .iter()
+                .filter(|node| !self.0.contains(&(client, at.next, *node)))
+        };
+        let node = fresh().nth((client + at.next as usize).checked_rem(fresh().count())?)?;
+        self.0.push((client, at.next, node));
+        Some(node)
+    }
+
+    /// The refused attempts at each client's current call.
+    pub(crate) fn refused(&self, clients: &[Client]) -> Vec<(usize, u32, NodeId)> {
+        let is_refused = |(client, next, node): &(usize, u32, NodeId)| {
+            clients
+                .get(*client)
+                .is_some_and(|at| at.next == *next && at.waiting != Some(*node))
+        };
+        self.0.iter().copied().filter(is_refused).collect()
+    }
+
+    /// Forgets the refusals of idle clients when a timer fires, so that those clients try all their
+    /// contacts again.
+    pub(crate) fn on_timer(&mut self, clients: &[Client]) {
+        let refused = self.refused(clients).into_iter();
+        let waiting = (0..)
+            .zip(clients)
+            .filter_map(|(client, at)| Some((client, at.next, at.waiting?)));
+        self.0 = refused
+            .filter(|(client, ..)| clients[*client].waiting.is_some())
+            .chain(waiting)
+            .collect();
+    }
+}
+
+/// A recovery in progress. The network of `state` is empty: the messages are queued in `in_flight`
+/// instead, in the order of sending.
+struct Schedule<'a> {
+    world: &'a AnyWorld,
+    goal: &'a Condition,
+    plan: &'a Plan,
+    state: WorldState,
+    now: Duration,
+    /// The number of timers that have fired on the way to the present goal.
+    fired: u32,
+    due: Vec<(Duration, NodeId, AnyValue)>,
+    in_flight: VecDeque<Shared<AnyEnvelope>>,
+    /// The new call that must be served after the goal is reached. `None` until that phase begins.
+    probe: Option<&'a Probe>,
+    is_served: bool,
+    attempts: Attempts,
+    log: Option<Vec<String>>,
+    /// The steps, if there is a log.
+    recorded: Recorded,
+}
+
+impl<'a> Schedule<'a> {
+    fn new(
+        world: &'a AnyWorld,
+        state: &WorldState,
+        start: Start<'a>,
+        log: Option<Vec<String>>,
+    ) -> Self {
+        let plan = &start.case.plan;
+        let is_ordered = world.faults.network.is_ordered();
+        let in_flight = state.network.iter().filter(|sent| {
+            start.delivers && !(is_ordered && breaks_link(plan, start.failed, sent))
+        });
+        let mut schedule = Self {
+            world: world.recovering(),
+            goal: &start.case.condition,
+            plan,
+            state: state.clone().without_messages(),
+            now: Duration::ZERO,
+            fired: 0,
+            due: Vec::new(),
+            in_flight: in_flight.cloned().collect(),
+            probe: None,
+            is_served: false,
+            attempts: Attempts::default(),
+            log,
+            recorded: Recorded::default(),
+        };
+        schedule.state.environment.adversary.retire();
+        for (id, node) in (0..).map(NodeId).zip(&mut schedule.state.nodes) {
+            if (plan.restarts || start.failed.contains(id))
+                && let Some(crashed) = node.crashed()
+            {
+                if schedule.log.is_some() {
+                    schedule
+                        .recorded
+                        .push(|| Step::new(world, state, &Action::Crash(id)));
+                }
+                *node = crashed;
+                world.observe_crash(&mut schedule.state.environment, id);
+            }
+        }
+        for (id, node) in (0..).map(NodeId).zip(schedule.state.nodes.clone()) {
+            match node.status() {
+                Status::Up => schedule.set(id, &node.timers()),
+                Status::Down { .. } if !start.failed.contains(id) => {
+                    schedule.act(&Action::Restart { node: id, lost: 0 });
+                }
+                Status::Down { .. } | Status::Byzantine => {}
+            }
+        }
+        schedule
+    }
+
+    /// Runs the recovery. Returns true if the goal is reached within `limit`, and the plan's new
+    /// call, if it has one, is then served.
+    fn recovers(&mut self, limit: Within) -> bool {
+        if !self.run(limit, self.plan.steadiness.as_ref(), Self::is_at_goal) {
+            return false;
+        }
+        let Some(probe) = &self.plan.probe else {
+            return true;
+        };
+        self.probe = Some(probe);
+        self.due.clear();
+        for (id, node) in (0..).map(NodeId).zip(self.state.nodes.clone()) {
+            self.set(id, &node.timers());
+        }
+        let call = &self.world.probes[probe.call];
+        for node in probe.contacts.intersection(self.state.running().collect()) {
+            if !self.is_served {
+                self.note(|| format!("a new client calls {node}: {call:?}"));
+                if self.log.is_some() {
+                    self.recorded
+                        .push(|| Step::probe(self.world, &self.state, node, call));
+                }
+                self.step(node, &NodeInput::Call(call));
+                if !self.settle() {
+                    return false;
+                }
+            }
+        }
+        self.run(limit, None, |at| {
+            at.is_served
+                || (probe.until.as_ref()).is_some_and(|until| until.holds(&at.state.parts()))
+        })
+    }
+
+    /// Runs until the goal is reached. False if that takes more than `limit`.
+    fn run(
+        &mut self,
+        limit: Within,
+        steadiness: Option<&Steadiness>,
+        goal: impl Fn(&Self) -> bool,
+    ) -> bool {
+        let mut seen = HashMap::new();
+        let mut spent = 0;
+        let mut changes = 0;
+        self.fired = 0;
+        while spent <= limit.budget() {
+            if !self.settle() {
+                return false;
+            }
+            if goal(self) {
+                match steadiness.map_or(Watched::Steady, |it| self.watch(limit, it)) {
+                    Watched::Steady => return true,
+                    Watched::Failed => return false,
+                    Watched::Changed { cost } => {
+                        self.note(|| "The goal was reached, but does not last.".to_owned());
+                        spent = spent.saturating_add(cost);
+                        changes += 1;
+                        continue;
+                    }
+                }
+            }
+            if self.log.is_some()
+                && let Some(before) = seen.insert(self.fingerprint(), self.fired)
+            {
+                self.note(|| format!("The same again from timer {} on, for ever.", before + 1));
+                return false;
+            }
+            let before = self.now;
+            if !self.fire() {
+                self.note(|| "No timer is set: nothing more happens.".to_owned());
+                return false;
+            }
+            spent += limit.cost(self.now.saturating_sub(before));
+        }
+        let now = self.now;
+        self.note(|| {
+            let unsteady = match changes {
+                0 => String::new(),
+                1 => " The goal was reached once, but did not last.".to_owned(),
+                _ => format!(" The goal was reached {changes} times, but never lasted."),
+            };
+            format!(
+                "Not {limit}: given up at {now:.1?}.{unsteady} If it only takes longer, raise the \
+                 bound."
+            )
+        });
+        false
+    }
+
+    fn is_at_goal(&self) -> bool {
+        self.refused().is_empty() && self.goal.holds(&self.state.parts())
+    }
+
+    /// Continues from the goal for the period of `steadiness`, and checks that the goal stays true
+    /// and the value stays the same.
+    fn watch(&mut self, limit: Within, steadiness: &Steadiness) -> Watched {
+        let first = steadiness.value(&self.state.parts());
+        let (mut kept, mut cost) = (0, 0);
+        while kept < steadiness.period.budget() {
+            let before = self.now;
+            if !self.fire() {
+                break;
+            }
+            let waited = self.now.saturating_sub(before);
+            kept += steadiness.period.cost(waited);
+            cost += limit.cost(waited);
+            if !self.settle() {
+                return Watched::Failed;
+            }
+            if !self.is_at_goal() || steadiness.value(&self.state.parts()) != first {
+                return Watched::Changed { cost };
+            }
+        }
+        Watched::Steady
+    }
+
+    fn refused(&self) -> Vec<(usize, u32, NodeId)> {
+        let clients = &self.state.environment.clients;
+        self.attempts
+            .refused(if self.plan.has_calls { clients } else { &[] })
+    }
+
+    fn note(&mut self, line: impl FnOnce() -> String) {
+        if let Some(log) = &mut self.log {
+            log.push(line());
+        }
+    }
+
+    fn set(&mut self, id: NodeId, timers: &[AnyValue]) {
+        for timer in timers {
+            self.due
+                .retain(|(_, node, other)| *node != id || other != timer);
+            let delay = delay(self.world, id, timer);
+            self.due.push((self.now + delay, id, timer.clone()));
+        }
+    }
+
+    /// Takes an action at a node, if it can happen there.
+    fn act(&mut self, action: &Action) {
+        let world = self.world;
+        let Some((id, input)) = world.input(&self.state, action) else {
+            return;
+        };
+        if let Some(log) = &mut self.log
+            && world.effect_of(&self.state, id, &input).is_some()
+        {
+            self.recorded.push(|| Step::new(world, &self.state, action));
+            log.push(sentence_in(world, &self.state, action));
+            if !log.iter().any(|line| line.starts_with("    * ")) {
+                log.extend(
+                    deviation(world, &self.state, action).map(|line| format!("    * {line}")),
+                );
+            }
+        }
+        if let Action::Call { client, node } = action {
+            let environment = &mut self.state.environment;
+            if self.plan.has_history {
+                world.on_call(environment, *client, *node);
+            } else {
+                world.wait(&mut environment.clients, *client, *node);
+            }
+        }
+        self.step(id, &input);
+    }
+
+    /// Gives an input to a node. Each message that the node sends is queued, even if an equal one
+    /// was sent before.
+    fn step(&mut self, id: NodeId, input: &NodeInput<'_>) {
+        let effect = self.world.effect_of(&self.state, id, input);
+        let Some(effect) = effect.filter(|_| self.state.environment.failure.is_none()) else {
+            return;
+        };
+        for event in &effect.events {
+            self.note(|| format!("    {id} emits {event:?}"));
+            let environment = &mut self.state.environment;
+            match self.probe {
+                Some(probe) => self.is_served |= (probe.serves)(event),
+                None if self.plan.has_history => {
+                    (self.world).observe(environment, id, std::slice::from_ref(event), None);
+                }
+                None => self.world.finish(&mut environment.clients, id, event),
+            }
+        }
+        self.state.environment.failure.clone_from(&effect.failure);
+        self.state.nodes[usize::try_from(id.0).expect("a node of this world")] =
+            effect.after.clone();
+        let cut = self.plan.cut.as_ref();
+        let passes = |to| !cut.is_some_and(|cut| cut.blocks(id, to));
+        let sent = effect.sent.iter().filter(|envelope| passes(envelope.to));
+        self.in_flight.extend(sent.cloned());
+        self.set(id, &effect.timers);
+    }
+
+    /// The hash of everything that decides what happens next, when no message is in flight.
+    fn fingerprint(&self) -> u64 {
+        let due = self.due.iter();
+        let due = due.map(|(when, node, timer)| (when.saturating_sub(self.now), node, timer));
+        fingerprint(&(&self.state, due.collect::<Vec<_>>(), self.refused()))
+    }
+
+    /// Delivers messages and lets clients call until nothing is left to do. Returns false if that
+    /// does not end, or if a node fails.
+    fn settle(&mut self) -> bool {
+        for _ in 0..DELIVERIES_MAX {
+            if self.state.environment.failure.is_some() {
+                break;
+            }
+            let delivery = self.in_flight.pop_front().map(Action::Deliver);
+            match delivery.or_else(|| self.next_call()) {
+                Some(action) => self.act(&action),
+                None => return true,
+            }
+        }
+        let failure = self.state.environment.failure.clone();
+        self.note(|| match failure {
+            Some(failure) => format!("{} fails: {:?}.", failure.node, failure.bug),
+            None => "Messages cause each other without end.".to_owned(),
+        });
+
+        false
+    }
+
+    /// The next call of the first idle client that has a running contact.
+    fn next_call(&mut self) -> Option<Action> {
+        if !self.plan.has_calls || self.probe.is_some() {
+            return None;
+        }
+        let running: NodeSet = self.state.running().collect();
+        let clients = self.state.environment.clients.iter().enumerate();
+        let mut idle = clients.filter(|(_, at)| at.waiting.is_none());
+        idle.find_map(|(client, at)| {
+            self.world.call(client, *at)?;
+            let contacts = self.world.contacts_of(client).intersection(running);
+            let node = self.attempts.choose(client, *at, contacts)?;
+            Some(Action::Call { client, node })
+        })
+    }
+
+    /// Fires the timer that is due first. Returns false if no timer is set.
+    fn fire(&mut self) -> bool {
+        let state = &self.state;
+        // Forget the timers that have been cancelled since they were set.
+        self.due.retain(|(_, id, timer)| {
+            let node = state.node(*id);
+            node.is_some_and(|node| node.timers().binary_search(timer).is_ok())
+        });
+        let first = (0..self.due.len()).min_by(|a, b| self.due[*a].cmp(&self.due[*b]));
+        let Some(first) = first else {
+            return false;
+        };
+        let (when, node, timer) = self.due.remove(first);
+        self.now = when;
+        self.fired += 1;
+        self.attempts.on_timer(&self.state.environment.clients);
+        self.act(&Action::Fire { node, timer });
+        true
+    }
+}
+
+impl AnyWorld {
+    /// Evaluates a property in a state. For `recovers`, returns whether every recovery from the
+    /// state reaches the goal. For `eventually`, returns whether the goal is true in the state.
+    pub fn satisfies(&self, property: &Property, state: &WorldState) -> bool {
+        match property.kind {
+            Kind::Always | Kind::Sometimes | Kind::Eventually => {
+                property.condition.holds(&state.parts())
+            }
+            Kind::Recovers { within } => failing(self, state, within, property).is_none(),
+        }
+    }
+}
