@@ -1,33 +1,38 @@
-//! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World), or
-//! [by subsumption](crate::reductions::subsumption) over its maximal states. `stages.rs` chooses between the two.
+//! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World),
+//! or [by subsumption](crate::reductions::subsumption) over its maximal states. `stages.rs` chooses
+//! between the two.
 //!
-//! The engine finds the states that a search over [`AnyWorld::apply`](crate::world::AnyWorld::apply) finds; a
-//! test compares the two on random worlds. A state is a short vector of numbers (see `space.rs`), which
-//! `interner.rs` maps to content. The engine
+//! The engine finds the states that a search over
+//! [`AnyWorld::apply`](crate::world::AnyWorld::apply) finds; a test compares the two on random
+//! worlds. A state is a short vector of numbers (see `space.rs`), which `interner.rs` maps to
+//! content. The engine
 //!
-//! - computes each distinct step of a node once, and evaluates each property once for each distinct value of
-//!   its scope;
+//! - computes each distinct step of a node once, and evaluates each property once for each distinct
+//!   value of its scope;
 //! - searches level by level, so that a counterexample is a shortest one;
-//! - keeps 9 to 14 bytes for each visited state, and a packed vector for each state that waits to be
-//!   expanded;
+//! - keeps 9 to 14 bytes for each visited state, and a packed vector for each state that waits to
+//!   be expanded;
 //! - reports EXHAUSTED only if no state is left and nothing was cut off.
 //!
-//! States are told apart by 72-bit fingerprints, where stateright and TLC have 64. With *n* states the chance that
-//! two share one is about *n*² / 2⁷³ ([`collision`]), and every report gives it. [`Options::exact`] keeps
-//! whole state vectors instead. Results of properties are remembered by 64-bit hashes, in caches of 2²⁴ entries
-//! at most, which hide a given violation with a chance of 2⁻⁴⁰; with `exact` only those of recoveries are. Unless
-//! the search is exact, the moves of a node and the forgeries of a Byzantine one are found by 64-bit hashes of what it sees.
+//! States are told apart by 72-bit fingerprints, where stateright and TLC have 64. With *n* states
+//! the chance that two share one is about *n*² / 2⁷³ ([`collision`]), and every report states that
+//! chance. [`Options::exact`] keeps whole state vectors instead. Results of properties are
+//! remembered by 64-bit hashes, in caches of 2²⁴ entries at most, which hide a given violation with
+//! a chance of 2⁻⁴⁰; with `exact` only the results of recoveries are cached that way. Unless the
+//! search is exact, the moves of a node and the forgeries of a Byzantine node are found by 64-bit
+//! hashes of the node's view.
 //!
 //! # Traces
 //!
-//! Only a single worker that expects a violation keeps its levels. Any other search is repeated up to the level of
-//! the violation; `retrace.rs` finds the way back.
+//! A search keeps its expanded levels only if it has a single worker and expects a violation. Any
+//! other search is repeated up to the level of the violation. `retrace.rs` then walks backwards
+//! through the levels to build the trace.
 //!
 //! # Liveness
 //!
-//! [`Kind::Eventually`] is about infinite runs. Once every state is known, `cycles.rs` builds the whole state
-//! graph without reductions and looks for a fair cycle that misses the goal. It stores every transition, so
-//! it is for worlds of up to some millions of them.
+//! [`Kind::Eventually`] is about infinite runs. Once every state is known, `cycles.rs` builds the
+//! whole state graph without reductions and looks for a fair cycle that misses the goal. The graph
+//! stores every transition, which limits this check to a few million transitions.
 
 mod antichains;
 mod backlog;
@@ -94,7 +99,7 @@ const READABLE: &str = "states on disk can be read back";
 ///
 /// # Panics
 ///
-/// With the error of [`search_with`], if there is one.
+/// Panics if [`search_with`] returns an error.
 pub fn search(world: &AnyWorld, options: Options, watch: &mut Watch<'_>) -> Outcome {
     search_with(world, options, &Workers::default(), watch).unwrap_or_else(|error| raise(error))
 }
@@ -106,9 +111,9 @@ pub fn search(world: &AnyWorld, options: Options, watch: &mut Watch<'_>) -> Outc
 ///
 /// # Errors
 ///
-/// If the protocol breaks a [`Rule`](crate::error::Rule), or a property panics; if states on disk cannot be read
-/// back; if a checkpoint cannot be written, is damaged, or is of another search; if other processes are
-/// lost, or do not check the same world with the same build.
+/// If the protocol breaks a [`Rule`](crate::error::Rule), or a property panics; if states on disk
+/// cannot be read back; if a checkpoint cannot be written, is damaged, or is of another search; if
+/// other processes are lost, or do not check the same world with the same build.
 pub fn search_with(
     world: &AnyWorld,
     options: Options,
@@ -128,8 +133,8 @@ pub fn ignore_progress(_: &Progress) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-/// A shortest path to a state that decides a property: an example of a `sometimes`, a counterexample for any
-/// other.
+/// Returns a shortest path to a state that decides `property`: an example for a `sometimes`
+/// property, and a counterexample for any other kind.
 pub fn example(world: &AnyWorld, property: &str) -> Option<Vec<Action>> {
     let at = (world.properties().iter()).position(|other| other.name == property)?;
     let path = if world.properties()[at].kind == Kind::Eventually {

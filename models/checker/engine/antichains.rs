@@ -1,8 +1,9 @@
 //! The maximal sets of messages of each core, shared by all workers.
 //!
-//! [`crate::reductions::subsumption`] says what they are for. Here a core is a fingerprint, and a message is a
-//! number that all workers agree on. Many cores have the same sets, so a set is stored once for
-//! each worker that finds it, and a core with one set takes only a slot of 16 bytes.
+//! [`crate::reductions::subsumption`] explains how the search uses these sets. Here a core is a
+//! fingerprint, and a message is a number that all workers agree on. Many cores have the same sets,
+//! so a set is stored once for each worker that finds it, and a core with one set takes only a slot
+//! of 16 bytes.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,7 +19,8 @@ use super::numbers::{Fingerprint, short};
 /// The number of parts of the table, each with a lock of its own.
 const SHARDS: usize = 16;
 
-/// Marks the value of a slot as an index in [`Shard::chains`]. Any other is the number of a set.
+/// Marks the value of a slot as an index in [`Shard::chains`]. A value without this bit is the
+/// number of a set.
 const CHAIN: u32 = 1 << 31;
 
 /// The size of [`Antichains::shrunk`] in words.
@@ -67,14 +69,14 @@ struct Slot {
 /// The result of comparing a state with the antichain of its core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// No known state subsumed it, so it was added.
+    /// No known state subsumed the state, so it was added to the antichain.
     Added {
-        /// True if it subsumed known states, which were removed.
+        /// True if the new state subsumed known states, which were removed.
         replaces: bool,
     },
     /// The state is in the antichain already.
     Present,
-    /// A state with more messages subsumes it.
+    /// A known state with more messages subsumes the state.
     Subsumed,
 }
 
@@ -97,6 +99,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Key {
     #[expect(clippy::cast_possible_truncation, reason = "each word takes 32 bits")]
     pub(super) fn new(core: Fingerprint) -> Self {
+        // One bit is always set, so that no key equals the default, which marks an empty slot.
         Self([core as u32, (core >> 32) as u32, (core >> 64) as u32 | 1])
     }
 
@@ -217,7 +220,7 @@ impl Shard {
         at
     }
 
-    /// Makes room for so many more cores, with a quarter of the slots still empty.
+    /// Makes room for `more` additional cores, so that at least a quarter of the slots stay empty.
     fn reserve(&mut self, more: usize) {
         let needed = (self.cores + more) * 4 / 3 + 1;
         if needed <= self.slots.len() {

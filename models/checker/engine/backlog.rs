@@ -8,8 +8,8 @@
 //!
 //! Ranks approximate that order. The *rank* of a node is the length of the longest chain of its own
 //! steps that is known to lead to it, and the rank of a state is the sum over its nodes. Each round
-//! expands the waiting states of the least rank. In the same world that is 1.2 times as many states
-//! as are maximal.
+//! expands the waiting states of the least rank. In the same world this order expands 1.2 times as
+//! many states as are maximal.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// An empty backlog that keeps about so many bytes in memory.
+    /// An empty backlog that keeps about `room` bytes in memory.
     pub(super) fn new(room: usize) -> Self {
         // Most states wait at the next dozen ranks or so.
         Self {

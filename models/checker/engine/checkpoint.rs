@@ -1,15 +1,18 @@
 //! Checkpoints: the last complete level on disk, from which a search resumes.
 //!
-//! After each level, each worker writes `LEVEL-WORKER.keys`, the keys of its new states, and `LEVEL-WORKER.states`,
-//! the states themselves. When all are durable, `manifest` is replaced by a rename, and the states of the level
-//! before are removed. A search that is killed at any moment loses one level at most.
+//! After each level, each worker writes `LEVEL-WORKER.keys`, the keys of its new states, and
+//! `LEVEL-WORKER.states`, the states themselves. When all are durable, `manifest` is replaced by a
+//! rename, and the states of the level before are removed. A search that is killed at any moment
+//! loses one level at most.
 //!
-//! A search by subsumption removes states from its antichains, so it cannot append to what it wrote before. It writes
-//! all waiting states, and the first worker writes all antichains instead of keys. Only the last such level is kept.
+//! A search by subsumption removes states from its antichains, so it cannot append to what it wrote
+//! before. It writes all waiting states, and the first worker writes all antichains instead of
+//! keys. Only the last such level is kept.
 //!
-//! Of several processes each has a folder of its own, with the keys that it owns and the states that wait there. They
-//! commit a level in two phases: each writes `manifest.new`, and none renames it before all have written theirs. So
-//! after a crash, the last level that any process has committed is committed or prepared at every other.
+//! In a distributed search each process has its own folder, with the keys that it owns and the
+//! states that wait there. The processes commit a level in two phases: each writes `manifest.new`,
+//! and none renames it before all have written theirs. So after a crash, the last level that any
+//! process has committed is committed or prepared at every other.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
@@ -75,7 +78,8 @@ struct Share {
 
 pub(super) struct Checkpoint {
     folder: PathBuf,
-    /// A hash of the program and the world: properties are code, and may have changed in another build.
+    /// A hash of the program and the world: properties are code, and may have changed in another
+    /// build.
     identity: u64,
     hosts: Option<Hosts>,
     subsumes: bool,
@@ -106,7 +110,8 @@ fn hash_file(path: &Path) -> io::Result<u64> {
     Ok(hash)
 }
 
-/// A hash of all that can be seen of a world.
+/// Hashes the name, initial state, scripts and rules of a world. Settings inside its machines are
+/// not visible here.
 pub(super) fn hash_of(world: &AnyWorld) -> u64 {
     let rules = format!("{:?}", (Interner::new(world).rules(), &world.symmetric));
     fingerprint(&(world.name(), world.initial(), &world.scripts, rules))
@@ -126,7 +131,7 @@ fn read_manifest(path: &Path) -> io::Result<Option<Manifest>> {
     }
 }
 
-/// Refuses a folder in which other processes than these have kept a search.
+/// Refuses a folder that holds a checkpoint written with a different list of hosts.
 fn require_same_hosts(folder: &Path, hosts: &[String]) -> Result<(), String> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let parts = entries.filter(|it| it.file_name().to_string_lossy().starts_with("process-"));
@@ -197,7 +202,7 @@ impl Checkpoint {
         read_manifest(&self.folder.join(name))
     }
 
-    /// The levels in the folder.
+    /// Returns the committed level and the prepared level in the folder, where they exist.
     pub(super) fn kept(&self) -> Result<Kept, String> {
         self.reading(|| {
             let committed = self.manifest(COMMITTED)?;
@@ -213,8 +218,9 @@ impl Checkpoint {
         })
     }
 
-    /// Makes a saved level the next one of a new search, and changes no file. Returns true if the
-    /// level is only prepared here, and so is still to be [committed](Self::commit).
+    /// Loads a saved level as the next level of a new search, without changing any file. Returns
+    /// true if this process has only prepared the level, which must then still be
+    /// [committed](Self::commit).
     pub(super) fn resume(&self, stamp: Stamp, search: &mut Search<'_>) -> Result<bool, String> {
         let kept = self.kept()?;
         self.reading(|| {
@@ -234,7 +240,8 @@ impl Checkpoint {
         let Manifest { tally, share, .. } = manifest;
         let is_finished = tally.waiting == 0;
         search.tally.depth = tally.depth;
-        // Tallies are added up, so only one process may bring in the counts of all.
+        // The manifest has the totals of all processes. Tallies are summed at each barrier, so only
+        // one process may restore those totals.
         if self.hosts.as_ref().is_none_or(|it| it.process() == 0) {
             search.tally = tally;
             search.tally.is_halted = false;
@@ -291,7 +298,8 @@ impl Checkpoint {
                 }
                 frame::write(&mut states, &encoder.pack(&search.space, chunk))?;
             }
-            // A process owns other keys than those of the states that it has found.
+            // In a distributed search a process saves the keys that it owns, which are not the keys
+            // of the states that it has found.
             if let Some(added) = search.partition.as_mut().and_then(|it| it.added.as_mut()) {
                 for piece in std::mem::take(added).chunks(1 << 12) {
                     frame::write(&mut keys, &piece)?;
@@ -347,12 +355,13 @@ impl Checkpoint {
         })
     }
 
-    /// Not every system can flush a folder, so a failure is ignored.
+    /// Syncs the folder's entries to disk. Not every system supports this, so errors are ignored.
     fn flush_folder(&self) {
         drop(File::open(&self.folder).and_then(|folder| folder.sync_all()));
     }
 
-    /// Declares the prepared level complete. Of a finished search only the result stays.
+    /// Commits the prepared level and deletes the files that it supersedes. Once the search has
+    /// finished, only its result is kept.
     pub(super) fn commit(&self, tally: &Tally) -> Result<(), String> {
         self.writing(|| {
             fs::rename(self.folder.join(PREPARED), self.folder.join(COMMITTED))?;

@@ -1,7 +1,7 @@
 //! Coverage: the number of transitions by kind of event.
 //!
-//! Only transitions that change the state count. A fault that is offered but never changes anything is inert,
-//! and properties checked under it would hold vacuously.
+//! Only transitions that change the state count. A fault that is offered but never changes anything
+//! is inert, and properties checked under it would hold vacuously.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,8 +15,8 @@ use super::space::Space;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub struct TransitionCount {
-    /// The kind, such as `deliver Query`, `fire Retry`, `call Put`, `crash`, `restart`, `restart, writes lost`,
-    /// `cut`, `heal`, `reset` or `forge`.
+    /// The kind, such as `deliver Query`, `fire Retry`, `call Put`, `crash`, `restart`,
+    /// `restart, writes lost`, `cut`, `heal`, `reset` or `forge`.
     pub kind: String,
     /// Number of transitions.
     pub times: u64,
@@ -45,7 +45,8 @@ fn by_kind(times: BTreeMap<String, u64>) -> Vec<TransitionCount> {
 }
 
 impl Space<'_> {
-    /// The transitions by kind of event, with zeros for events that could happen and never changed the state.
+    /// The transitions by kind of event, with zeros for events that could happen and never changed
+    /// the state.
     pub(super) fn coverage(&self) -> Vec<TransitionCount> {
         let mut times = BTreeMap::new();
         let [cuts, heals] = self.cuts_and_healings;

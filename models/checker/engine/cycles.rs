@@ -1,14 +1,15 @@
 //! Liveness: infinite, weakly fair runs that never reach a goal.
 //!
-//! A property of the kind [`Kind::Eventually`](crate::world::property::Kind::Eventually) is violated if, on some
-//! *weakly fair* run, the goal is missed for ever from some point on. In a finite world such a run ends up in
-//! one strongly connected component of the states that miss the goal. The component is fair if, for each
-//! [`ActionId`] that requires fairness, it has a state in which the action is disabled or a transition that
-//! takes it. If a component is not fair, no part of it is: the neglected action is enabled in all of it. So
-//! it is enough to check each maximal component once.
+//! A property of the kind [`Kind::Eventually`](crate::world::property::Kind::Eventually) is
+//! violated if, on some *weakly fair* run, the goal is missed for ever from some point on. In a
+//! finite world such a run ends up in one strongly connected component of the states that miss the
+//! goal. The component is fair if, for each [`ActionId`] that requires fairness, it has a state in
+//! which the action is disabled or a transition that takes it. If a component is not fair, no part
+//! of it is: the neglected action is enabled in all of it. So it is enough to check each maximal
+//! component once.
 //!
-//! The counterexample is a *lasso*: a shortest path into the component and a fair cycle in it. If no action
-//! requires fairness, the run may stop there, and the cycle is empty.
+//! The counterexample is a *lasso*: a shortest path into the component and a fair cycle in it. If
+//! no action requires fairness, the run may stop there, and the cycle is empty.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
@@ -35,8 +36,8 @@ struct Graph {
 const OUTSIDE: u32 = u32::MAX;
 const UNSEEN: u32 = u32::MAX;
 
-/// A lasso that violates a property: indices of actions among those offered, along the path and once around
-/// the cycle.
+/// A lasso that violates a property: indices of actions among those offered, along the path and
+/// once around the cycle.
 pub(super) fn lasso(space: &mut Space<'_>, property: usize) -> Option<Vec<usize>> {
     let graph = Graph::new(space, property);
     let entry = |component: &Vec<u32>| {
@@ -111,7 +112,7 @@ impl Graph {
                 )
             });
             let mut edges: Vec<(usize, ActionId)> = actions.enumerate().collect();
-            // The order of edges decides between lassos.
+            // The order of the edges determines which of several lassos is reported.
             edges.sort_by_key(|(at, action)| match action {
                 ActionId::Deliver(_) => (0, 0),
                 ActionId::Fire(..) | ActionId::Restart(..) => (1, 0),
@@ -172,8 +173,8 @@ impl Graph {
         actions.filter(ActionId::requires_fairness).collect()
     }
 
-    /// The strongly connected components of the states that miss the goal (Tarjan's algorithm, without
-    /// recursion).
+    /// The strongly connected components of the states that miss the goal (Tarjan's algorithm,
+    /// without recursion).
     fn components(&self) -> Vec<Vec<u32>> {
         let count = self.misses.len();
         let (mut order, mut low) = (vec![UNSEEN; count], vec![0; count]);
@@ -184,7 +185,7 @@ impl Graph {
             if order[root] != UNSEEN {
                 continue;
             }
-            // States with the number of their edges that were followed.
+            // The depth-first stack: each state with the number of its edges followed so far.
             let mut path = vec![(short(root), 0)];
             while let Some((state, followed)) = path.last_mut() {
                 let (at, state_now) = (*state as usize, *state);
@@ -260,8 +261,8 @@ impl Graph {
         steps
     }
 
-    /// The order in which a cycle serves actions. Messages and timers go by their first edge, since their numbers depend on
-    /// the order in which the engine computed steps.
+    /// The order in which a cycle serves actions. Messages and timers go by their first edge, since
+    /// their numbers depend on the order in which the engine computed steps.
     fn rank(&self, action: ActionId) -> (ActionId, Option<usize>) {
         let kind = match action {
             ActionId::Deliver(_) => ActionId::Deliver(0),
@@ -293,8 +294,8 @@ impl Graph {
         steps
     }
 
-    /// A shortest path among `members` to a state for which `arrives` is true, given the state and the last
-    /// action.
+    /// A shortest path among `members` to a state for which `arrives` is true, given the state and
+    /// the last action.
     fn segment(
         &self,
         from: u32,

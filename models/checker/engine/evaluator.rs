@@ -1,8 +1,9 @@
 //! Evaluation of the properties in each visited state.
 //!
-//! Most states differ from some other only in their messages, and most properties never look at those. So a property
-//! is evaluated once for each *core*, the nodes and the environment, until it first asks for the messages, and in
-//! every state from then on. Sets of properties have a bit for the index of each.
+//! Most states differ from some other only in their messages, and most properties never look at
+//! those. So a property is evaluated once for each *core*, the nodes and the environment, until it
+//! first asks for the messages, and in every state from then on. Sets of properties have a bit for
+//! the index of each.
 
 use super::interned::Interned;
 use super::memo::Cache;
@@ -20,7 +21,8 @@ pub(super) struct Evaluator<'w> {
     properties: &'w [Property],
     /// Undecided properties.
     open: u64,
-    /// Properties of the environment alone, of the nodes alone, of the core, and of the whole state.
+    /// Properties of the environment alone, of the nodes alone, of the core, and of the whole
+    /// state.
     of_environment: u64,
     of_nodes: u64,
     of_core: u64,
@@ -39,7 +41,8 @@ pub(super) struct Evaluator<'w> {
     pending: Vec<Pending>,
 }
 
-/// A recovery in which messages arrive: its index, that of its state, its permutation and its hash.
+/// A recovery that delivers messages and awaits its cache lookup. `recovery` and `vector` are the
+/// indices of the recovery and of its starting state.
 struct Pending {
     recovery: usize,
     vector: usize,
@@ -76,7 +79,8 @@ impl<'w> Evaluator<'w> {
         new
     }
 
-    /// Begins again, with these properties.
+    /// Restarts the evaluation with the properties in the bit set `open`, and forgets which states
+    /// were evaluated.
     pub(super) fn ask(&mut self, open: u64) {
         (self.open, self.cores, self.classes) = (open, Cache::default(), Cache::default());
         self.of_pairs
@@ -84,9 +88,10 @@ impl<'w> Evaluator<'w> {
             .for_each(|(_, sets)| sets.seen = Cache::default());
     }
 
-    /// The open properties that any of these states decides, by a counterexample or by an example of a `sometimes`.
+    /// The open properties that any of these states decides, by a counterexample or by an example
+    /// of a `sometimes`.
     ///
-    /// Each lookup that misses the processor's cache is prepared in an earlier pass, so that they overlap.
+    /// Lookups are prefetched in an earlier pass, so that their cache misses overlap.
     pub(super) fn decide(
         &mut self,
         space: &Space<'_>,
@@ -119,7 +124,8 @@ impl<'w> Evaluator<'w> {
         open & !self.open
     }
 
-    /// The same for the state at an index, whose core has this hash, without its [`Pending`] recoveries.
+    /// Returns the open properties that one state decides, except for its [`Pending`] recoveries.
+    /// `at` is the index of the state in the batch, and `hash` is the hash of its core.
     #[inline]
     fn decide_one(
         &mut self,
@@ -175,6 +181,8 @@ impl<'w> Evaluator<'w> {
                 found |= u64::from(
                     property.condition.holds(&parts) == (property.kind == Kind::Sometimes),
                 ) << place;
+                // A property that reads messages may differ between states with the same core, so
+                // from now on it is evaluated in every state.
                 let has_read = u64::from(parts.were_messages_read()) << place & self.of_core;
                 self.of_state |= has_read;
                 self.read_messages |= has_read;
@@ -183,7 +191,8 @@ impl<'w> Evaluator<'w> {
         found
     }
 
-    /// The open recoveries that fail at once. Those in which messages arrive become pending.
+    /// Returns the open recovery properties that fail from this state. On unordered networks,
+    /// recoveries that deliver messages are queued in `pending` and decided later.
     #[inline]
     fn recover(
         &mut self,
@@ -241,7 +250,8 @@ impl<'w> Evaluator<'w> {
 struct PairSets<'w> {
     pairs: &'w Pairs,
     numbers: Interned<[AnyValue; 2]>,
-    /// The pairs of each node and message, a bit for each. The last bit stands for all further pairs.
+    /// The pairs of each node and message, a bit for each. The last bit stands for all further
+    /// pairs.
     of_parts: [Vec<u128>; 2],
     seen: Cache,
 }
@@ -275,6 +285,7 @@ impl<'w> PairSets<'w> {
                 .iter()
                 .fold(set, |set, part| set | known[*part as usize]);
         }
+        // Bit 127 is shared by many pairs, so a set that has it must always count as new.
         set >> 127 != 0 || self.seen.is_new(mix(mix(0, low(set)), low(set >> 64)))
     }
 }

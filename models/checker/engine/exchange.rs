@@ -1,10 +1,10 @@
 //! Exchange of states between engines.
 //!
-//! Each engine numbers nodes, messages and environments on its own. A state is sent as a vector of the
-//! sender's numbers. Before the first use of a number, the sender defines it by its origin: the step, the
-//! node and the input. The receiver computes the same step. Steps are pure functions, so both get the same
-//! content, and machines and ghosts need no encoding. The content hash of each part is sent along once and must
-//! agree, which detects a step that is not deterministic.
+//! Each engine numbers nodes, messages and environments on its own. A state is sent as a vector of
+//! the sender's numbers. Before the first use of a number, the sender defines it by its origin: the
+//! step, the node and the input. The receiver computes the same step. Steps are pure functions, so
+//! both get the same content, and machines and ghosts need no encoding. The content hash of each
+//! part is sent along once and must agree, which detects a step that is not deterministic.
 
 use serde::{Deserialize, Serialize};
 

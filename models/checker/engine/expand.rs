@@ -1,7 +1,8 @@
-//! The successors of a state: its messages are read once, and then the [moves](super::moves) of each node are made.
+//! The successors of a state: its messages are read once, and then the [moves](super::moves) of
+//! each node are made.
 //!
-//! The loops that run for every message and every move are short, so that their variables stay in registers, and seldom
-//! branch on what they read: such branches are mispredicted.
+//! The loops that run for every message and every move are short, so that their variables stay in
+//! registers, and seldom branch on the data, because such branches are often mispredicted.
 
 #![expect(clippy::needless_bitwise_bool, reason = "`&&` and `||` branch")]
 
@@ -15,7 +16,8 @@ use super::successors::{Difference, Successors};
 use crate::world::state::Adversary;
 
 impl Space<'_> {
-    /// Finds the successors of states as differences from them, for fewer than 2¹⁶ at a time, and returns the number of transitions.
+    /// Computes the successors of `states` as differences from their source states, and returns the
+    /// number of transitions. There must be fewer than 2¹⁶ states.
     pub(super) fn expand(&mut self, states: &[&StateVector], sink: &mut Successors) -> usize {
         sink.begin(self.nodes.len().max(self.node_count));
         for (index, vector) in (0..).zip(states) {
@@ -32,8 +34,8 @@ impl Space<'_> {
         sink.end(self, states)
     }
 
-    /// The successors of one state, with their keys. Their messages are in the order of their content, so the order of their own successors
-    /// depends on the world alone.
+    /// The successors of one state, with their keys. Their messages are in the order of their
+    /// content, so the order of their own successors depends on the world alone.
     pub(super) fn successors(
         &mut self,
         vector: &StateVector,
@@ -86,6 +88,8 @@ impl Space<'_> {
             let own = known[*node as usize];
             (fingerprint, *view) = (fingerprint.wrapping_add(own), low(own));
         }
+        // Advancing the clock invalidates the `seen` marks of the previous state without a pass to
+        // clear them.
         self.clock += 1;
         let (now, entries) = (self.clock, &mut self.envelopes.values[..]);
         for envelope in envelopes {
@@ -97,7 +101,8 @@ impl Space<'_> {
         source.fingerprint = fingerprint;
     }
 
-    /// Finds the keeper of each message, and adds the message to its view.
+    /// Finds the keeper of each message, the only node that keeps the message from being obsolete,
+    /// and adds the message to the keeper's view.
     #[inline(never)]
     fn find_keepers(&mut self, vector: &StateVector, source: &mut Source) {
         let (envelopes, views) = (self.parts(vector).2, &mut *source.views);
@@ -162,7 +167,8 @@ impl Space<'_> {
         }
     }
 
-    /// Adds the differences of the chosen moves, unless all that they do is to send what was sent before or is obsolete.
+    /// Adds a difference for each chosen move. Skips a move whose only effect is to send messages
+    /// that are already in the network or obsolete.
     #[inline(never)]
     #[expect(
         clippy::cast_possible_truncation,
@@ -183,6 +189,7 @@ impl Space<'_> {
                     && (self.obsolete).get(&self.interner, vector[usize::from(entry.to)], envelope);
                 let is_added = (entry.seen != now) & !is_obsolete;
                 fingerprint = fingerprint.wrapping_add(only_if(is_added, entry.fingerprint));
+                // Always write, and advance only if the message is added. This avoids a branch.
                 added[end] = envelope;
                 end += usize::from(is_added);
             }
@@ -205,7 +212,8 @@ impl Space<'_> {
         (sink.len, sink.added_len) = (len, end);
     }
 
-    /// Removes the differences from `start` on that lead to an environment which the world assumes to be unreachable.
+    /// Removes the differences from `start` on that lead to an environment which the world assumes
+    /// to be unreachable.
     pub(super) fn exclude(&mut self, before: u32, start: usize, sink: &mut Successors) {
         for at in start..std::mem::replace(&mut sink.len, start) {
             let (difference, list) = (sink.differences[at], &sink.moves.list);

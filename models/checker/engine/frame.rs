@@ -1,4 +1,4 @@
-//! Values in files and on connections: a length, a checksum, and the encoding.
+//! The framing of stored values: a length, a checksum, and the encoded value.
 
 use std::io::{self, Read, Write};
 
@@ -17,6 +17,7 @@ pub(super) fn read<T: DeserializeOwned>(from: &mut dyn Read) -> io::Result<T> {
     let (mut head, mut bytes) = ([[0; 8]; 2], Vec::new());
     from.read_exact(head.as_flattened_mut())?;
     let [len, checksum] = head.map(u64::from_le_bytes);
+    // The length may be damaged, so the buffer grows with the data instead of being preallocated.
     from.take(len).read_to_end(&mut bytes)?;
     if fingerprint(&bytes) != checksum {
         return Err(io::Error::other("a checksum is wrong"));

@@ -1,13 +1,14 @@
 //! Fused steps: an invisible step is deferred until a visible one depends on it.
 //!
-//! A step that sends nothing and emits no event changes its node alone, so no other node can tell when it
-//! happens. The network forgets nothing, so the message is still there later. Such a step is fused with the
-//! first step of its node that would differ without it: the votes of a quorum and the decision are one step,
-//! and votes that influence no message and no event are never counted.
+//! A step that sends nothing and emits no event changes its node alone, so no other node can tell
+//! when it happens. The network forgets nothing, so the message is still there later. Such a step
+//! is fused with the first step of its node that would differ without it: the votes of a quorum and
+//! the decision are one step, and votes that influence no message and no event are never counted.
 //!
-//! Invisible steps are *right movers* (Lipton, "Reduction", CACM 18(12), 1975). For quorums the idea is that
-//! of Bokor, Kinder, Serafini and Suri ("Efficient model checking of fault-tolerant distributed protocols",
-//! DSN 2011), who need a second version of each protocol; here the steps are found automatically.
+//! Invisible steps are *right movers* (Lipton, "Reduction", CACM 18(12), 1975). For quorums the
+//! idea is that of Bokor, Kinder, Serafini and Suri ("Efficient model checking of fault-tolerant
+//! distributed protocols", DSN 2011), who need a second version of each protocol; here the steps
+//! are found automatically.
 //!
 //! Nothing is deferred while the network may still be cut, since a cut could come in between.
 
@@ -31,7 +32,8 @@ impl Space<'_> {
         )
     }
 
-    /// The index of the reach of the node at `place`, and the list of its fused steps, without calls and crashes.
+    /// The index of the reach of the node at `place`, and the list of its fused steps, without
+    /// calls and crashes.
     pub(super) fn reach(
         &mut self,
         vector: &StateVector,
@@ -129,7 +131,8 @@ impl Space<'_> {
         })
     }
 
-    /// Of these steps, keeps those that need every invisible step before them, and one of each effect.
+    /// Keeps the `steps` that depend on all invisible steps before them. Of several steps with the
+    /// same effect, only the first is kept.
     fn needed_steps(&mut self, reach: u32, steps: &[(u32, u32)]) -> Vec<u32> {
         let mut kept: Vec<u32> = Vec::new();
         for (at, step) in steps {
@@ -144,8 +147,8 @@ impl Space<'_> {
         kept
     }
 
-    /// True if the last invisible step before `step` can as well follow it: then the same step is taken
-    /// without it.
+    /// True if the last invisible step before `step` could equally be taken after `step`. The
+    /// search then finds an equivalent step without that invisible step.
     fn could_follow(&mut self, reach: u32, at: u32, step: u32) -> bool {
         let after = self.stepped(step).after;
         let (node, input) = self.cause(step);

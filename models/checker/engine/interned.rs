@@ -68,7 +68,8 @@ impl<T: Eq> Interned<T> {
     }
 }
 
-/// Distinct lists of numbers in one allocation, each after its length. A list is known by its start.
+/// Interned lists of numbers in one allocation, each prefixed by its length. A list is identified
+/// by its offset.
 #[derive(Default)]
 pub(super) struct Lists {
     numbers: Vec<u32>,

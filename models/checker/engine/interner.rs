@@ -1,7 +1,7 @@
 //! Maps the numbers of the engine to content, and back.
 //!
-//! Each distinct step, observation and fact is computed here once. Nodes, messages, environments and timers
-//! are numbered separately, from zero, in the order in which they were found.
+//! Each distinct step, observation and fact is computed here once. Nodes, messages, environments
+//! and timers are numbered separately, from zero, in the order in which they were found.
 
 use std::cell::OnceCell;
 
@@ -28,7 +28,8 @@ use crate::world::state::{
 use crate::world::value::{AnyValue, Shared, fingerprint, variant};
 use crate::world::{AnyWorld, Disk};
 
-/// The fingerprint of content at an index: mixes every bit of both.
+/// Combines a content hash with an index, so that equal content at different indices has different
+/// fingerprints.
 fn placed(fingerprint: u64, place: u64) -> u64 {
     let mut hash = fingerprint ^ (place + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     hash ^= hash >> 32;
@@ -66,7 +67,7 @@ pub(super) struct Interner<'w> {
     pub(super) inspector: Option<Inspector<'w>>,
     nodes: Interned<Placed>,
     envelopes: Interned<Sent>,
-    /// Messages in the order of their content, and the index there of each.
+    /// The messages, sorted by content. `ranks` maps each message to its index in this list.
     ranked: Vec<u32>,
     ranks: Vec<u32>,
     environments: Interned<Environment>,
@@ -228,7 +229,7 @@ impl<'w> Interner<'w> {
         calls.nth(call as usize).expect("a call of this world")
     }
 
-    /// The properties of the environment alone that this one decides: a bit for the index of each.
+    /// The bit set of the properties that read only the environment and that `environment` decides.
     fn decides(&self, environment: &Environment) -> u64 {
         let parts = Parts::new(Vec::new(), Vec::new(), environment);
         let mut decided = 0;
@@ -336,7 +337,7 @@ impl<'w> Interner<'w> {
         }
     }
 
-    /// The places of the sender and the receiver of a message.
+    /// The node indices of the sender and the receiver of a message.
     pub(super) fn ends(&self, envelope: u32) -> [usize; 2] {
         let Sent { from, to, .. } = self.envelopes.get(envelope);
         [*from, *to]
@@ -358,7 +359,7 @@ impl<'w> Interner<'w> {
         envelopes.sort_unstable_by_key(|envelope| self.ranks[*envelope as usize]);
     }
 
-    /// The effect of an input on a node, unless it is impossible.
+    /// Computes the effects of an input on a node. Returns `None` if the input is not enabled.
     pub(super) fn step(&mut self, node: u32, input: Input) -> Option<Effects> {
         let Placed { place, content } = self.nodes.get(node);
         let (place, me) = (*place, NodeId(*place as u64));
@@ -472,7 +473,9 @@ impl<'w> Interner<'w> {
         self.number_environment(next)
     }
 
-    /// The number of the image of a part of another search, whose content hash is given. An environment loses its remaining faults.
+    /// Interns the image of a part of `other` under `permutation`, and returns its number here. For
+    /// a node, `hash` is the content hash of the image. An imported environment loses its remaining
+    /// fault budget.
     pub(super) fn import(
         &mut self,
         other: &Interner<'_>,
@@ -516,7 +519,7 @@ impl<'w> Interner<'w> {
         }
     }
 
-    /// The messages that a Byzantine node can forge after it received these.
+    /// The messages that a Byzantine node can forge from the `received` messages.
     pub(super) fn forgeries(&mut self, byzantine: usize, received: &[u32]) -> Vec<u32> {
         let received = received.iter();
         let seen: Vec<&AnyEnvelope> = received
@@ -533,7 +536,7 @@ impl<'w> Interner<'w> {
             .collect()
     }
 
-    /// True if a node calls a message obsolete, as its sender, its receiver, or both.
+    /// True if a node considers a message obsolete, as its sender, its receiver, or both.
     pub(super) fn is_obsolete_for(&self, node: u32, envelope: u32) -> bool {
         let (Placed { place, content }, sent) =
             (self.nodes.get(node), self.envelopes.get(envelope));
@@ -659,7 +662,8 @@ impl<'w> Interner<'w> {
 
     // Traces.
 
-    /// The actions offered after a path of indices, and the state after each, unless it changes nothing.
+    /// Replays a path of action indices. Returns the actions offered at its end, each with its
+    /// successor state, or with `None` if the action changes nothing.
     pub(super) fn offers(&mut self, path: &[usize]) -> Vec<(ActionId, Option<StateNumbers>)> {
         let (taken, _) = &self.path;
         if !path.starts_with(taken) {
@@ -708,7 +712,7 @@ fn kind_of(verb: &str, value: &AnyValue) -> String {
     format!("{verb} {}", variant(value)).trim_end().to_owned()
 }
 
-/// Ends a search whose path to a state does not lead there a second time.
+/// Aborts the search because replaying a path did not lead to the same state again.
 pub(super) fn not_replayable(world: &AnyWorld) -> ! {
     let evidence = "a path that the search found leads elsewhere when it is taken again";
     if world.is_symmetric() {
@@ -750,7 +754,7 @@ pub(super) enum NodeStatus {
 #[derive(Clone, Copy)]
 pub(super) struct SetTimer {
     pub(super) number: u32,
-    /// True if it may fire before the recovery.
+    /// True if the timer may fire before the recovery.
     pub(super) may_fire: bool,
 }
 
@@ -758,11 +762,11 @@ pub(super) struct SetTimer {
 pub(super) struct EnvironmentFacts {
     pub(super) clients: Box<[Client]>,
     pub(super) adversary: Adversary,
-    /// True after a failure. Nothing happens then.
+    /// True if a machine has failed. Such a state has no successors.
     pub(super) has_failed: bool,
     /// True if the world assumes that this environment is unreachable.
     pub(super) is_excluded: bool,
-    /// The properties of the environment alone that it decides: a bit for the index of each.
+    /// The bit set of the properties that this environment decides on its own.
     pub(super) decides: u64,
 }
 
@@ -771,7 +775,7 @@ pub(super) struct Effects {
     pub(super) after: u32,
     /// Messages in the order of sending.
     pub(super) sent: Vec<u32>,
-    /// Timers that it sets.
+    /// The timers that the step sets.
     pub(super) timers: Vec<u32>,
     /// The number of its observation, or [`super::numbers::NONE`].
     pub(super) observation: u32,
@@ -802,7 +806,7 @@ pub(super) struct Rules {
     pub(super) has_boundary: bool,
 }
 
-/// A cut: for each node, those that it does not reach.
+/// A network cut, stored as the set of nodes that each node cannot reach.
 #[derive(Debug)]
 pub(super) struct Barrier(Box<[NodeSet]>);
 

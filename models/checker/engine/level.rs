@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::numbers::{StateVector, short};
 
-/// State vectors that are expanded, sent and stored together: of each its length, then its numbers.
+/// State vectors that are expanded, sent and stored together. Each vector is prefixed by its
+/// length.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Chunk(Vec<u32>);
 
@@ -29,7 +30,8 @@ impl Chunk {
         self.0.extend_from_slice(vector);
     }
 
-    /// Writes the lowest byte of all numbers, then the next, as long as any number has more.
+    /// Packs the numbers into byte planes: the lowest byte of every number, then the second byte,
+    /// and so on. High planes that are all zero are omitted.
     fn pack(&self) -> Vec<u8> {
         let width = self.0.iter().fold(1, |bits, number| bits | number).ilog2() as usize / 8 + 1;
         let mut bytes = Vec::with_capacity(width * self.0.len());
@@ -65,11 +67,12 @@ struct Packed {
     place: Place,
 }
 
-/// A queue of states. Those beyond its memory go to an unnamed temporary file, as long as there is room for it.
+/// A queue of states. States beyond the memory budget spill to an unnamed temporary file. If that
+/// write fails, they stay in memory.
 #[derive(Default)]
 pub struct Level {
     chunks: VecDeque<Packed>,
-    /// The last states, and their number.
+    /// The chunk that is being filled, and the number of states in it.
     open: (Chunk, usize),
     states: usize,
     /// Bytes that may still be kept in memory.
@@ -78,7 +81,7 @@ pub struct Level {
 }
 
 impl Level {
-    /// An empty level that keeps so many bytes in memory.
+    /// An empty level that keeps up to `room` bytes in memory.
     pub fn new(room: usize) -> Self {
         Self {
             room,

@@ -1,4 +1,4 @@
-//! Tables of results by one word: a fingerprint, or a pair of numbers.
+//! Memo tables whose key is one machine word: a fingerprint, or a pair of numbers.
 
 use std::hash::{BuildHasherDefault, Hasher};
 use std::hint::select_unpredictable;
@@ -32,7 +32,7 @@ pub(super) fn pair(a: u32, b: u32) -> u64 {
     u64::from(a) << 32 | u64::from(b)
 }
 
-/// Scales a hash to a place below `len`.
+/// Maps a hash to an index below `len`, by a multiplication instead of a division.
 #[expect(clippy::cast_possible_truncation, reason = "less than `len`")]
 pub(super) fn scale(hash: u64, len: usize) -> usize {
     low((u128::from(hash) * len as u128) >> 64) as usize
@@ -43,10 +43,11 @@ pub(super) fn scale(hash: u64, len: usize) -> usize {
 #[repr(align(64))]
 struct Line([u32; 8], [u32; 8]);
 
-/// A number that no pair has as its second.
+/// Marks an empty slot. No pair has this value as its second number.
 const EMPTY: u32 = u32::MAX - 1;
 
-/// A map from pairs of numbers to numbers. Each first number has a few cache lines of its own, of which a lookup reads one.
+/// A map from pairs of numbers to numbers. Each first number has a few cache lines of its own, of
+/// which a lookup reads one.
 #[derive(Default)]
 pub(super) struct Memo(Vec<Box<[Line]>>);
 
@@ -61,6 +62,7 @@ impl Memo {
         let row = self.0.get(a as usize)?;
         let Line(keys, values) = row.get(Self::home(row, b))?;
         let found = (0..8).fold(0_u8, |found, at| found | u8::from(keys[at] == b) << at);
+        // Without a match, `found` has 8 trailing zeros, which is out of range and gives `None`.
         values.get(found.trailing_zeros() as usize).copied()
     }
 
@@ -96,10 +98,11 @@ struct Bucket<V, const WAYS: usize>([u64; WAYS], [V; WAYS]);
 
 const CACHE_BYTES_MAX: usize = 1 << 27;
 
-/// A map by hashes that forgets its oldest entries: it bounds the memory, and changes no result. `WAYS` entries fill a cache line.
+/// A cache keyed by hashes, which evicts its oldest entries to bound its memory. An eviction only
+/// costs a recomputation. `WAYS` entries fill one cache line.
 pub(super) struct Cache<V = (), const WAYS: usize = 8> {
     buckets: Vec<Bucket<V, WAYS>>,
-    /// Insertions since it last grew.
+    /// The number of insertions since the cache last grew.
     inserted: usize,
 }
 
@@ -118,7 +121,8 @@ impl<V: Copy + Default, const WAYS: usize> Cache<V, WAYS> {
         }
     }
 
-    /// Finds a value without branches, which would be mispredicted and keep cache misses from overlapping.
+    /// Finds a value without branches, which would be mispredicted and keep cache misses from
+    /// overlapping.
     #[inline]
     pub(super) fn get(&self, hash: u64) -> Option<V> {
         let (Bucket(keys, values), key) =
@@ -165,7 +169,7 @@ impl<V: Copy + Default, const WAYS: usize> Cache<V, WAYS> {
 }
 
 impl Cache {
-    /// Remembers a hash. False if it was remembered.
+    /// Inserts a hash. Returns false if the hash was already in the cache.
     #[inline]
     pub(super) fn is_new(&mut self, hash: u64) -> bool {
         let is_new = self.get(hash).is_none();

@@ -10,7 +10,7 @@ use super::table::Key;
 pub(super) enum Message {
     /// Asks the owner of these keys which of them are new.
     Query(Vec<Key>),
-    /// Answers the oldest open query, with indices.
+    /// Answers the oldest open query, with the indices of the new keys.
     New(Vec<usize>),
     /// Hands states and their keys to the owner of their cores, in a search by subsumption.
     Offer(Vec<Key>, Parcel),
@@ -18,7 +18,7 @@ pub(super) enum Message {
     Taken,
     /// Asks for states to expand.
     Idle,
-    /// Answers that.
+    /// Answers `Idle` with the states that the sender can spare, possibly none.
     States(Vec<Parcel>),
     /// The counts of a worker of this process, at a barrier.
     Tally(Tally),
@@ -37,7 +37,7 @@ pub(super) struct Packet {
     pub(super) message: Message,
 }
 
-/// The figures of a process for the line of progress.
+/// The figures that a process contributes to the progress line.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Status {
     /// The states that the process has found in this run.

@@ -1,8 +1,10 @@
-//! The moves of a node: the steps that it can take in a state, with the messages that each makes obsolete.
+//! The moves of a node: the steps that it can take in a state, with the messages that each makes
+//! obsolete.
 //!
-//! They depend only on the *view* of the node: itself, the messages that it can receive, those that only it keeps from
-//! being obsolete, and the calls and faults that are on offer. States that are expanded one after the other share most of
-//! their views, so the moves of recent ones are kept.
+//! The moves depend only on the *view* of the node: its own state, the messages that it can
+//! receive, the messages that it alone keeps from being obsolete, and the enabled calls and faults.
+//! Consecutively expanded states share most of their views, so the moves of recent views are
+//! cached.
 
 use std::ops::Range;
 
@@ -14,24 +16,24 @@ use super::numbers::{Fingerprint, Input, NONE, StateVector, select, short};
 use super::space::{Space, StepEntry};
 use crate::world::state::Adversary;
 
-/// The number of views that are kept, and of their moves, roughly.
+/// The maximum number of cached views. `MOVES` is the approximate limit on their moves.
 const VIEWS: usize = 1 << 13;
 const MOVES: usize = 1 << 14;
 
-/// A place that no node has.
+/// An index that no node has.
 pub(super) const NOBODY: u8 = u8::MAX;
 
-/// The notes on the state that is being expanded.
+/// Working data about the state that is being expanded.
 pub(super) struct Source {
-    /// Its index among those that are being expanded.
+    /// The index of the state in the batch that is being expanded.
     pub(super) index: u16,
     /// The fingerprint of the state.
     pub(super) fingerprint: Fingerprint,
-    /// The fingerprint of the view of each node, by its place.
+    /// The fingerprint of the view of each node, by node index.
     pub(super) views: Box<[u64; 256]>,
-    /// For each message the place that alone keeps it from being obsolete, or [`NOBODY`].
+    /// For each message, the only node that keeps it from being obsolete, or [`NOBODY`].
     pub(super) keepers: Vec<u8>,
-    /// The number of the forgeries of each Byzantine node.
+    /// For each Byzantine node, the number that identifies its set of forgeable messages.
     pub(super) forgeries: Vec<u32>,
 }
 
@@ -56,15 +58,17 @@ pub(super) struct Move {
     pub(super) after: u32,
     /// The number of its input in [`Space::inputs`].
     pub(super) input: u32,
-    /// The key of the call or the crash for [`Space::after_action`], and the observation. Each may be [`NONE`].
+    /// The key of the call or the crash for [`Space::after_action`], and the observation. Each may
+    /// be [`NONE`].
     pub(super) action: u32,
     pub(super) observation: u32,
-    /// The start in [`Moves::messages`] of those that it may add and then those that it drops, and the number of each.
+    /// The offset of this move's messages in [`Moves::messages`]: first `sent_len` messages that
+    /// the move may add, then `dropped_len` messages that it drops.
     start: u32,
     sent_len: u16,
     dropped_len: u16,
     pub(super) place: u8,
-    /// True if it is a transition even if it adds no message.
+    /// True if the move is a transition even if it adds no message.
     pub(super) changes: bool,
 }
 
@@ -94,14 +98,15 @@ impl Move {
         }
     }
 
-    /// True if it has an action or an observation.
+    /// True if the move has an action or an observation, and so may change the environment.
     #[inline]
     pub(super) fn concerns_environment(&self) -> bool {
+        // NONE has all bits set, so the AND is NONE only if both are. This saves a branch.
         self.action & self.observation != NONE
     }
 }
 
-/// A view by its fingerprint, and the index of its first move and their number.
+/// A cached view: its fingerprint, the index of its first move, and the number of its moves.
 #[derive(Clone, Copy, Default)]
 struct View {
     key: u64,
@@ -113,21 +118,22 @@ struct View {
 pub(super) struct Moves {
     views: Vec<View>,
     pub(super) list: Vec<Move>,
-    /// Indices of the moves of one state, and their number.
+    /// The indices of the current state's moves. Only the first `chosen_count` are valid.
     chosen: Vec<u32>,
     chosen_count: usize,
     messages: Vec<u32>,
     /// The most messages that a move sends.
     pub(super) sent_max: usize,
-    /// Buffers for one view: its steps, each with its action; the messages to its node, and those that only it keeps.
+    /// Buffers for one view. `steps` has each step with its action, `inbox` the messages to the
+    /// node, and `kept` the messages that only this node keeps from being obsolete.
     pub(super) steps: Vec<(u32, u32)>,
     inbox: Vec<u32>,
     kept: Vec<u32>,
 }
 
 impl Moves {
-    /// Forgets all if there are too many, or if the world has more nodes than the views are made for. Until the next call the
-    /// indices of moves stay valid.
+    /// Clears the cache if it holds too many moves, or if it must grow to suit `distinct_nodes`
+    /// node states. Indices of moves stay valid until the next call.
     pub(super) fn make_room(&mut self, distinct_nodes: usize) {
         let views = (distinct_nodes * 16).next_power_of_two().min(VIEWS);
         if MOVES < self.list.len() || self.views.len() < views {
@@ -168,7 +174,8 @@ impl Moves {
         &self.messages[made.start as usize..made.start as usize + usize::from(made.sent_len)]
     }
 
-    /// Chooses the moves at some places after `count` others. The error is the first place whose view is not recent, and the count until then.
+    /// Appends the cached moves of the nodes in `places` to the `count` moves chosen so far. On a
+    /// cache miss, the error has the index of that node and the number of moves chosen before it.
     #[inline(never)]
     pub(super) fn choose(
         &mut self,
@@ -179,6 +186,7 @@ impl Moves {
     ) -> Result<(), (usize, usize)> {
         let (known, chosen) = (&self.views[..], &mut self.chosen[..]);
         for place in places {
+            // The modulo changes no index, but lets the compiler omit the bounds check.
             let key = views[place % 256] ^ offers;
             let view = &known[scale(key, known.len())];
             if view.key != key {
@@ -196,7 +204,8 @@ impl Moves {
     }
 }
 
-/// Writes indices after `count` others, eight at a time, and returns their number together.
+/// Writes `len` consecutive indices after the first `count` entries, and returns the new count.
+/// Indices are written eight at a time, so `indices` needs eight spare slots.
 #[inline]
 fn append(indices: &mut [u32], count: usize, [mut first, len]: [u32; 2]) -> usize {
     let (mut at, end) = (count, count + len as usize);
@@ -210,8 +219,8 @@ fn append(indices: &mut [u32], count: usize, [mut first, len]: [u32; 2]) -> usiz
 }
 
 impl Space<'_> {
-    /// Finds the moves of the node at `place`, and keeps them by the fingerprint of its view, and chooses them after `count`
-    /// others. Returns their number together.
+    /// Computes the moves of the node at `place`, caches them under the fingerprint `key` of its
+    /// view, and appends them to the `count` moves chosen so far. Returns the new count.
     #[inline(never)]
     pub(super) fn find_moves(
         &mut self,
@@ -268,12 +277,13 @@ impl Space<'_> {
             });
         }
         let bounds = [first, short(moves.steps.len())];
-        // Enough for as many at every place.
+        // `choose` never grows the buffer, so leave room for this many moves at every node, plus
+        // the spare slots that `append` writes.
         let room = moves.steps.len() * self.node_count + 8;
         if moves.chosen.len() < room {
             moves.chosen.resize(room, 0);
         }
-        // An exact search trusts no fingerprint.
+        // An exact search must not rely on fingerprints, so it caches no views.
         if !self.is_exact {
             let at = scale(key, moves.views.len());
             moves.views[at] = View { key, moves: bounds };
@@ -281,7 +291,8 @@ impl Space<'_> {
         append(&mut moves.chosen, count, bounds)
     }
 
-    /// Finds the steps of the node at `place`, each with its action: on messages, timers, restarts, calls and a crash.
+    /// Finds the steps of the node at `place`, each with its action: on messages, timers, restarts,
+    /// calls and a crash.
     #[inline(never)]
     pub(super) fn find_steps(
         &mut self,

@@ -1,7 +1,7 @@
 //! The narrow interface between a search and the connections of its processes.
 //!
-//! The crate `quorate-cluster` implements it on timely dataflow. That is a crate of its own, so
-//! that turning it on does not compile the checker again.
+//! The crate `quorate-cluster` implements this interface on timely dataflow. The crate is separate
+//! so that enabling it does not recompile the checker.
 
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ pub trait Connector: Sync {
     ///
     /// # Errors
     ///
-    /// If this process cannot listen, or the others do not come.
+    /// If this process cannot listen, or the other processes do not connect in time.
     fn connect(&self, hosts: &Hosts, deliver: Deliver) -> Result<Box<dyn Link>, NetworkError>;
 }
 

@@ -3,7 +3,8 @@
 use quorate_machine::NodeSet;
 use serde::{Deserialize, Serialize};
 
-/// A state: the numbers of the nodes in order, of the environment, and of the messages in any order.
+/// A state: the numbers of the nodes in order, of the environment, and of the messages in any
+/// order.
 pub(super) type StateVector = [u32];
 
 /// The sum of the fingerprints of the parts of a state.
@@ -22,13 +23,14 @@ pub(super) fn mix(hash: u64, word: u64) -> u64 {
     low(product) ^ low(product >> 64)
 }
 
-/// The fingerprint of a part with this content hash. Parts are few, so 64 bits tell them apart; sums of them are
-/// many, and need more.
+/// Widens the content hash of a part to a fingerprint. 64 bits suffice to distinguish the few
+/// parts, but the far more numerous states, which are sums of parts, need more.
 pub(super) fn widen(hash: u64) -> Fingerprint {
     u128::from(mix(0, hash)) << 64 | u128::from(hash)
 }
 
-/// A fingerprint or zero. The mask is hidden from the compiler, which would make a branch of it.
+/// Returns `fingerprint` if `condition` holds, and otherwise zero. The mask is hidden from the
+/// compiler, which would otherwise turn it into a branch.
 #[inline]
 pub(super) fn only_if(condition: bool, fingerprint: Fingerprint) -> Fingerprint {
     let mask = std::hint::black_box(u64::from(condition).wrapping_neg());
@@ -62,7 +64,7 @@ pub(super) fn bits(mut set: u64) -> impl Iterator<Item = usize> {
     })
 }
 
-/// The places of these nodes, in a world of `count`.
+/// The indices of `nodes` in a world of `count` nodes.
 #[inline]
 pub(super) fn places(nodes: NodeSet, count: usize) -> impl Iterator<Item = usize> {
     let ids = nodes.intersection(NodeSet::first(count)).iter();
@@ -100,7 +102,7 @@ pub(super) enum Input {
     Message(u32),
     /// A client makes this call.
     Call(u32),
-    /// The timer at this index of those that are set fires.
+    /// A timer fires. The number is its index among the node's pending timers.
     Timer(u32),
     /// The node restarts, and this number of the last writes is lost.
     Boot(u32),
@@ -138,7 +140,7 @@ pub(super) enum ActionId {
 }
 
 impl ActionId {
-    /// True if a weakly fair run must not neglect it for ever.
+    /// True if a weakly fair run must not postpone this action forever while it is enabled.
     pub(super) fn requires_fairness(&self) -> bool {
         match self {
             Self::Deliver(_)

@@ -1,13 +1,14 @@
-//! The memo of which nodes call which messages obsolete.
+//! The memo of which nodes consider which messages obsolete.
 
 use super::interner::Interner;
 use super::memo::Memo;
 use super::numbers::bits;
 
-/// Words in a row at most, of 32 messages each.
+/// The maximum number of words in a row. Each word covers 32 messages.
 const WIDTH_MAX: usize = 256;
 
-/// A row for each node, with two bits for each of the first messages: whether the answer is known, and the answer.
+/// A row for each node, with two bits for each of the first messages: whether the answer is known,
+/// and the answer.
 #[derive(Default)]
 pub(super) struct Obsolescence {
     words: Vec<u64>,
@@ -16,7 +17,7 @@ pub(super) struct Obsolescence {
 }
 
 impl Obsolescence {
-    /// True if a node calls a message obsolete, as its sender, its receiver, or both.
+    /// True if a node considers a message obsolete, as its sender, its receiver, or both.
     #[inline]
     pub(super) fn get(&mut self, interner: &Interner<'_>, node: u32, envelope: u32) -> bool {
         let column = envelope as usize / 32;
@@ -30,7 +31,7 @@ impl Obsolescence {
         self.learn(interner, node, envelope)
     }
 
-    /// Appends those of some messages that a node calls obsolete.
+    /// Appends to `selected` the `envelopes` that `node` considers obsolete.
     #[inline]
     pub(super) fn append(
         &mut self,
@@ -52,6 +53,7 @@ impl Obsolescence {
                     .map_or(0, |word| word >> (envelope % 32 * 2));
                 (known, set) = (known & pair, set * 2 + (pair & 1));
             }
+            // `known` is zero if any answer is missing from the row, so `set` may be incomplete.
             if known == 0 {
                 selected.extend(some.iter().filter(|it| self.get(interner, node, **it)));
             } else {

@@ -1,8 +1,10 @@
 //! Keys of states under a small group of permutations, without a search for the canonical one.
 //!
-//! Each part has the fingerprints of all its images side by side, so their sums are the fingerprints of all images of a
-//! state. The sum of the squares of their hashes is the same for every image, and its middle bits are the key. Without those
-//! hashes it would see only pairs of parts, and could not tell a ring of messages from one in the other direction.
+//! Each part has the fingerprints of all its images side by side, so their sums are the
+//! fingerprints of all images of a state. The sum of the squares of their hashes is the same for
+//! every image, and its middle bits are the key. Without the hashing, the sum of squares would
+//! depend on only pairs of parts, and could not tell a ring of messages from one in the other
+//! direction.
 
 use std::ops::{AddAssign, SubAssign};
 
@@ -13,10 +15,11 @@ use super::memo::WordMap;
 use super::numbers::{ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, mix, short};
 use crate::reductions::permutation::Permutation;
 
-/// The size of a group at most: three symmetric nodes, or two pairs.
+/// The maximum size of a group, which suffices for three symmetric nodes or two symmetric pairs.
 pub(super) const IMAGES: usize = 6;
 
-/// The fingerprints of all images of a part, or of some parts together. A smaller group has them again, mixed, for more bits.
+/// The fingerprints of all images of a part, or of some parts together. A smaller group fills spare
+/// lanes with rehashed copies, which gives the key more bits.
 #[derive(Clone, Copy, Default)]
 #[repr(align(16))]
 pub(super) struct Images([u64; IMAGES]);
@@ -36,7 +39,8 @@ impl SubAssign<&Self> for Images {
 }
 
 impl Images {
-    /// The key of the state whose images these are. If it were inlined, they would not stay in vector registers.
+    /// The key of the state whose images these are. If this function were inlined, the images would
+    /// not stay in vector registers.
     #[inline(never)]
     pub(super) fn key(&self) -> Fingerprint {
         let squares = self
@@ -53,7 +57,8 @@ pub(super) struct Orbits {
     /// For each permutation, the index of each other one applied after it.
     products: Vec<Vec<usize>>,
     images: [Vec<Images>; KINDS],
-    /// The first known part of each orbit and an index in `group`, by the fingerprint of that image.
+    /// Maps the fingerprint of an image to the first known part of its orbit, and to the index in
+    /// `group` of the permutation that turns that part into the image.
     known: WordMap<(u32, usize)>,
 }
 

@@ -22,11 +22,13 @@ pub enum Stop {
     Never,
     /// Stop at the end of the level of the first violation.
     AtViolation,
-    /// The same without the memory for earlier levels: a second search finds the trace.
+    /// Stop like `AtViolation`, but save memory by discarding earlier levels. A second search then
+    /// finds the trace.
     AtUnexpectedViolation,
 }
 
-/// The choice of a [search by subsumption](crate::reductions::subsumption). No world with an [`Obstacle`] gets one.
+/// The choice of a [search by subsumption](crate::reductions::subsumption). No world with an
+/// [`Obstacle`] gets one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Subsumption {
     /// Visit every state.
@@ -119,31 +121,34 @@ impl fmt::Display for Obstacle {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub struct Subsumed {
-    /// The distinct cores: the nodes and the environment of a state, and the messages to Byzantine nodes.
+    /// The distinct cores: the nodes and the environment of a state, and the messages to Byzantine
+    /// nodes.
     pub cores: usize,
-    /// The maximal states: those whose messages are no subset of another state's with the same core.
+    /// The maximal states: those whose messages are no subset of another state's with the same
+    /// core.
     pub maximal: usize,
 }
 
 /// Options of a search.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// The condition under which it stops early.
+    /// The condition under which the search stops early.
     pub stop: Stop,
     /// The choice of a search by subsumption. By default every state is visited.
     pub subsumption: Subsumption,
     /// Keep whole state vectors instead of fingerprints, so that no two states are confused.
     pub exact: bool,
-    /// Stop after coming upon about this number of states, maximal or not. If some were not expanded, the world is BOUNDED.
+    /// Stop after coming upon about this number of states, maximal or not. If some were not
+    /// expanded, the world is BOUNDED.
     pub states_max: Option<usize>,
-    /// Bytes of memory for states that wait to be expanded; 256 MB by default. The others wait in temporary files.
-    /// The set of visited states stays in memory.
+    /// Bytes of memory for states that wait to be expanded; 256 MB by default. The others wait in
+    /// temporary files. The set of visited states stays in memory.
     pub memory: Option<usize>,
     /// Report the violated property and the number of steps, but no trace.
     pub without_trace: bool,
     /// The number of distinct steps, counted from the first, that each worker computes again to
-    /// test [determinism](crate::error::Rule::Deterministic) and symmetry. One in 1,024 of the later
-    /// steps is tested whatever this number is. A test costs as much as 20 to 100 steps. From
+    /// test [determinism](crate::error::Rule::Deterministic) and symmetry. One in 1,024 of the
+    /// later steps is tested whatever this number is. A test costs as much as 20 to 100 steps. From
     /// 5,000 on, all other steps are computed twice; below that, a share of them.
     pub samples: usize,
 }
@@ -153,7 +158,7 @@ pub struct Options {
 pub struct Progress {
     /// Distinct states so far.
     pub unique: usize,
-    /// Those of them that came from a checkpoint.
+    /// The number of distinct states that were restored from a checkpoint.
     pub resumed: usize,
     /// The level that is being expanded. The initial state is level 1.
     pub depth: usize,
@@ -163,14 +168,15 @@ pub struct Progress {
     pub elapsed: Duration,
 }
 
-/// Learns how far a search is, and may stop it.
+/// A callback that receives the progress of a search, and may stop the search.
 pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + Send + 'a;
 
 /// The result of a search.
 ///
 /// After a search by subsumption, the counts in `subsumed` and which properties were decided are
-/// facts about the world. The other numbers measure the work, and vary with its order. So does
-/// whether a recovery is seen to fail that fails only from states that are not maximal.
+/// facts about the world. The other numbers measure the work, and vary with its order. If a
+/// recovery fails only from states that are not maximal, the order also determines whether that
+/// failure is found.
 #[derive(Debug)]
 pub struct Outcome {
     /// The size of the world, if it was searched by subsumption.
@@ -181,7 +187,8 @@ pub struct Outcome {
     pub unique: usize,
     /// Transitions within the boundary, plus one for the initial state.
     pub generated: usize,
-    /// Levels: states on the longest of the shortest paths. With subsumption, the number of rounds.
+    /// The number of levels, which is the number of states on the longest of the shortest paths.
+    /// With subsumption, the number of rounds.
     pub depth: usize,
     /// Transitions that lead outside the boundary and were not followed.
     pub cut_off: usize,
@@ -191,8 +198,8 @@ pub struct Outcome {
     pub elapsed: Duration,
     /// Numbers of distinct nodes, messages, environments and steps.
     pub sizes: Sizes,
-    /// Transitions by kind of event, including the kinds that never changed a state. An invisible step of
-    /// a fused world counts once for each worker that computes it.
+    /// Transitions by kind of event, including the kinds that never changed a state. An invisible
+    /// step of a fused world counts once for each worker that computes it.
     pub coverage: Vec<TransitionCount>,
     /// Size of the set of visited states, in bytes.
     pub bytes: usize,
@@ -213,8 +220,9 @@ pub struct Finding {
     pub property: &'static str,
     /// Kind of the property.
     pub kind: Kind,
-    /// Length of a shortest path to a counterexample, or to an example of a `sometimes`, if there is one. A
-    /// fused step may stand for several. With subsumption this is the round that decided the property.
+    /// Length of a shortest path to a counterexample, or to an example of a `sometimes`, if there
+    /// is one. A fused step may stand for several. With subsumption this is the round that decided
+    /// the property.
     pub steps: Option<usize>,
 }
 
@@ -265,7 +273,8 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// An upper bound on the probability that two of `unique` states share a fingerprint, or two of their `parts` a 64-bit hash.
+/// An upper bound on the probability that two of `unique` states share a fingerprint, or two of
+/// their `parts` a 64-bit hash.
 pub fn collision(unique: usize, parts: usize) -> f64 {
     #[expect(clippy::cast_precision_loss, reason = "a bound for people")]
     let (unique, parts) = (unique as f64, parts as f64);
@@ -276,7 +285,7 @@ pub fn collision(unique: usize, parts: usize) -> f64 {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Tally {
     pub(super) unique: usize,
-    /// Transitions, with those that are cut off.
+    /// The number of transitions, including those that the boundary cuts off.
     pub(super) generated: usize,
     pub(super) depth: usize,
     pub(super) cut_off: usize,
@@ -348,7 +357,7 @@ impl Tally {
             .min()
     }
 
-    /// The reason against subsumption that has shown in the states so far, if there is one.
+    /// The obstacle to subsumption that the states so far have revealed, if there is one.
     pub(super) fn obstacle(&self, properties: &[Property]) -> Option<Obstacle> {
         if self.boundary_read_messages {
             return Some(Obstacle::Boundary);

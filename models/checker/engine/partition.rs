@@ -18,12 +18,13 @@ use super::table::{Key, Table, key_of};
 /// The states in a batch for one other process, if there are few processes. A message costs
 /// several system calls and switches of threads, which a batch must outweigh.
 const BATCH_MAX: usize = 4096;
-/// The same if there are many processes, where batches would otherwise take too much memory.
+/// The minimum batch size. Batches shrink towards this size as the number of processes grows,
+/// because they would otherwise take too much memory.
 const BATCH_MIN: usize = 256;
 
 /// One worker's view of the division.
 pub(super) struct Partition {
-    /// The index of this process, and the number of all.
+    /// The index of this process among all `count` processes.
     pub(super) process: usize,
     count: usize,
     batch_len: usize,
@@ -39,8 +40,8 @@ pub(super) struct Partition {
     pub(super) added: Option<Vec<Key>>,
 }
 
-/// States in the order in which they were found. Those known to be new wait here with the others:
-/// to keep them earlier would part siblings.
+/// States in the order in which they were found. States already known to be new wait here too,
+/// because queueing them earlier would separate them from their siblings.
 #[derive(Default)]
 pub(super) struct Candidates {
     pub(super) vectors: StateVectors,
@@ -89,7 +90,8 @@ impl Partition {
         scale(low(key >> 64), self.count)
     }
 
-    /// The owner of the cores with a hash. It is mixed again, since a filter uses the same hash.
+    /// The process that owns the cores with the hash `class`. The hash is mixed again, because the
+    /// Bloom filter of the antichains uses the same hash.
     pub(super) fn owner_of_core(&self, class: u64) -> usize {
         scale(mix(1, class), self.count)
     }
@@ -145,7 +147,8 @@ impl Partition {
         self.keys.iter_mut().map(std::mem::take).collect()
     }
 
-    /// Notes the answer to the oldest open query to a process. Nothing if it fits no query.
+    /// Notes the answer to the oldest open query to a process. Returns `None` if the answer matches
+    /// no query.
     pub(super) fn note_answer(&mut self, process: usize, new: &[usize]) -> Option<()> {
         let candidates = (self.asked.iter_mut()).find(|it| it.open[process].is_some())?;
         let indices = candidates.open[process].take()?;

@@ -44,7 +44,7 @@ pub(super) struct Greeting {
     /// The options that decide what is searched, and whether there is a checkpoint.
     pub(super) options: String,
     pub(super) kept: Kept,
-    /// A random number. That of the first process tells this run from others in checkpoints.
+    /// A random number. The first process's number identifies this run in checkpoints.
     pub(super) run: u64,
 }
 

@@ -1,12 +1,15 @@
 //! Recoveries in the numbers of the engine.
 //!
-//! The schedule is that of [`crate::world::recovery`], which is the oracle in tests. A recovery is deterministic, so
-//! its result is remembered at its start and before each timer, and most recoveries soon join another one. Two
-//! states have the same recovery if the arrival of their messages leaves the same nodes, and sends and emits the same:
-//! no time has passed then, so the nodes say which timers are due when. The remaining faults never matter.
+//! The schedule is that of [`crate::world::recovery`], which is the test oracle. A recovery is
+//! deterministic, so its result is remembered at its start and before each timer, and most
+//! recoveries soon join another one. Two states have the same recovery if the arrival of their
+//! messages leaves the same nodes, and sends and emits the same messages and events. No time has
+//! passed at that point, so the nodes determine which timers are due when. The remaining faults
+//! never matter.
 //!
-//! The less a goal looks at, the fewer recoveries are distinct: only a goal that looks at the history tells
-//! them apart by it, and so for nodes that are down for good. A goal is evaluated when no message is in flight.
+//! The less a goal reads, the more recoveries share a result. The history, and the state of
+//! permanently failed nodes, distinguish recoveries only if the goal reads them. A goal is
+//! evaluated when no message is in flight.
 
 use std::time::Duration;
 
@@ -45,8 +48,9 @@ pub(super) struct Start<'a, 'w> {
 }
 
 impl<'a, 'w> Start<'a, 'w> {
-    /// The canonical permutation of a state, whichever one the search came upon, since recoveries break ties by node ids.
-    /// `sorting` is the permutation that sorts its core, or [`NONE`].
+    /// Starts from the canonical image of a state. Recoveries break ties by node id, so the result
+    /// would otherwise depend on which image the search found first. `sorting` is the permutation
+    /// that sorts its core, or [`NONE`].
     #[inline]
     pub(super) fn new(
         searched: &'a Space<'w>,
@@ -106,7 +110,8 @@ impl<'w> Recovering<'w> {
         number
     }
 
-    /// The arrivals at the node that is at `place` in the searched state. Appends their steps to `steps`.
+    /// The arrivals at the node that is at `place` in the searched state. Appends their steps to
+    /// `steps`.
     #[inline(never)]
     fn arrive(
         &mut self,
@@ -168,9 +173,10 @@ impl<'w> Recovering<'w> {
 struct Arrivals {
     /// The fingerprint of the searched node, the messages to it and the permutation.
     key: u64,
-    /// The hash of their result: the node after them, what they send and emit, and the restart before them.
+    /// The hash of the result of the steps: the final node, what they send and emit, and the
+    /// restart before them.
     hash: u64,
-    /// The bounds in [`Recoveries::steps`].
+    /// The range of the steps in [`Recoveries::steps`].
     steps: [u32; 2],
 }
 
@@ -181,21 +187,23 @@ const ARRIVALS: usize = 1 << 14;
 pub(super) struct Recoveries<'w> {
     limit: Within,
     property: &'w Property,
-    /// Hashes of what succeeds: starts, starts without some nodes, and new calls.
+    /// The hashes of the cases known to succeed: starts, starts with failed nodes, and probe calls.
     good: Cache,
-    /// The cost of the timers that fire before the goal, by the hash of a place in a recovery.
+    /// The cost of the timers that fire before the goal, by the hash of an intermediate state of a
+    /// recovery.
     known: Cache<u64, 4>,
     /// Whether the goal is reached, by the hash of the nodes and the history.
     reached: Cache<bool, 7>,
-    /// The hash of the value that must stay the same, by the same hash.
+    /// The hash of the value that must stay the same, by the hash of the nodes and the history.
     values: Cache<u64, 4>,
     schedule: Schedule<'w>,
-    /// The places that the recovery has passed, with the cost up to each.
+    /// The intermediate states of the current recovery: the cost up to each state, and its hash.
     path: Vec<(u64, u64)>,
     /// Recent arrivals by their keys, and their steps.
     arrivals: Vec<Arrivals>,
     steps: Vec<u32>,
-    /// The bounds of the steps of each node of the start, and the failures to try: none if there are any steps.
+    /// The range in `steps` for each node of the start. `failures` has the sets of nodes to fail,
+    /// and is empty if any node has a step.
     bounds: Vec<[u32; 2]>,
     failures: &'w [NodeSet],
 }
@@ -221,19 +229,20 @@ impl History {
     }
 }
 
-/// A place in a recovery.
+/// The state of a recovery in progress.
 struct Schedule<'w> {
     plan: &'w Plan,
-    /// The cut that lasts.
+    /// The cut that stays in effect throughout the recovery, if any.
     barrier: Option<Barrier>,
     nodes: Vec<u32>,
     history: History,
-    /// In the order of sending.
+    /// The messages in flight, in the order of sending.
     in_flight: Vec<u32>,
     /// The timers that are set: nanoseconds until each is due, its node, and its number.
     due: Vec<(u64, u32, u32)>,
     failed: bool,
-    /// The nodes that are down for good, a bit for each, and whether a goal has ever looked at more than the running ones.
+    /// The bit set of the nodes that are permanently down. `sees_down` is true once a goal has read
+    /// more than the running nodes.
     down: u64,
     sees_down: bool,
     attempts: Attempts,
@@ -276,8 +285,8 @@ impl<'w> Recoveries<'w> {
         &self.property.plan
     }
 
-    /// True if the recovery in which the messages of the start arrive succeeds; if there are none, that with each
-    /// further failure, too.
+    /// True if the recovery that delivers the messages of `start` succeeds. If no message has an
+    /// effect, the recovery must also succeed under each set of failures in the plan.
     pub(super) fn succeed(
         &mut self,
         recovering: &mut Recovering<'_>,
@@ -483,7 +492,8 @@ impl<'w> Recoveries<'w> {
         })
     }
 
-    /// Goes on from a goal for the period in which the goal and the value must stay.
+    /// Continues after the goal is reached, to check that the goal holds and the value is unchanged
+    /// throughout the steadiness period.
     fn watch(&mut self, space: &mut Space<'_>, steadiness: &Steadiness) -> Watched {
         let first = self.value(space, steadiness);
         let (mut kept, mut cost) = (0, 0);
@@ -515,7 +525,7 @@ impl<'w> Recoveries<'w> {
         })
     }
 
-    /// True if those of the nodes that run serve the new call.
+    /// True if the running nodes serve the probe's call.
     fn serves(&mut self, space: &mut Space<'_>, probe: &Probe) -> bool {
         self.schedule.history = WAITING;
         self.remembering(self.schedule.hash(), |this| {
@@ -558,7 +568,7 @@ impl Schedule<'_> {
         }
     }
 
-    /// Lets those of the `failing` nodes crash that run.
+    /// Crashes the `failing` nodes that are running.
     fn crash(&mut self, space: &mut Space<'_>, failing: NodeSet) {
         for place in places(failing, space.node_count) {
             let Some(crash) = space.step(self.nodes[place], Input::Crash) else {
@@ -575,7 +585,7 @@ impl Schedule<'_> {
         }
     }
 
-    /// Starts all timers, and restarts the nodes that are down but for those that `stay_down`.
+    /// Starts all timers, and restarts the nodes that are down, except those in `stay_down`.
     fn begin(&mut self, space: &mut Space<'_>, stay_down: NodeSet) {
         self.in_flight.clear();
         self.due.clear();
@@ -634,7 +644,8 @@ impl Schedule<'_> {
         result
     }
 
-    /// The hash of the history and of the nodes that matter. Hashes without the others are not used again once a goal has seen them.
+    /// Hashes the history and the nodes. Permanently failed nodes are left out until a goal reads
+    /// them. From then on they are included, so results cached without them no longer match.
     fn hash(&self) -> u64 {
         let hidden = if self.sees_down { 0 } else { self.down };
         let nodes = self.nodes.iter().enumerate().map(|(place, node)| {
@@ -649,8 +660,9 @@ impl Schedule<'_> {
         })
     }
 
-    /// The hash of a start, as far as it matters if these nodes fail. If a goal sees them for the first time in the recovery
-    /// from that start, the result is remembered by a hash that is never computed again.
+    /// Hashes the parts of a start that matter if the `failing` nodes fail. If a goal first reads
+    /// failed nodes during this very recovery, the result is cached under a hash that is never
+    /// computed again, so it cannot be reused wrongly.
     fn hash_without(&self, space: &Space<'_>, failing: NodeSet) -> u64 {
         let words = (0..).zip(&self.nodes).map(|(id, node)| {
             match (failing.contains(NodeId(id)), self.sees_down) {
@@ -714,7 +726,8 @@ impl Schedule<'_> {
         }
     }
 
-    /// Delivers messages and makes calls until none is left. False after a failure, or if deliveries never end.
+    /// Delivers messages and makes calls until none is left. False after a failure, or if
+    /// deliveries never end.
     fn settle(&mut self, space: &mut Space<'_>) -> bool {
         let mut delivered = 0;
         for _ in 0..DELIVERIES_MAX {
@@ -766,7 +779,8 @@ impl Schedule<'_> {
         Some(())
     }
 
-    /// Fires the timer that is due first, and returns the nanoseconds until then. Ties go to the first node and timer.
+    /// Fires the timer that is due first, and returns the nanoseconds until then. Ties go to the
+    /// first node and timer.
     fn fire(&mut self, space: &mut Space<'_>) -> Option<u64> {
         let (waited, place) = self
             .due

@@ -1,10 +1,12 @@
 //! Shortest traces, found backwards through the levels.
 //!
-//! Of the states that decide a property, and of the predecessors of each state, the one with the least canonical
-//! fingerprint is taken. So a trace depends on the world alone, not on the order in which states were visited.
+//! Of the states that decide a property, and of the predecessors of each state, the one with the
+//! least canonical fingerprint is taken. So a trace depends on the world alone, not on the order in
+//! which states were visited.
 //!
-//! A world may be too large for a breadth-first search to reach its violation. [`Search::long_trace`] then goes back
-//! through the states that a search by subsumption has expanded.
+//! A world may be too large for a breadth-first search to reach its violation.
+//! [`Search::long_trace`] then goes back through the states that a search by subsumption has
+//! expanded.
 
 use std::time::Instant;
 
@@ -16,8 +18,9 @@ use super::search::Search;
 use super::successors::Successors;
 
 impl Search<'_> {
-    /// A shortest trace to a state that decides a property, if there is one: indices of actions among those offered.
-    /// `steps` is its length, if known. Searches again unless the levels were kept, and the last one is the right one.
+    /// A shortest trace to a state that decides a property, if there is one: indices of actions
+    /// among those offered. `steps` is its length, if known. Searches again unless the levels were
+    /// kept, and the last one is the right one.
     pub(super) fn trace(
         &mut self,
         property: usize,
@@ -70,8 +73,8 @@ impl Search<'_> {
     }
 
     /// Searches by subsumption from the start, and returns a path to the first state that violates
-    /// the property at an index. The path is not a shortest one. This search must be new.
-    /// Nothing if no expanded state violates the property, or if `watch` halts the search.
+    /// the property at an index. The path is not a shortest one. This search must be new. Returns
+    /// `None` if no expanded state violates the property, or if `watch` halts the search.
     pub(super) fn long_trace(
         &mut self,
         property: usize,
@@ -98,7 +101,8 @@ impl Search<'_> {
             self.advance()?;
         }
         self.evaluator.ask(1 << property);
-        // Each state was expanded after the one that it came from, so one pass backwards finds all.
+        // Each state was expanded after the one that it came from, so one pass backwards finds the
+        // whole path.
         let mut states: Vec<Vec<u32>> = Vec::new();
         let mut successors = Successors::default();
         successors.saturates = true;
@@ -138,7 +142,7 @@ impl Search<'_> {
         decides
     }
 
-    /// True if one step leads from a state to a `later` one, or all steps that only send do.
+    /// True if `later` follows from `vector` by one step, or by taking all steps that only send.
     fn leads_to(
         &mut self,
         vector: &StateVector,

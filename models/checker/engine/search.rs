@@ -1,4 +1,5 @@
-//! The search of one worker: expand a chunk of the level, look its successors up, keep the new ones.
+//! The search of one worker: expand a chunk of the level, look its successors up, keep the new
+//! ones.
 
 use std::sync::Arc;
 
@@ -25,9 +26,9 @@ pub(super) struct Search<'w> {
     pub(super) space: Space<'w>,
     pub(super) symmetry: Symmetry,
     pub(super) evaluator: Evaluator<'w>,
-    /// The keys of visited states. All permutations of a state have the same.
+    /// The keys of visited states. All permutations of a state have the same key.
     pub(super) table: Arc<Table>,
-    /// The visited states themselves instead, and the index of each by its key.
+    /// Replaces `table` in an exact search: the visited states in full, and their indices by key.
     pub(super) exact: Option<(StateVectors, HashTable<u32>)>,
     /// Whether states are within the boundary.
     within: Cache<bool, 7>,
@@ -38,7 +39,7 @@ pub(super) struct Search<'w> {
     pub(super) next: Level,
     /// The expanded states, level by level, if they are kept for a trace.
     pub(super) expanded: Option<Vec<Level>>,
-    /// Bytes of a level in memory.
+    /// The number of bytes that each level may keep in memory.
     room: usize,
     pub(super) tally: Tally,
     /// Compares states with the maximal ones, if this is a search by subsumption. Its levels are
@@ -52,7 +53,9 @@ pub(super) struct Search<'w> {
     pub(super) partition: Option<Partition>,
 }
 
-/// No successors yet. States that are cut off are counted each time.
+/// Creates an empty buffer of successors. The filter of recent duplicates is off in an exact
+/// search, which trusts no fingerprint, and in a world with a boundary, where every transition that
+/// is cut off must be counted.
 fn successors(is_exact: bool, space: &Space<'_>) -> Successors {
     if is_exact || space.rules.has_boundary {
         Successors::default()
@@ -295,7 +298,7 @@ impl<'w> Search<'w> {
         self.batch = vectors;
     }
 
-    /// Lets the new states at these indices wait for their expansion.
+    /// Queues the states at the indices `new` for expansion.
     pub(super) fn keep(&mut self, vectors: &StateVectors, new: &[usize]) {
         self.tally.unique += new.len();
         let new: Vec<_> = new.iter().map(|at| vectors.get(*at).0).collect();

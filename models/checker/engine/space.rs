@@ -1,15 +1,15 @@
 //! The state space of a world, in numbers.
 //!
-//! Nodes (state, timers, unflushed writes), messages and environments (clients, ghost, adversary) are
-//! interned: there are few distinct ones, however many states there are. A state is a [`StateVector`] of
-//! their numbers.
+//! Nodes (state, timers, unflushed writes), messages and environments (clients, ghost, adversary)
+//! are interned: there are few distinct ones, however many states there are. A state is a
+//! [`StateVector`] of their numbers.
 //!
-//! A step depends only on the node and its input, so it is computed once for each such pair. The fingerprint
-//! of a state is the sum of the fingerprints of its parts, so that of a successor takes a few additions,
-//! before the successor exists.
+//! A step depends only on the node and its input, so it is computed once for each such pair. The
+//! fingerprint of a state is the sum of the fingerprints of its parts, so that of a successor takes
+//! a few additions, before the successor exists.
 //!
-//! Numbers may differ from run to run. Fingerprints depend on content alone and are the same in every run,
-//! thread and process.
+//! Numbers may differ from run to run. Fingerprints depend on content alone and are the same in
+//! every run, thread and process.
 
 use std::cmp::Ordering;
 
@@ -56,13 +56,14 @@ pub(super) fn each_part(
 /// Marks a step that changes nothing: neither the node, nor messages, nor events.
 const STUTTERS: u32 = 1 << 31;
 
-/// Marks such a step if it sets no timer either.
+/// Marks a stuttering step that sets no timer either.
 const IDLE: u32 = 1 << 30;
 
 /// Marks a message that is obsolete for its sender as soon as it is sent.
 pub(super) const DONE_WITH: u32 = 1 << 31;
 
-/// The key of a reset for [`Space::after_action`]. No crash has it, since no node has this place.
+/// The key of a reset for [`Space::after_action`]. No crash has this key, since no node has this
+/// index.
 pub(super) const RESET: u32 = 255;
 
 /// A node, with memos that are empty until they are needed.
@@ -80,7 +81,7 @@ pub(super) struct EnvelopeEntry {
     pub(super) to: u8,
     /// The position in its queue, on a network with queues.
     pub(super) position: u32,
-    /// The clock when a state that has it was last expanded.
+    /// The value of the space's clock when a state with this message was last expanded.
     pub(super) seen: u64,
 }
 
@@ -110,9 +111,10 @@ pub(super) struct StepEntry {
     pub(super) after: u32,
     /// The number of its observation, or [`NONE`].
     pub(super) observation: u32,
-    /// The list of the messages that it may add to a state, some marked with [`DONE_WITH`].
+    /// The list of the messages that the step may add to a state, some marked with [`DONE_WITH`].
     pub(super) outgoing: u32,
-    /// The list of [`Space::effects`]: the lengths of the first two, then all three.
+    /// The list behind [`Space::effects`]: the counts of sent messages and of set timers, followed
+    /// by the sent messages, the set timers and the ended timers.
     effects: u32,
     pub(super) place: u32,
     /// The number of its input in [`Space::inputs`].
@@ -121,16 +123,16 @@ pub(super) struct StepEntry {
 
 /// An environment.
 pub(super) struct EnvironmentEntry {
-    /// The number of its clients.
+    /// The number under which the state of the clients is interned.
     clients: u32,
     pub(super) adversary: Adversary,
     has_failed: bool,
     is_excluded: bool,
     /// The calls that are possible next: the client, and the number of the call.
     pub(super) calls: Box<[(u32, u32)]>,
-    /// The fingerprint of those calls and of the faults, as far as the moves of nodes depend on them.
+    /// The fingerprint of `calls` and of the faults, as far as the moves of nodes depend on them.
     pub(super) offers: u64,
-    /// The properties of the environment alone that it decides: a bit for the index of each.
+    /// The bit set of the properties that this environment decides on its own.
     decides: u64,
     /// The environments after each cut, or after healing, once they are needed.
     pub(super) cuts: Option<Box<[u32]>>,
@@ -197,15 +199,16 @@ pub(super) struct Space<'w> {
     observations: Vec<u32>,
     /// The number of the first call of each script.
     script_starts: Vec<u32>,
-    /// The step of a node on an input, perhaps marked with [`STUTTERS`], or [`NONE`] if it is impossible. In a recovery
-    /// an [idle](IDLE) delivery counts as impossible, to save its entry.
+    /// The step of a node on an input, perhaps marked with [`STUTTERS`], or [`NONE`] if it is
+    /// impossible. In a recovery an [idle](IDLE) delivery counts as impossible, to save its entry.
     steps: Memo,
-    /// Whether a node calls a message obsolete.
+    /// Whether a node considers a message obsolete.
     pub(super) obsolete: Obsolescence,
     pub(super) stepped: Vec<StepEntry>,
     /// The node before each step, and its input.
     pub(super) causes: Vec<(u32, Input)>,
-    /// Inputs, in which a timer has its number, and how often each changed a state.
+    /// The distinct inputs. Here a timer is identified by its interned number, not by its index at
+    /// a node. `fired` counts how often each input changed a state.
     pub(super) inputs: Interned<Input>,
     pub(super) fired: Vec<u64>,
     /// The number of a message at another position in its queue.
@@ -218,7 +221,7 @@ pub(super) struct Space<'w> {
     /// Messages that Byzantine nodes can forge.
     pub(super) forgeries: Interned<Forgeries>,
     forgeries_by_view: WordMap<u32>,
-    /// True if no sets of messages are told apart by fingerprints.
+    /// True in an exact search, which never identifies a set of messages by its fingerprint.
     pub(super) is_exact: bool,
     pub(super) cuts_and_healings: [u64; 2],
     /// The number of transitions in which a link was reset.
@@ -232,18 +235,19 @@ pub(super) struct Space<'w> {
     ranks: Vec<u32>,
 }
 
-/// The messages that a Byzantine node can forge after it received some.
+/// The messages that a Byzantine node can forge from the messages that it has received.
 pub(super) struct Forgeries {
     pub(super) byzantine: usize,
     pub(super) received: Box<[u32]>,
     pub(super) forged: Box<[u32]>,
-    /// The fingerprint of those to each node.
+    /// For each node, the fingerprint of the forged messages addressed to it.
     pub(super) inboxes: Box<[u64]>,
 }
 
 /// Numbers of distinct parts of the states of a world, and of distinct steps.
 ///
-/// With several workers, the largest number of any worker: each one computes the parts that it needs.
+/// With several workers, the largest number of any worker: each one computes the parts that it
+/// needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sizes {
     /// Nodes, with their timers and disks.
@@ -417,7 +421,8 @@ impl<'w> Space<'w> {
         (vector, fingerprint)
     }
 
-    /// The actions offered after a path of indices, and the state after each, unless it changes nothing.
+    /// Replays a path of action indices. Returns the actions offered at its end, each with its
+    /// successor state, or with `None` if the action changes nothing.
     pub(super) fn offers(&mut self, path: &[usize]) -> Vec<(ActionId, Option<Printed>)> {
         let offers = self.interner.offers(path).into_iter();
         self.register(Origin::Initial);
@@ -511,7 +516,7 @@ impl<'w> Space<'w> {
         )
     }
 
-    /// The places of the sender and the receiver of a message.
+    /// The node indices of the sender and the receiver of a message.
     #[inline]
     pub(super) fn ends(&self, envelope: u32) -> (usize, usize) {
         let EnvelopeEntry { from, to, .. } = *self.envelopes.get(envelope);
@@ -548,12 +553,12 @@ impl<'w> Space<'w> {
         self.environments.get(environment).is_excluded
     }
 
-    /// True after a failure. Nothing happens then.
+    /// True if a machine has failed. Such a state has no successors.
     pub(super) fn has_failed(&self, environment: u32) -> bool {
         self.environments.get(environment).has_failed
     }
 
-    /// The properties of the environment alone that it decides: a bit for the index of each.
+    /// The bit set of the properties that `environment` decides on its own.
     pub(super) fn decides(&self, environment: u32) -> u64 {
         self.environments.get(environment).decides
     }
@@ -577,6 +582,7 @@ impl<'w> Space<'w> {
     #[inline]
     pub(super) fn effective_step(&mut self, node: u32, input: Input) -> Option<u32> {
         let step = self.marked_step(node, input);
+        // NONE has all bits set, so this test also rejects an impossible step.
         (step & STUTTERS == 0).then_some(step)
     }
 
@@ -665,14 +671,16 @@ impl<'w> Space<'w> {
         step
     }
 
-    /// False if a message is obsolete at both ends whenever this node has just sent it. Marks it if it is so for the sender.
+    /// Returns false if the message is always obsolete at both ends right after `sender` sends it.
+    /// Marks the message with `DONE_WITH` if it is obsolete for the sender.
     fn may_be_added(&mut self, sender: u32, marked: &mut u32) -> bool {
         let (envelope, (from, to)) = (*marked, self.ends(*marked));
         if !self.is_obsolete_for(sender, envelope) {
             return true;
         }
         *marked |= DONE_WITH;
-        // A Byzantine node never changes, and the first nodes have their places as numbers.
+        // A Byzantine node never changes, and the initial nodes are interned first, so its index is
+        // also its interned number.
         let is_byzantine = self.rules.byzantine.contains(NodeId(to as u64));
         from != to && !(is_byzantine && self.is_obsolete_for(short(to), envelope))
     }
@@ -686,7 +694,8 @@ impl<'w> Space<'w> {
         &self.stepped[step as usize]
     }
 
-    /// The messages of a step in the order of sending, the timers that it sets, and those that it ends.
+    /// The messages of a step in the order of sending, the timers that it sets, and those that it
+    /// ends.
     #[inline]
     pub(super) fn effects(&self, step: u32) -> [&[u32]; 3] {
         let (lengths, all) = self
@@ -704,7 +713,7 @@ impl<'w> Space<'w> {
 
     // Clients, for recoveries.
 
-    /// The number of the clients of an environment.
+    /// The number under which the state of an environment's clients is interned.
     pub(super) fn clients_of(&self, environment: u32) -> u32 {
         self.environments.get(environment).clients
     }
@@ -778,12 +787,14 @@ impl<'w> Space<'w> {
             .insert(environment, observation, after)
     }
 
-    /// The key of the call of a client to a node, or else of the crash of the node.
+    /// The key of a call by `client` to the node at `place`, or of that node's crash if `client` is
+    /// `None`.
     pub(super) fn action(client: Option<u32>, place: usize) -> u32 {
         client.map_or(0, |client| client + 1) << 8 | short(place)
     }
 
-    /// The environment after such a call, or after such a crash that the budget allows.
+    /// The environment after the call, crash or reset with the key `action`. The fault budget must
+    /// allow the action.
     #[inline]
     pub(super) fn after_action(&mut self, environment: u32, action: u32) -> u32 {
         (self.after_action.get(environment, action))
@@ -839,7 +850,7 @@ impl<'w> Space<'w> {
 
     // Obsolete messages and forged ones.
 
-    /// True if a node calls a message obsolete, as its sender, its receiver, or both.
+    /// True if a node considers a message obsolete, as its sender, its receiver, or both.
     #[inline]
     pub(super) fn is_obsolete_for(&mut self, node: u32, envelope: u32) -> bool {
         self.obsolete.get(&self.interner, node, envelope)
@@ -851,7 +862,8 @@ impl<'w> Space<'w> {
         matches!(input, Input::Message(envelope) if self.rules.byzantine.contains(sender(envelope)))
     }
 
-    /// The number of the messages that a Byzantine node can forge in a state. `view` is the fingerprint of its view.
+    /// The number that identifies the set of messages that a Byzantine node can forge in a state.
+    /// `view` is the fingerprint of its view.
     #[inline]
     pub(super) fn forgeries_in(
         &mut self,
@@ -870,7 +882,8 @@ impl<'w> Space<'w> {
         })
     }
 
-    /// The same after it received these, which are in the order of their content.
+    /// The number that identifies the set of messages that a Byzantine node can forge from the
+    /// `received` messages, which must be sorted by content.
     pub(super) fn forgeries(&mut self, byzantine: usize, received: &[u32]) -> u32 {
         let fingerprint = hash_all(byzantine as u64, received);
         let is =
@@ -900,7 +913,7 @@ impl<'w> Space<'w> {
 /// Memo of invisible steps.
 #[derive(Default)]
 pub(super) struct Fusion {
-    /// The index of the reach of a node and the list of the messages that it can receive.
+    /// Maps a node and the list of the messages that it can receive to an index in `reaches`.
     pub(super) known: Memo,
     pub(super) reaches: Vec<Reach>,
     /// The list of the fused steps of a reach on a call or a crash.
@@ -913,6 +926,7 @@ pub(super) struct Reach {
     pub(super) nodes: Box<[u32]>,
     /// The list of the fused steps on messages, timers and restarts.
     pub(super) steps: u32,
-    /// Invisible steps that lead further away: indices of the node before and after, and the step. Sorted by the second.
+    /// Invisible steps that lead further away: indices of the node before and after, and the step.
+    /// Sorted by the index of the node after the step.
     pub(super) edges: Box<[(u32, u32, u32)]>,
 }

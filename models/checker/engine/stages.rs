@@ -59,7 +59,8 @@ impl Stages<'_, '_> {
         let mut first = None;
         if self.options.subsumption == Subsumption::IfLarge {
             let outcome = self.first_states(SMALL + 1, self.options.stop)?;
-            // Where a search stops varies, so one that just manages to finish counts as large.
+            // The point at which a limited search stops varies between runs. To keep the choice
+            // deterministic, a world above the limit counts as large even if its search finished.
             let is_small = outcome.waiting == 0 && outcome.unique <= SMALL;
             let is_limited = self.options.states_max.is_some_and(|most| most <= SMALL);
             if is_small || is_limited || self.was_stopped || self.is_settled(&outcome) {
@@ -112,7 +113,8 @@ impl Stages<'_, '_> {
         Ok(outcome)
     }
 
-    /// Searches breadth first up to about so many states. That is quick, so it needs no checkpoint.
+    /// Searches breadth first up to about `states_max` states. Such a search is quick, so it needs
+    /// no checkpoint.
     fn first_states(&mut self, states_max: usize, stop: Stop) -> Result<Outcome, String> {
         let options = Options {
             stop,
@@ -232,7 +234,8 @@ fn breadth_first(
     Ok(outcome)
 }
 
-/// The actions at these indices among those that the world offers after the previous ones.
+/// Converts a path of indices into actions. Each index selects among the actions that the world
+/// offers after the previous ones.
 pub(super) fn actions(world: &AnyWorld, path: &[usize]) -> Vec<Action> {
     let mut state = world.initial();
     let mut actions = Vec::with_capacity(path.len());

@@ -57,7 +57,7 @@ impl StateVectors {
         }
     }
 
-    /// Takes some vectors out.
+    /// Removes and returns the vectors for which `takes` is true.
     pub(super) fn extract(
         &mut self,
         mut takes: impl FnMut(&StateVector, Fingerprint) -> bool,

@@ -1,5 +1,5 @@
-//! The part that one worker has in a [search by subsumption](crate::reductions::subsumption): it turns states
-//! into canonical cores and sets of messages for the shared [`Antichains`].
+//! The part that one worker has in a [search by subsumption](crate::reductions::subsumption): it
+//! turns states into canonical cores and sets of messages for the shared [`Antichains`].
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The successors of some states: first as differences from them, with their keys. Only those that are wanted are built.
+//! The successors of a batch of states. Each successor is first only a key and a difference from
+//! its source state. Its full vector is built on demand.
 
 use smallvec::SmallVec;
 
@@ -14,14 +15,15 @@ const RECENT: usize = 1 << 14;
 /// The difference of a successor from its state.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Difference {
-    /// The fingerprint of the successor, with the environment of its state as long as its own is unknown.
+    /// The fingerprint of the successor. Until `environment` is known, the fingerprint includes the
+    /// environment of the source state instead.
     pub(super) fingerprint: Fingerprint,
-    /// The index of the state among those that are being expanded, and that of the move in [`Moves::list`].
+    /// The index of the source state in the batch. `made` is the move's index in [`Moves::list`].
     pub(super) source: u16,
     pub(super) made: u32,
-    /// The environment after it; [`NONE`] as long as it is unknown.
+    /// The environment of the successor, or [`NONE`] until it has been computed.
     pub(super) environment: u32,
-    /// The start in [`Successors::added`] of the messages that it adds, and their number.
+    /// The offset in [`Successors::added`] of the `added_len` messages that the move adds.
     pub(super) added: u32,
     pub(super) added_len: u16,
 }
@@ -29,28 +31,31 @@ pub(super) struct Difference {
 /// The successors of some states of one space, as long as its reductions stay the same.
 #[derive(Default)]
 pub(super) struct Successors {
-    /// Buffers, and how much of each is used.
+    /// Reused buffers. Only the first `len` differences and `added_len` messages are valid.
     pub(super) differences: Vec<Difference>,
     pub(super) len: usize,
     pub(super) added: Vec<u32>,
     pub(super) added_len: usize,
     pub(super) source: Source,
     pub(super) moves: Moves,
-    /// Recent fingerprints: the lower half of each, at a place by the upper half.
+    /// A direct-mapped cache of recent fingerprints. The upper half of a fingerprint selects the
+    /// slot, which stores the lower half.
     recent: Option<Box<[u64; RECENT]>>,
     /// The indices of the differences that are not recent.
     fresh: Vec<u32>,
-    /// The key of each of those: its fingerprint, or that of its [orbit](Orbits).
+    /// The key of each successor in `fresh`: its fingerprint, or the key of its [orbit](Orbits).
     pub(super) keys: Vec<Fingerprint>,
     /// True if the steps that only send are taken at once: see [`Self::saturate`].
     pub(super) saturates: bool,
-    /// The states that such steps led to, and the index of the state from which each came.
+    /// The states that result from the steps that only send. `grew` has the index of each one's
+    /// source state.
     pub(super) grown: StateVectors,
     pub(super) grew: Vec<u16>,
 }
 
 impl Successors {
-    /// Leaves out successors that were seen a moment ago: steps that commute lead to most of them twice.
+    /// Creates a buffer that skips recently seen successors. Commuting steps lead to most
+    /// successors twice in quick succession.
     pub(super) fn without_recent() -> Self {
         Self {
             recent: vec![0; RECENT].try_into().ok(),
@@ -66,8 +71,8 @@ impl Successors {
         self.grew.clear();
     }
 
-    /// Takes all steps of a state that only send, if it has any, and returns whether it has. The
-    /// result subsumes the state, so the differences of the state, from `start` on, are dropped.
+    /// Takes all steps of a state that only send, and returns true if there are any. The result
+    /// subsumes the state, so the differences of the state, from `start` on, are dropped.
     pub(super) fn saturate(
         &mut self,
         space: &Space<'_>,
@@ -105,7 +110,7 @@ impl Successors {
         true
     }
 
-    /// Makes room for so many more differences.
+    /// Makes room for `more` additional differences.
     #[inline]
     pub(super) fn reserve(&mut self, more: usize) {
         if self.differences.len() < self.len + more {
@@ -117,7 +122,8 @@ impl Successors {
         }
     }
 
-    /// Completes the differences from these states, and finds the keys. Returns the number of transitions.
+    /// Completes the differences from these states, and finds the keys. Returns the number of
+    /// transitions.
     pub(super) fn end(&mut self, space: &mut Space<'_>, sources: &[&StateVector]) -> usize {
         self.add_environments(space, sources);
         self.find_fresh();
@@ -150,7 +156,8 @@ impl Successors {
         &self.added[difference.added as usize..][..usize::from(difference.added_len)]
     }
 
-    /// Finds the differences that are not recent, without a branch on what is read, so that cache misses overlap.
+    /// Finds the differences that are not recent, without a branch on what is read, so that cache
+    /// misses overlap.
     #[inline(never)]
     fn find_fresh(&mut self) {
         self.fresh.clear();

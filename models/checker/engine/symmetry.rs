@@ -1,16 +1,16 @@
 //! Symmetry reduction: one canonical fingerprint for all permutations of a state.
 //!
-//! The fingerprint of a permuted state is the sum of those of its permuted parts, and there are few distinct
-//! parts. So no state is ever permuted, and only the permutation has to be found. Symmetric nodes are sorted
-//! by [`Signature`], a hash of the state from the viewpoint of a node. The permutation that sorts them leads
-//! to the same image from every state of a class, unless signatures tie. If swapping neighbours in a tie does
-//! not change the state, any order will do; otherwise all orders are tried, and the least fingerprint is
-//! canonical.
+//! The fingerprint of a permuted state is the sum of those of its permuted parts, and there are few
+//! distinct parts. So no state is ever permuted, and only the permutation has to be found.
+//! Symmetric nodes are sorted by [`Signature`], a hash of the state from the viewpoint of a node.
+//! The permutation that sorts them leads to the same image from every state of a class, unless
+//! signatures tie. If swapping neighbours in a tie does not change the state, any order will do;
+//! otherwise all orders are tried, and the least fingerprint is canonical.
 //!
 //! Weak signatures cost time but never lose a state, since images are compared in the end.
 //!
-//! With few permutations the set of visited states has [other keys](super::orbits), which cost less. Properties, recoveries
-//! and traces always go by the canonical image.
+//! With few permutations the set of visited states has [other keys](super::orbits), which cost
+//! less. Properties, recoveries and traces always go by the canonical image.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -27,7 +27,7 @@ use super::state_vectors::StateVectors;
 use crate::reductions::permutation::Permutation;
 use crate::reductions::signature::Signature;
 
-/// Signatures that are added at once.
+/// The number of signatures that are summed in one vector operation.
 const LANES: usize = 4;
 /// The index of the permutation that changes nothing.
 const IDENTITY: u32 = 0;
@@ -46,9 +46,10 @@ pub(super) struct Symmetry {
     ends: Vec<usize>,
     /// The number of nodes.
     count: usize,
-    /// The signatures of each part, for the first members, for the next ones, and so on.
+    /// The signatures of each part, with one entry for each group of `LANES` members.
     signatures: Vec<[Vec<[u64; LANES]>; KINDS]>,
-    /// Indices in `permutations`, by the results of comparing the signatures of each pair of members.
+    /// Indices in `permutations`, by the results of comparing the signatures of each pair of
+    /// members.
     sortings: WordMap<u32>,
     /// The pairs of members of one class.
     pairs: Vec<(usize, usize)>,
@@ -63,7 +64,8 @@ pub(super) struct Symmetry {
     places: Vec<u8>,
 }
 
-/// A permutation, and the fingerprints of the images of parts. Zero stands for one that is not known yet.
+/// A permutation, and the fingerprints of the images of parts. Zero stands for one that is not
+/// known yet.
 struct Permuted {
     permutation: Permutation,
     fingerprints: [Vec<u64>; KINDS],
@@ -94,7 +96,8 @@ impl Symmetry {
         new
     }
 
-    /// Numbers all `permutations` of the world, if they are few, for the images of all parts.
+    /// Enumerates the permutation group and returns its orbits, if the number of `permutations` is
+    /// between 2 and `IMAGES`.
     pub(super) fn orbits(&mut self, permutations: usize) -> Option<Orbits> {
         (2..=IMAGES).contains(&permutations).then(|| {
             let classes = [0]
@@ -150,7 +153,8 @@ impl Symmetry {
         }
     }
 
-    /// The canonical fingerprint of a state whose own is `fingerprint`, and a permutation that leads to it.
+    /// The canonical fingerprint of a state whose own fingerprint is `fingerprint`, and a
+    /// permutation that leads to the canonical image.
     #[inline]
     pub(super) fn canonical(
         &mut self,
@@ -162,7 +166,8 @@ impl Symmetry {
         self.canonical_by(sorting, space, vector, fingerprint)
     }
 
-    /// The same, right after [`Self::sorting`].
+    /// Like `canonical`, given the result of [`Self::sorting`]. That call must come immediately
+    /// before, because its signatures are reused.
     #[inline]
     pub(super) fn canonical_by(
         &mut self,
@@ -217,7 +222,8 @@ impl Symmetry {
         least
     }
 
-    /// The permutation that sorts the members by their signatures, unless some tie or there are too many.
+    /// The permutation that sorts the members by their signatures. Returns `None` if two signatures
+    /// tie, or if there are more than 64 pairs to compare.
     #[inline]
     pub(super) fn sorting(&mut self, space: &Space<'_>, vector: &StateVector) -> Option<u32> {
         if self.is_trivial() {
@@ -254,7 +260,8 @@ impl Symmetry {
         image
     }
 
-    /// Calls `visit` with permutations, one of which leads to the canonical image. The signatures were added.
+    /// Calls `visit` with permutations, one of which leads to the canonical image. `add_signatures`
+    /// must have been called for this state.
     fn each_candidate(
         &mut self,
         space: &Space<'_>,

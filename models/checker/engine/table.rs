@@ -13,9 +13,10 @@ use super::numbers::{Fingerprint, low};
 pub(super) const BITS: i32 = 72;
 const PARTS: usize = 256;
 const SLOTS: usize = 8;
-/// Lines in one allocation: 256 KiB with the room for its alignment. One more, and mimalloc takes a quarter more memory.
+/// The number of cache lines in one allocation, which is 256 KiB including alignment padding. With
+/// one more line, mimalloc would use a quarter more memory.
 const BLOCK: usize = 4095;
-/// Lookups whose cache misses overlap.
+/// The number of lookups that are prefetched ahead, so that their cache misses overlap.
 const AHEAD: usize = 12;
 
 /// The bits of a fingerprint that the table keeps, in files and messages.
@@ -26,7 +27,7 @@ pub(super) fn key_of(fingerprint: Fingerprint) -> Key {
     std::array::from_fn(|at| bytes[at])
 }
 
-/// Fingerprints that the table takes for those from which these keys came.
+/// Widens keys to fingerprints that the table treats as equal to the original fingerprints.
 pub(super) fn fingerprints_of(keys: &[Key]) -> Vec<Fingerprint> {
     let widen = |key: &Key| {
         let mut bytes = [0; 16];
@@ -36,17 +37,18 @@ pub(super) fn fingerprints_of(keys: &[Key]) -> Vec<Fingerprint> {
     keys.iter().map(widen).collect()
 }
 
-/// A set of fingerprints that threads share: open addressing over cache lines, insertion by compare-and-swap
-/// (Laarman, van de Pol and Weber, "Boosting multi-core reachability performance with shared hash tables", FMCAD 2010).
+/// A set of fingerprints that threads share: open addressing over cache lines, insertion by
+/// compare-and-swap (Laarman, van de Pol and Weber, "Boosting multi-core reachability performance
+/// with shared hash tables", FMCAD 2010).
 ///
-/// The set grows in place, so it is never in memory twice, and leaves the allocator no gaps. Beyond a gigabyte it takes 9.1 to
-/// 10.1 bytes for each fingerprint.
+/// The set grows in place, so it is never in memory twice, and leaves the allocator no gaps. Beyond
+/// a gigabyte it takes 9.1 to 10.1 bytes for each fingerprint.
 pub struct Table {
     lines: RwLock<Lines>,
     len: AtomicUsize,
 }
 
-/// Slots that fill from the front. Zero is an empty one.
+/// One cache line of slots, filled from the front. Zero marks an empty slot.
 #[derive(Default)]
 #[repr(align(64))]
 struct Line([AtomicU64; SLOTS]);
@@ -111,7 +113,7 @@ impl Table {
         new
     }
 
-    /// Grows, unless another thread does it first.
+    /// Grows the table, unless another thread does so first.
     #[cold]
     fn grow(&self, lines: RwLockReadGuard<'_, Lines>) {
         let width = lines.width;
@@ -122,6 +124,7 @@ impl Table {
         };
         drop(lines);
         let mut lines = self.lines.write().unwrap_or_else(PoisonError::into_inner);
+        // Another thread may have grown the table while this thread held no lock.
         if lines.width == width {
             lines.widen(width + more);
         }
@@ -138,7 +141,8 @@ impl Lines {
         &self.blocks[line / BLOCK][line % BLOCK].0
     }
 
-    /// The first line of the part of a fingerprint, and the line of that part where the search for it begins.
+    /// The first line of the part of a fingerprint, and the line of that part where the search for
+    /// it begins.
     #[inline]
     fn home(&self, fingerprint: Fingerprint) -> (usize, usize) {
         let part = usize::from(fingerprint.to_le_bytes()[8]);
@@ -153,7 +157,7 @@ impl Lines {
         prefetch_index(block, at + 1);
     }
 
-    /// Adds a fingerprint. False if it was there; nothing if its part is full.
+    /// Adds a fingerprint, and returns whether it is new. Returns `None` if its part is full.
     #[inline]
     fn insert(&self, fingerprint: Fingerprint) -> Option<bool> {
         let ((first, mut at), word) = (self.home(fingerprint), low(fingerprint).max(1));
@@ -176,7 +180,8 @@ impl Lines {
         None
     }
 
-    /// Gives each part more lines. The last part moves first, so each moves to lines that are empty.
+    /// Gives each part more lines. The last part moves first, so each moves to lines that are
+    /// empty.
     fn widen(&mut self, width: usize) {
         let block = || {
             let lines: Box<[Line]> = (0..BLOCK).map(|_| Line::default()).collect();

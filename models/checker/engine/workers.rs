@@ -1,14 +1,15 @@
 //! The search level by level, by one worker or by many, in one process or in several.
 //!
-//! Each worker is an engine of its own, and the workers of a process share the set of visited keys. The worker that
-//! finds a state expands it, so that it stays near its siblings. One that runs out of states asks the others for
-//! some of theirs (see `exchange.rs`). `partition.rs` divides the states among processes.
+//! Each worker is an engine of its own, and the workers of a process share the set of visited keys.
+//! The worker that finds a state expands it, so that it stays near its siblings. One that runs out
+//! of states asks the others for some of theirs (see `exchange.rs`). `partition.rs` divides the
+//! states among processes.
 //!
-//! After each level the workers exchange their tallies, and all decide alike whether there is a next one. So counts,
-//! verdict and trace are the same for any number of them.
+//! After each level the workers exchange their tallies, and all reach the same decision on whether
+//! to continue. So counts, verdict and trace are the same for any number of workers.
 //!
-//! In a search by subsumption a level is a round, which takes the waiting states of the least rank (see `backlog.rs`),
-//! and the workers share the antichains as well.
+//! In a search by subsumption a level is a round, which takes the waiting states of the least rank
+//! (see `backlog.rs`), and the workers share the antichains as well.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher as _, RandomState};
@@ -38,7 +39,7 @@ use crate::rules::guard::{guarded, raise};
 use crate::rules::watchdog::resident_megabytes;
 use crate::world::AnyWorld;
 
-/// Chunks that change hands at a time, at most.
+/// The maximum number of chunks that a worker hands to an idle worker at a time.
 const CHUNKS_MAX: usize = 128;
 
 /// The queries or offers to one worker that may be unanswered. This bounds the memory of both ends.
@@ -59,19 +60,21 @@ const UNASKED: &str = "another process answers what was not asked";
 /// The workers of a search.
 #[derive(Clone, Debug, Default)]
 pub struct Workers {
-    /// Threads of this process; at least one is used. An [exact](Options::exact) search has only one.
+    /// Threads of this process; at least one is used. An [exact](Options::exact) search has only
+    /// one.
     pub threads: usize,
     /// The processes, if there are several.
     pub processes: Option<Processes>,
-    /// A folder in which each complete level is kept, and from which the search resumes, with any number of threads.
-    /// A search by subsumption writes all that it knows there when it is stopped, and otherwise at
-    /// most once a second, spending at most a tenth of its time on that.
-    /// One of another build or world is refused; settings inside machines cannot be seen, so put them in the name of the world.
+    /// A folder in which each complete level is kept, and from which the search resumes, with any
+    /// number of threads. A search by subsumption writes its whole state there when it is stopped,
+    /// and otherwise at most once a second, spending at most a tenth of its time on checkpoints. A
+    /// checkpoint of another build or world is refused; settings inside machines cannot be seen, so
+    /// put them in the name of the world.
     pub checkpoint: Option<PathBuf>,
 }
 
 impl Workers {
-    /// The number of threads, if the options go together.
+    /// Returns the number of threads to use, or an error if the options are incompatible.
     pub(super) fn threads_for(&self, options: Options) -> Result<usize, String> {
         if options.exact && (self.processes.is_some() || self.checkpoint.is_some()) {
             return Err("an exact search has neither several processes nor checkpoints".into());
@@ -84,7 +87,7 @@ impl Workers {
     }
 }
 
-/// The workers of this process, which are numbered from `first`, and the ways to all workers.
+/// The workers of this process, which are numbered from `first`, and the channels to all workers.
 struct Team {
     options: Options,
     first: usize,
@@ -100,7 +103,7 @@ struct Team {
     /// The resident memory of this process, as it was read last.
     megabytes: AtomicU64,
     halts: AtomicBool,
-    /// The error that another worker than the first has raised.
+    /// The error that a worker other than the first has raised.
     raised: OnceLock<CheckError>,
 }
 
@@ -270,14 +273,14 @@ pub(super) fn run<'w>(
     Ok((tally?, search))
 }
 
-/// The dealings with one other worker.
+/// The state of the communication with one other worker.
 #[derive(Default)]
 struct Peer {
-    /// The number of queries or offers that it has not answered.
+    /// The number of queries or offers that the peer has not answered.
     open: usize,
     encoder: Option<Encoder>,
     decoder: Decoder,
-    /// Its tallies, oldest first: it may be a level ahead.
+    /// The peer's tallies, oldest first. There can be several, because the peer may be ahead.
     tallies: VecDeque<Tally>,
 }
 
@@ -506,11 +509,13 @@ impl Worker<'_, '_> {
         self.search.count_waiting()?;
         let all = self.gather(false)?;
         self.search.next_level(all.least_rank);
-        // Nor must a worker ask for it too early.
+        // The second barrier keeps a worker from asking a peer for states before that peer has
+        // switched to the next level.
         self.gather(false).map(|_| all)
     }
 
-    /// Joins the tallies of all workers. A full tally has the coverage and the counts of the antichains.
+    /// Joins the tallies of all workers. A full tally has the coverage and the counts of the
+    /// antichains.
     fn gather(&mut self, is_full: bool) -> Result<Tally, String> {
         let here = self.gather_here(is_full)?;
         self.gather_processes(here)

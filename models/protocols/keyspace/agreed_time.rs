@@ -31,7 +31,7 @@ type Model = World<Variant<Replica>, NoGhost>;
 enum Host {
     Correct,
     ChecksNothing,
-    /// A seeded bug.
+    /// A seeded bug: the times in the primary's pre-prepares are not checked.
     TrustsThePrimary,
 }
 
@@ -94,7 +94,7 @@ fn at(now: u64, key: &str, action: Action) -> Operation {
     Operation::Batch(Batch::new(now, [steps.into()].into()))
 }
 
-/// A write to another key than the one with the deadline.
+/// A write to `y`, which is not the key with the deadline.
 fn write(client: u64, now: u64) -> pbft::Call {
     pbft::Call {
         call_id: client,

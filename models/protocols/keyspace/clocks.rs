@@ -138,7 +138,8 @@ impl Mutation<Member> for Bug {
 
 type Model = World<Variant<Member>, NoGhost>;
 
-/// Members of Raft, of which n0 sends so many rounds of probes before the recovery.
+/// A world of `count` Raft members, in which n0 sends `rounds` rounds of probes before the
+/// recovery.
 ///
 /// In the recovery n1 may be down, which leaves most of the running clocks right in every world.
 /// The failure of a right clock beside a wrong one can leave a tie, which no comparison decides.
@@ -175,8 +176,8 @@ fn one_wrong(wrong: NodeId) -> Model {
         })
 }
 
-/// Of five members, two have clocks that step ahead by the same time. They may agree with each
-/// other before they have heard from the others, so only the recovery is asked.
+/// Of five members, two have clocks that step ahead by the same amount. They may agree with each
+/// other before they have heard from the others, so only the recovery is checked.
 fn two_wrong() -> Model {
     members(5, 1)
         .client_at(JUDGE, [SetClock(AHEAD)])

@@ -19,7 +19,7 @@ pub(super) const NOW: u64 = 10;
 /// escaped, it is the row that holds the deadline of `x`.
 pub(super) const ESCAPED: &[u8] = b"\xff\x01x";
 
-/// A replica with the deployed limits, which takes so many commands that are no reads.
+/// A replica with the deployed limits, which accepts `commands_max` commands other than reads.
 pub(super) fn replica(commands_max: u64) -> Replica {
     Replica {
         limits: Limits::DEPLOYED,
@@ -114,7 +114,7 @@ fn conditions() -> Model {
         Action::Unchanged(1),
     ];
     let reads = reads.map(|action| on("x", action));
-    // Before the first deadline, at it, and after it.
+    // These times are before, at and after the first deadline.
     for now in [NOW, 15, 16] {
         commands.push(one_by_one(now, &reads));
         commands.push(Command::Execute(logged(now, &reads[..5])));
@@ -302,7 +302,7 @@ pub(super) fn backlog() -> Model {
     )
 }
 
-/// A replica that keeps so many stamps, and takes so many watches and writes.
+/// A replica that keeps `watches_max` stamps, and accepts `commands_max` watches and writes.
 fn keeping(watches_max: u64, commands_max: u64) -> Replica {
     let limits = Limits {
         watches_max,
@@ -371,7 +371,7 @@ fn pattern_costs() -> Model {
         ]
     };
     let script = [
-        // Much work, but within the limit.
+        // These scans take much work, but stay within the cost limit.
         alone(60, "*b".into()),
         alone(60, "a".repeat(59) + "b"),
         alone(1, "[bcdefghijklmnopqrstuvwxyz]".into()),

@@ -14,7 +14,7 @@ use crate::prelude::*;
 /// A command on another key after the deadline removes the expired key, with all of its rows, at
 /// every member that runs, after any failure that Raft tolerates.
 pub(super) const FREED: &str = "expired keys are freed";
-/// The same holds at the well-connected members while a cut lasts.
+/// Expired keys are also freed at the well-connected members while a cut lasts.
 pub(super) const FREED_UNDER_CUTS: &str = "expired keys are freed while a cut lasts";
 
 type Member = Variant<Server>;
@@ -36,8 +36,8 @@ fn has_only_later_write(member: &Node<Member>) -> bool {
     })
 }
 
-/// True if those of the `members` that run know a leader, and no node has a call left. Even a deaf
-/// node could otherwise forward the write of `x` after the later one.
+/// True if all running `members` know a leader, and no node has a pending call. Even a node that
+/// receives nothing could otherwise forward the write of `x` after the later write.
 fn are_idle(world: &Snapshot<'_, Member, History>, members: NodeSet) -> bool {
     world.running().all(|(id, state)| {
         let role = &state.volatile.raft.role;

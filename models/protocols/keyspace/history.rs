@@ -22,16 +22,17 @@ pub(super) const LINEARIZABLE: &str = "linearizable";
 /// No read misses the key until its time to live, less the difference of the clocks, has passed
 /// since the write was sent.
 pub(super) const NOT_EARLY: &str = "no key expires early";
-/// No read finds the key if it is sent later after the write's reply than the time to live and the
-/// difference of the clocks.
+/// A read must miss the key if the time between the write's reply and the read's call exceeds the
+/// time to live plus the difference of the clocks.
 pub(super) const NOT_LATE: &str = "no key outlives its deadline";
-/// No read finds the key if it is sent after another has missed it.
+/// Once a read has missed the key, no read that is sent afterwards finds the key.
 pub(super) const STAYS_EXPIRED: &str = "expired keys stay expired";
 
 pub(super) const TIME_TO_LIVE: u64 = 10;
 /// The largest difference of two clocks.
 pub(super) const DRIFT: u64 = 2;
-/// A call id is the real time of the call multiplied by this, plus a number.
+/// A call id is the real time of the call multiplied by this constant, plus a number that
+/// identifies the client and its call.
 pub(super) const TICK: CallId = 100;
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
@@ -39,7 +40,7 @@ pub(super) struct History {
     calls: histories::History<Operation, Option<Reply>>,
     /// True if the world is about one key that was written at time 0, with a deadline.
     is_timed: bool,
-    /// The real time: that of the latest call.
+    /// The real time, which is taken from the latest call.
     time: u64,
     /// The reads that were sent after another had missed the key.
     after_expiry: BTreeSet<CallId>,
@@ -69,7 +70,7 @@ impl History {
         }
     }
 
-    /// True if a transaction with a watch has committed, or else has aborted.
+    /// True if a transaction with a watch has committed (if `commits`) or aborted (otherwise).
     pub(super) fn has_watched(&self, commits: bool) -> bool {
         self.calls.operations().iter().any(|one| {
             let (Operation::Batch(batch), Some(Some(Reply::Batch(verdicts)))) =
@@ -98,6 +99,7 @@ impl History {
         if !self.is_timed {
             let is_repeated = self.calls.returned(id(call_id), reply.cloned()).is_err();
             let mut calls = self.calls.operations();
+            // A refused call must have no effect, so the history must be linearizable without it.
             calls.retain(|call| call.reply != Some(&None));
             let report = check_function(
                 Keys::default(),

@@ -33,7 +33,8 @@ fn within(limits: Limits, commands_max: u64) -> Replica {
     }
 }
 
-/// A key and a value of one byte each count 18, and a deadline 54 more.
+/// A world with tight quotas. A one-byte key with a one-byte value counts as 18 bytes, and its
+/// deadline as 54 more.
 fn quota() -> Model {
     let put = |key, value| on(key, set(value, Expiry::Never));
     let steps = [
@@ -64,8 +65,8 @@ fn quota() -> Model {
     })
 }
 
-/// The quota holds the value of `x`, and its quarter one reply with that value. `y` fits only while
-/// no such reply is remembered.
+/// The quota holds the value of `x`, and the quarter of the quota that replies may use holds one
+/// reply with that value. `y` fits only while no such reply is remembered.
 fn replies(commands_per_moment: u64) -> Model {
     let once =
         |client, serial, step| Command::Once(RequestId::new(client, serial), logged(NOW, &[step]));

@@ -76,7 +76,7 @@ impl Mutation<Server> for Bug {
                     ..
                 }),
             ) => batch.now = 0,
-            // A read works on a copy, so the key is removed from that alone.
+            // A read works on a copy, so the key is removed from the copy only.
             (
                 Self::ExpiresWithoutLog,
                 Input::Call(Call::Read {

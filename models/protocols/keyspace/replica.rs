@@ -1,8 +1,8 @@
 //! One replica without consensus, and the ghost that compares each step with the specification.
 //!
 //! Behind Raft every order of commands is a state of its own, because the log remembers it. Here
-//! orders that lead to equal keys meet, so that a world can try all short sequences of many
-//! commands.
+//! orders that lead to equal contents share one state, so that a world can try all short sequences
+//! of many commands.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::prelude::*;
 pub(super) const REPLIES: &str = "replies are as specified";
 /// The replica has the values, deadlines and sessions of the specification, and no further rows.
 pub(super) const CONTENTS: &str = "contents are as specified";
-/// The sizes by which messages are cut are upper bounds of the encodings.
+/// The size estimates by which messages are split are upper bounds on the encoded sizes.
 pub(super) const SIZES: &str = "sizes bound encodings";
 /// A check of a stamp aborts only if the key was written, or `watches_max` watches were made, since
 /// the latest watch that returned the stamp.
@@ -42,7 +42,8 @@ pub(super) struct Replica {
     pub(super) clients_max: u32,
     /// The number of commands that share a moment: one in Raft, and a whole batch in PBFT.
     pub(super) commands_per_moment: u64,
-    /// The number of commands after which only reads are taken, unless the world is finite anyway.
+    /// The number of commands after which only reads are accepted, or `None` if the world is finite
+    /// anyway.
     pub(super) commands_max: Option<u64>,
 }
 
@@ -80,9 +81,9 @@ pub(super) struct Executed {
     pub(super) command: Command,
     moment: u64,
     pub(super) reply: Reply,
-    /// The size that the protocols reckon with for the operation.
+    /// The protocols' estimate of the size of the operation.
     operation_bytes: usize,
-    /// The size that they reckon with for the reply.
+    /// The protocols' estimate of the size of the reply.
     pub(super) reply_bytes: usize,
 }
 
@@ -212,15 +213,15 @@ pub(super) struct Twin {
     pub(super) keys: Keys,
     pub(super) sessions: Sessions,
     strings: BTreeMap<String, String>,
-    /// The reply of the specification, if the replica gave another.
+    /// The reply of the specification, if the replica gave a different reply.
     missed_reply: Option<Reply>,
     has_exceeded_size: bool,
     /// The watches that clients rely on, in the worlds that judge them.
     watchers: Option<Watchers>,
 }
 
-/// The view of the clients that watch. It follows the replica's replies, and not the specification,
-/// which once had the same fault as the replica.
+/// The view of the clients that watch. This view follows the replica's replies, and not the
+/// specification, which once had the same fault as the replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Watchers {
     /// The latest watch of each key, for as long as it has to last.
@@ -402,7 +403,7 @@ fn has_contents(world: &WithoutMessages<'_, Variant<Replica>, Twin>) -> bool {
 }
 
 /// A world in which a client sends any of these commands to the replica, in any order and as often
-/// as it likes. The client is a Byzantine node, because those have exactly this freedom.
+/// as it likes. The client is a Byzantine node, because Byzantine nodes have exactly this freedom.
 fn unjudged(replica: Replica, commands: Vec<Command>, watchers: Option<Watchers>) -> Model {
     let twin = Twin {
         settings: replica,

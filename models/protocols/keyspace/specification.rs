@@ -166,8 +166,8 @@ impl Keys {
         keys.iter().take(slice).for_each(|key| self.free(key));
     }
 
-    /// Frees a key of the backlog with its stamp. A step frees its key first, so none sees the
-    /// stamp.
+    /// Frees a key of the backlog with its stamp. A step frees its key first, so no step sees the
+    /// stamp of an expired key.
     fn free(&mut self, key: &Bytes) {
         if self.backlog.remove(key).is_some() {
             self.remove(key);
@@ -371,8 +371,8 @@ impl Transaction<'_> {
             return Outcome::Flag(false);
         }
         self.keys.remove(key);
-        // A key lives through the millisecond of its deadline, unless it gets that deadline only
-        // then.
+        // A key lives through the millisecond of its deadline. But a command that sets a deadline
+        // of now or earlier deletes the key at once.
         let is_over = expiry != Expiry::Keep && new.is_some_and(|new| new <= self.now);
         if !is_over {
             self.keys.values.insert(key.clone(), value.clone());
@@ -411,8 +411,9 @@ impl Transaction<'_> {
         let page = keys.by_ref().take(count.try_into().unwrap_or(usize::MAX));
         let found = page.filter(|key| values.contains_key(*key) && glob::matches(pattern, key));
         let found: Vec<Bytes> = found.cloned().collect();
-        // The work of matching depends on the algorithm. This is the least that any needs, so a
-        // world may only have scans that are clearly within the limits, or clearly beyond them.
+        // The work of matching depends on the algorithm. The specification charges the minimum that
+        // any algorithm needs, so a world may only have scans that are clearly within the limits,
+        // or clearly beyond them.
         if !pattern.contains(&b'*') {
             self.cost += found.iter().map(|key| key.len()).sum::<usize>();
         }
@@ -432,7 +433,7 @@ pub(super) struct Sessions {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Session {
     pub(super) serial: u64,
-    /// Unknown for an installed session, whose record has only a digest.
+    /// The operation, or `None` for an installed session, whose record has only a digest.
     pub(super) operation: Option<Operation>,
     pub(super) reply: Reply,
     pub(super) moment: u64,
@@ -454,7 +455,8 @@ impl Sessions {
                 });
             }
         }
-        // An older id may have had a session that has expired, and a later one cannot exist yet.
+        // An id from before `forgotten` may belong to an expired session, and an id from `now` or
+        // later cannot have been issued yet.
         let is_new = (self.forgotten..now).contains(&id.since);
         (!is_new).then_some(Reply::Forgotten)
     }
@@ -502,7 +504,8 @@ impl Sessions {
     }
 }
 
-/// One form for all spellings of a command: a write becomes a batch, and a batch loses its time.
+/// Normalizes a command, so that a retry equals its original: a write becomes a batch, and a batch
+/// loses its time.
 fn as_batch(operation: &Operation) -> Operation {
     let set = |value: &String, condition| Action::Set(value.into(), condition, Expiry::Never);
     let alone = |key: &String, action| [[(Bytes::from(key), action)].into()].into();
