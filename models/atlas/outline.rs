@@ -16,7 +16,7 @@ pub(crate) type Lines = Range<usize>;
 pub(crate) struct Outline {
     /// The module's documentation, as Markdown.
     pub(crate) documentation: String,
-    /// The names in the file's `Protocol { name, .. }` expressions.
+    /// The names in the file's `Suite { name, .. }` expressions.
     pub(crate) protocols: Vec<String>,
     pub(crate) constants: Vec<StringConstant>,
     pub(crate) enums: Vec<Enum>,
@@ -211,7 +211,7 @@ impl Visit<'_> for Outline {
         for field in &value.fields {
             self.statements.push(lines(field));
             let is_name = matches!(&field.member, Member::Named(name) if name == "name");
-            if is_name && value.path.is_ident("Protocol") {
+            if is_name && value.path.is_ident("Suite") {
                 self.protocols.extend(string(&field.expr));
             }
         }

@@ -13,7 +13,7 @@ use crate::engine::{
     Finding, Obstacle, Options, Outcome, SMALL, Stop, Subsumed, Subsumption, TransitionCount,
     Verdict, Watch, Workers, check_dropped, collision, ignore_progress, search, search_with,
 };
-use crate::error::{CheckError, KinderNetwork};
+use crate::error::{CheckError, KinderNetwork, ObligationError};
 use crate::oracles::brute_force;
 use crate::oracles::random_walk::{Walked, Walks, shrink, walk};
 use crate::reductions::fusion;
@@ -236,7 +236,7 @@ impl Check {
         )
     }
 
-    /// Expects every property to hold in a [search by subsumption](crate::reductions::subsumption), which finds
+    /// Expects every property to hold in a [search by subsumption](crate::subsumption), which finds
     /// so many cores and maximal states. `check` prints both for a large world that is not pinned yet.
     pub fn holds_by_subsumption<W: Into<AnyWorld> + 'static>(
         cores: usize,
@@ -615,19 +615,19 @@ impl Check {
     ///
     /// # Errors
     ///
-    /// The counts that differ.
-    pub fn cross_check(&self) -> Result<(), String> {
-        let Expected::Holds(Size::States { unique, generated }) = self.expected else {
-            return Err("only a world whose states are pinned can be counted again".to_owned());
+    /// If the counts differ, or if this check does not pin the number of all states.
+    pub fn cross_check(&self) -> Result<(), RecountError> {
+        let Expected::Holds(pinned @ Size::States { .. }) = self.expected else {
+            return Err(RecountError::NotPinned);
         };
         // Properties change no count, and some take longer than the search.
         let counts = brute_force::count(self.world().only(&[NO_PANIC]));
-        let brute_force = (counts.unique, counts.generated);
-        if brute_force != (unique, generated) {
-            return Err(format!(
-                "brute force finds {brute_force:?}, not {:?}",
-                (unique, generated)
-            ));
+        let found = Size::States {
+            unique: counts.unique,
+            generated: counts.generated,
+        };
+        if found != pinned {
+            return Err(RecountError::Differs { pinned, found });
         }
         Ok(())
     }
@@ -647,6 +647,22 @@ impl Check {
             ))
         })
     }
+}
+
+/// The reason why [`Check::cross_check`] did not confirm the pinned counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RecountError {
+    /// The check is a seeded bug, is unpinned, or pins a search by subsumption.
+    #[error("only a world whose states are pinned can be counted again")]
+    NotPinned,
+    /// Brute force has other counts.
+    #[error("brute force finds {found:?}, not {pinned:?}")]
+    Differs {
+        /// The counts that the check expects.
+        pinned: Size,
+        /// The counts of brute force.
+        found: Size,
+    },
 }
 
 /// The property that a search found violated, and the path to the violation.
@@ -758,20 +774,7 @@ impl Count {
 pub struct Obligation {
     /// The name, unique within a protocol.
     pub name: &'static str,
-    discharge: Box<dyn Fn() -> Result<(), Failure> + Send + Sync>,
-}
-
-/// The reason why an obligation does not hold.
-enum Failure {
-    Refuted(String),
-    /// Nothing was proven, or two ways to prove it disagree.
-    Vacuous(String),
-}
-
-impl From<String> for Failure {
-    fn from(reason: String) -> Self {
-        Self::Refuted(reason)
-    }
+    discharge: Box<dyn Fn() -> Result<(), ObligationError> + Send + Sync>,
 }
 
 impl Obligation {
@@ -780,12 +783,12 @@ impl Obligation {
         name: &'static str,
         discharge: impl Fn() -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
-        Self::of(name, move || Ok(discharge()?))
+        Self::of(name, move || discharge().map_err(ObligationError::Refuted))
     }
 
     fn of(
         name: &'static str,
-        discharge: impl Fn() -> Result<(), Failure> + Send + Sync + 'static,
+        discharge: impl Fn() -> Result<(), ObligationError> + Send + Sync + 'static,
     ) -> Self {
         let discharge = Box::new(discharge);
         Self { name, discharge }
@@ -801,7 +804,7 @@ impl Obligation {
             let done = obsolete::obligations(&make);
             let audited = check_dropped(&make().into(), usize::MAX);
             if done.is_ok() != audited.is_ok() {
-                return Err(Failure::Vacuous(format!(
+                return Err(ObligationError::Vacuous(format!(
                     "brute force finds {done:?}, the audit {audited:?}"
                 )));
             }
@@ -839,30 +842,28 @@ impl Obligation {
         let Self { name, discharge } = self;
         Self::new(name, move || match discharge() {
             Ok(()) => Err("the wrong reduction was not refuted".to_owned()),
-            Err(Failure::Vacuous(reason)) => Err(reason),
-            Err(Failure::Refuted(_)) => Ok(()),
+            Err(ObligationError::Vacuous(reason)) => Err(reason),
+            Err(ObligationError::Refuted(_)) => Ok(()),
         })
     }
 
-    /// Checks it.
+    /// Proves the obligation.
     ///
     /// # Errors
     ///
-    /// The reason why it does not hold.
-    pub fn discharge(&self) -> Result<(), String> {
-        (self.discharge)().map_err(|failure| match failure {
-            Failure::Refuted(reason) | Failure::Vacuous(reason) => reason,
-        })
+    /// If the obligation is refuted, or holds only vacuously.
+    pub fn discharge(&self) -> Result<(), ObligationError> {
+        (self.discharge)()
     }
 }
 
-fn proven(is_proven: bool, done: &dyn fmt::Debug) -> Result<(), Failure> {
-    let vacuous = || Failure::Vacuous(format!("nothing was proven: {done:?}"));
+fn proven(is_proven: bool, done: &dyn fmt::Debug) -> Result<(), ObligationError> {
+    let vacuous = || ObligationError::Vacuous(format!("nothing was proven: {done:?}"));
     is_proven.then_some(()).ok_or_else(vacuous)
 }
 
-/// A protocol: the worlds in which it holds, and the mutants and weakened worlds that violate it.
-pub struct Protocol {
+/// The checks of one protocol: the worlds in which its properties hold, and the seeded bugs and weakened worlds that violate them.
+pub struct Suite {
     /// The name.
     pub name: &'static str,
     /// A description in a sentence.
@@ -875,8 +876,8 @@ pub struct Protocol {
     pub obligations: Vec<Obligation>,
 }
 
-impl Protocol {
-    /// A protocol that is named after its first world, with further worlds and seeded bugs.
+impl Suite {
+    /// A suite that is named after its first world, with further worlds and seeded bugs.
     pub fn new(first: AnyWorld, others: impl IntoIterator<Item = Check>) -> Self {
         let (name, summary) = (first.name.clone().leak(), first.summary.clone().leak());
         let all = [Check::unpinned(move || first.clone())]

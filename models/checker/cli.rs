@@ -18,13 +18,13 @@ use indicatif::ProgressBar;
 use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
 
-use crate::check::{Check, Count, Depth, Engine, Expected, Protocol, Reductions, Report, Settings};
+use crate::check::{Check, Count, Depth, Engine, Expected, Reductions, Report, Settings, Suite};
 use crate::engine::network::{Connector, Hosts};
 use crate::engine::{Options, Processes, Progress, Subsumption, Workers};
 use crate::error::CheckError;
 use crate::oracles::random_walk::Walks;
 use crate::report::explorer::{Explorer, Violation};
-use crate::report::export::{Listed, WalkReport, export, json, render, schema};
+use crate::report::export::{ExportError, Listed, WalkReport, export, json, render, schema};
 use crate::report::growth::growing_fields;
 use crate::report::record::Recorder;
 use crate::report::trace::{self, Source, quoted, set_program, wrap};
@@ -198,7 +198,7 @@ enum Format {
 
 /// Runs the command line on these protocols. Exit codes: 0 if every result is as expected, 1 if one is not, 2 for
 /// bad arguments, and for a mistake in a world or a protocol that leaves a check without a verdict.
-pub fn main(registry: &[Protocol]) -> ExitCode {
+pub fn main(registry: &[Suite]) -> ExitCode {
     execute(registry, &parser(registry).get_matches())
 }
 
@@ -209,7 +209,7 @@ pub fn program() -> &'static str {
 }
 
 /// The parser of [`main`], for a program that has further commands.
-pub fn parser(registry: &[Protocol]) -> clap::Command {
+pub fn parser(registry: &[Suite]) -> clap::Command {
     let parser = Arguments::command().name(program()).bin_name(program());
     let parser = with_examples(parser, program(), registry);
     let [only] = registry else {
@@ -228,7 +228,7 @@ pub fn parser(registry: &[Protocol]) -> clap::Command {
 }
 
 /// Runs a command of [`parser`]; `check` if there is none.
-pub fn execute(registry: &[Protocol], matches: &ArgMatches) -> ExitCode {
+pub fn execute(registry: &[Suite], matches: &ArgMatches) -> ExitCode {
     execute_with(registry, matches, |registry, out| {
         export(registry, None, out)?;
         render(std::process::Command::new("quorate-atlas").arg(out))
@@ -236,10 +236,10 @@ pub fn execute(registry: &[Protocol], matches: &ArgMatches) -> ExitCode {
 }
 
 /// Writes the atlas of a registry into a folder.
-pub type Atlas = fn(&[Protocol], &Path) -> Result<(), String>;
+pub type Atlas = fn(&[Suite], &Path) -> Result<(), ExportError>;
 
 /// Runs a command as [`execute`] does, with another way to write the atlas.
-pub fn execute_with(registry: &[Protocol], matches: &ArgMatches, atlas: Atlas) -> ExitCode {
+pub fn execute_with(registry: &[Suite], matches: &ArgMatches, atlas: Atlas) -> ExitCode {
     // `cargo model list | head` is no mistake: end quietly when nobody reads on, where Rust would panic.
     let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
     let arguments = Arguments::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
@@ -261,14 +261,14 @@ pub trait Main: Into<AnyWorld> {
 
     /// The same with further worlds and seeded bugs.
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
-        main(&[Protocol::new(self.into(), others)])
+        main(&[Suite::new(self.into(), others)])
     }
 }
 
 impl<W: Into<AnyWorld>> Main for W {}
 
 /// Adds an example to the help of each command, with names from the registry.
-fn with_examples(parser: clap::Command, program: &str, registry: &[Protocol]) -> clap::Command {
+fn with_examples(parser: clap::Command, program: &str, registry: &[Suite]) -> clap::Command {
     let Some(first) = registry.first() else {
         return parser;
     };
@@ -297,10 +297,12 @@ fn print_wrapped(label: &str, text: &str) {
     print!("{}", wrap(label, &" ".repeat(label.len()), text, 100));
 }
 
-fn run(registry: &[Protocol], command: Command, atlas: Atlas) -> Result<ExitCode, String> {
+fn run(registry: &[Suite], command: Command, atlas: Atlas) -> Result<ExitCode, String> {
     registry.iter().try_for_each(require_distinct_names)?;
     match command {
-        Command::Atlas { out } => atlas(registry, &out).map(|()| ExitCode::SUCCESS),
+        Command::Atlas { out } => atlas(registry, &out)
+            .map(|()| ExitCode::SUCCESS)
+            .map_err(|error| error.to_string()),
         Command::Schema => {
             print!("{}", schema());
             Ok(ExitCode::SUCCESS)
@@ -357,7 +359,7 @@ fn run(registry: &[Protocol], command: Command, atlas: Atlas) -> Result<ExitCode
 }
 
 /// Commands, checkpoints and records know a check by its name alone.
-fn require_distinct_names(protocol: &Protocol) -> Result<(), String> {
+fn require_distinct_names(protocol: &Suite) -> Result<(), String> {
     let mut names = BTreeSet::new();
     let mut all = protocol.checks().map(Check::name);
     match all.find(|name| !names.insert(name.clone())) {
@@ -369,22 +371,58 @@ fn require_distinct_names(protocol: &Protocol) -> Result<(), String> {
     }
 }
 
+/// A name that the registry does not have.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnknownName {
+    /// No protocol has the name.
+    #[error("no protocol is called {name:?}; the nearest are {}", nearest.join(", "))]
+    Protocol {
+        /// The name that was asked for.
+        name: String,
+        /// Up to three similar names, the most similar first.
+        nearest: Vec<String>,
+    },
+    /// The protocol has no world or seeded bug with the name.
+    #[error(
+        "{protocol} has no world or seeded bug called {name:?}; the nearest are {}",
+        nearest.join(", ")
+    )]
+    Check {
+        /// The protocol that was searched.
+        protocol: &'static str,
+        /// The name that was asked for.
+        name: String,
+        /// Up to three similar names, the most similar first.
+        nearest: Vec<String>,
+    },
+}
+
+/// For programs whose errors are only ever printed.
+impl From<UnknownName> for String {
+    fn from(error: UnknownName) -> Self {
+        error.to_string()
+    }
+}
+
 /// The protocol of this name.
 ///
 /// # Errors
 ///
-/// If there is none: a message with the nearest names.
-pub fn find<'a>(registry: &'a [Protocol], name: &str) -> Result<&'a Protocol, String> {
+/// If there is none. The error lists the most similar names.
+pub fn find<'a>(registry: &'a [Suite], name: &str) -> Result<&'a Suite, UnknownName> {
     // Underscores and hyphens are the same here.
     let plain = |name: &str| name.replace('-', "_");
     let names = registry.iter().map(|protocol| protocol.name.to_owned());
     (registry
         .iter()
         .find(|protocol| plain(protocol.name) == plain(name)))
-    .ok_or_else(|| format!("no protocol is called {name:?}; {}", nearest(name, names)))
+    .ok_or_else(|| UnknownName::Protocol {
+        name: name.to_owned(),
+        nearest: nearest(name, names),
+    })
 }
 
-fn chosen<'a>(registry: &'a [Protocol], names: &[String]) -> Result<Vec<&'a Protocol>, String> {
+fn chosen<'a>(registry: &'a [Suite], names: &[String]) -> Result<Vec<&'a Suite>, UnknownName> {
     match names {
         [] => Ok(registry.iter().collect()),
         names => names.iter().map(|name| find(registry, name)).collect(),
@@ -395,25 +433,23 @@ fn chosen<'a>(registry: &'a [Protocol], names: &[String]) -> Result<Vec<&'a Prot
 ///
 /// # Errors
 ///
-/// If there is none: a message with the nearest names.
-pub fn find_check<'a>(protocol: &'a Protocol, name: &str) -> Result<&'a Check, String> {
-    protocol.check(name).ok_or_else(|| {
-        format!(
-            "{} has no world or seeded bug called {name:?}; {}",
-            protocol.name,
-            nearest(name, protocol.checks().map(Check::name))
-        )
+/// If there is none. The error lists the most similar names.
+pub fn find_check<'a>(protocol: &'a Suite, name: &str) -> Result<&'a Check, UnknownName> {
+    protocol.check(name).ok_or_else(|| UnknownName::Check {
+        protocol: protocol.name,
+        name: name.to_owned(),
+        nearest: nearest(name, protocol.checks().map(Check::name)),
     })
 }
 
-fn nearest(name: &str, known: impl Iterator<Item = String>) -> String {
+fn nearest(name: &str, known: impl Iterator<Item = String>) -> Vec<String> {
     let mut known: Vec<String> = known.collect();
     known.sort_by_key(|other| strsim::damerau_levenshtein(name, other));
     known.truncate(3);
-    format!("the nearest are {}", known.join(", "))
+    known
 }
 
-fn list(registry: &[Protocol], protocol: Option<&str>) -> Result<ExitCode, String> {
+fn list(registry: &[Suite], protocol: Option<&str>) -> Result<ExitCode, String> {
     let Some(name) = protocol else {
         for protocol in registry {
             print_wrapped(&format!("{:14} ", protocol.name), protocol.summary);
@@ -540,7 +576,7 @@ impl Totals {
     }
 }
 
-fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, String> {
+fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, String> {
     let jobs = jobs(registry, arguments)?;
     let is_pinned = |(_, check): &&Job<'_>| matches!(check.expected, Expected::Holds { .. });
     let settings = settings(arguments, jobs.iter().filter(is_pinned).count())?;
@@ -587,7 +623,7 @@ fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, 
     if is_text {
         totals.print(stopped.load(Ordering::Relaxed));
         let chosen = chosen(registry, &arguments.protocols)?;
-        let skipped = chosen.into_iter().flat_map(Protocol::checks).count() - jobs.len();
+        let skipped = chosen.into_iter().flat_map(Suite::checks).count() - jobs.len();
         if skipped > 0 && arguments.world.is_none() {
             println!("Deep checks that were not run: {skipped}. --deep adds them.");
         }
@@ -600,7 +636,7 @@ fn check(registry: &[Protocol], arguments: &CheckArguments) -> Result<ExitCode, 
 }
 
 /// Prints the protocol and the kind of a check, as far as they differ from the `last` ones.
-fn print_heading(protocol: &Protocol, expected: Expected, last: &mut (&str, &str)) {
+fn print_heading(protocol: &Suite, expected: Expected, last: &mut (&str, &str)) {
     let title = match expected {
         Expected::Violates { .. } => "Seeded bugs: each must be caught",
         Expected::Unpinned | Expected::Holds { .. } => {
@@ -616,10 +652,10 @@ fn print_heading(protocol: &Protocol, expected: Expected, last: &mut (&str, &str
     *last = (protocol.name, title);
 }
 
-type Job<'a> = (&'a Protocol, &'a Check);
+type Job<'a> = (&'a Suite, &'a Check);
 
 /// The checks that the arguments ask for.
-fn jobs<'a>(registry: &'a [Protocol], arguments: &CheckArguments) -> Result<Vec<Job<'a>>, String> {
+fn jobs<'a>(registry: &'a [Suite], arguments: &CheckArguments) -> Result<Vec<Job<'a>>, String> {
     let mut jobs = Vec::new();
     for protocol in chosen(registry, &arguments.protocols)? {
         if let Some(name) = &arguments.world {
@@ -678,7 +714,7 @@ fn run_all(
     })
 }
 
-fn no_verdict(protocol: &Protocol, check: &Check, error: &CheckError) -> String {
+fn no_verdict(protocol: &Suite, check: &Check, error: &CheckError) -> String {
     format!("{}/{} has no verdict: {error}", protocol.name, check.name())
 }
 
@@ -869,11 +905,7 @@ fn print_further_failures(report: &Report) {
     }
 }
 
-fn reductions(
-    protocols: &[&Protocol],
-    states_max: usize,
-    format: Format,
-) -> Result<ExitCode, String> {
+fn reductions(protocols: &[&Suite], states_max: usize, format: Format) -> Result<ExitCode, String> {
     let mut all = Vec::new();
     for protocol in protocols {
         if format == Format::Text {
@@ -934,11 +966,7 @@ fn cells(counts: &Reductions) -> [String; 7] {
     ]
 }
 
-fn audit(
-    protocols: &[&Protocol],
-    only: Option<&str>,
-    states_max: usize,
-) -> Result<ExitCode, String> {
+fn audit(protocols: &[&Suite], only: Option<&str>, states_max: usize) -> Result<ExitCode, String> {
     let mut code = ExitCode::SUCCESS;
     for protocol in protocols {
         let checks = match only {
@@ -978,7 +1006,7 @@ fn factor(count: Option<Count>, base: Count) -> String {
 }
 
 fn trace(
-    (protocol, check): (&Protocol, &Check),
+    (protocol, check): (&Suite, &Check),
     property: Option<String>,
     format: Format,
 ) -> Result<ExitCode, String> {
@@ -1011,10 +1039,10 @@ fn trace(
 ///
 /// If there is no such check, or its world is not valid.
 pub fn select<'a>(
-    registry: &'a [Protocol],
+    registry: &'a [Suite],
     protocol: &str,
     name: Option<String>,
-) -> Result<(&'a Protocol, &'a Check), String> {
+) -> Result<(&'a Suite, &'a Check), String> {
     let (protocol, name) = match registry {
         [only] if only.name != protocol => (only, Some(protocol.to_owned())),
         _ => (find(registry, protocol)?, name),
@@ -1030,7 +1058,7 @@ pub fn select<'a>(
 }
 
 fn walk(
-    (protocol, check): (&Protocol, &Check),
+    (protocol, check): (&Suite, &Check),
     walks: Walks,
     format: Format,
 ) -> Result<ExitCode, String> {
@@ -1066,10 +1094,7 @@ fn walk(
     Ok(ExitCode::SUCCESS)
 }
 
-fn explore(
-    (protocol, check): (&Protocol, &Check),
-    address: SocketAddr,
-) -> Result<ExitCode, String> {
+fn explore((protocol, check): (&Suite, &Check), address: SocketAddr) -> Result<ExitCode, String> {
     let cannot_listen =
         |error| format!("cannot listen at {address}: {error}; choose another --address");
     let listener = TcpListener::bind(address).map_err(cannot_listen)?;

@@ -55,6 +55,24 @@ impl From<CheckError> for String {
     }
 }
 
+/// The reason why a proof obligation of a reduction was not discharged.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ObligationError {
+    /// The reduction is unsound in this world. The text has the state or the counts that show it.
+    #[error("{0}")]
+    Refuted(String),
+    /// The reduction never applied, or two ways to prove the obligation disagree.
+    #[error("{0}")]
+    Vacuous(String),
+}
+
+/// For obligations that a protocol composes from those of the checker.
+impl From<ObligationError> for String {
+    fn from(error: ObligationError) -> Self {
+        error.to_string()
+    }
+}
+
 /// A protocol is checked only on kinder networks than the one that it would be served on.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(

@@ -1,10 +1,57 @@
-//! Checks distributed protocols: every interleaving, crash, partition and Byzantine behaviour of a finite world.
+//! Checks distributed protocols in every interleaving, crash, partition and Byzantine behaviour of
+//! a finite world.
 //!
-//! A [`world::World`] is nodes of any [`quorate_machine::Machine`], scripted clients, a budget of faults, and the
-//! properties asked of them. [`engine::search()`] visits every reachable state, or only the maximal ones ([`subsumption`]). Three verdicts: EXHAUSTED, BOUNDED, REFUTED, the
-//! last with a shortest [`trace`].
+//! A [`World`](world::World) consists of nodes that run a [`quorate_machine::Machine`], clients
+//! with scripts, a budget of faults, and properties. [`engine::search()`] visits every reachable
+//! state, or only the maximal ones ([`subsumption`]), and gives one of three verdicts:
 //!
-//! For a protocol of your own, begin at [`World::of`](world::World::of). To read the checker: [`world`] first, then [`property`], then [`engine`].
+//! - EXHAUSTED: every property holds in the whole world.
+//! - BOUNDED: no violation was found, but the search was cut short.
+//! - REFUTED: a property is violated, and a [`trace`] shows how.
+//!
+//! This counter is linearizable until its node may crash, because it keeps its count in memory:
+//!
+//! ```
+//! use quorate_checker::engine::{Options, Verdict, ignore_progress, search};
+//! use quorate_checker::prelude::*;
+//!
+//! state! {
+//!     struct Counter;
+//!     struct Increment;
+//! }
+//!
+//! impl Protocol for Counter {
+//!     type Call = Increment;
+//!     type Reply = u8;
+//!     type Message = ();
+//!     type Timer = ();
+//!     type Disk = ();
+//!     type Memory = u8;
+//!
+//!     fn on_call(&self, node: &mut Node<Self>, id: CallId, _: Increment) {
+//!         node.memory += 1;
+//!         node.reply(id, node.memory);
+//!     }
+//!
+//!     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+//! }
+//!
+//! let verdict = |crashes| {
+//!     let world = World::of("counter", 1, Counter)
+//!         .client([Increment, Increment])
+//!         .crashes(0..1, crashes)
+//!         .linearizable(|count: &mut u8, _| {
+//!             *count += 1;
+//!             *count
+//!         });
+//!     search(&world, Options::default(), &mut ignore_progress).verdict
+//! };
+//! assert_eq!(verdict(0), Verdict::Exhausted);
+//! assert_eq!(verdict(1), Verdict::Refuted { property: LINEARIZABLE });
+//! ```
+//!
+//! For a protocol of your own, begin at [`World::of`](world::World::of). To read the checker, begin
+//! with [`world`], then [`property`], then [`engine`].
 
 pub mod check;
 #[cfg(feature = "cli")]

@@ -436,6 +436,14 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Lets the adversary partition the network by any of `cuts`, and heal it again. One cut is in
     /// force at a time, and a run has at most `budget` cuts.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // Three nodes are partitioned once, in any shape.
+    /// world.cuts(Cut::all(3), 1)
+    /// # }
+    /// ```
     #[must_use]
     pub fn cuts(self, cuts: Vec<Cut>, budget: u32) -> Self {
         self.with(|world| {
@@ -470,6 +478,14 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// In a protocol without signatures, this is all that a Byzantine node can do, provided that
     /// `messages` lists every possible message. If the forged messages depend on what the node has
     /// received, use [`World::byzantine`].
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Message = bool>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // n3 may tell each node either value, or both.
+    /// world.byzantine_any_of(NodeId(3), [false, true])
+    /// # }
+    /// ```
     #[must_use]
     pub fn byzantine_any_of(
         self,
@@ -504,6 +520,13 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Limits the search to states in which `boundary` is true. Transitions to other states are
     /// counted, and make the verdict BOUNDED.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.within(|state| state.messages().count() <= 10)
+    /// # }
+    /// ```
     #[must_use]
     pub fn within(
         self,
@@ -516,8 +539,16 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// in the [coverage](crate::engine::TransitionCount). Any other kind that never happens is
     /// reported as a mismatch.
     ///
-    /// A [search by subsumption](crate::reductions::subsumption) may overlook that a step of this kind sends a
+    /// A [search by subsumption](crate::subsumption) may overlook that a step of this kind sends a
     /// message which another step sends, too.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // One client alone causes no conflict.
+    /// world.never("deliver Conflict")
+    /// # }
+    /// ```
     #[must_use]
     pub fn never(self, kind: &'static str) -> Self {
         self.with(|world| world.never.push(kind))
@@ -527,6 +558,13 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// [sentence](crate::world::action::Action::sentence). Use this for properties that hold only once
     /// something has happened. Other orders of these actions are not checked. Traces print the
     /// prefix.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.begins_after(&["client 0 calls n0", "n1 receives"])
+    /// # }
+    /// ```
     #[must_use]
     pub fn begins_after(self, sentences: &[&'static str]) -> Self {
         self.with(|world| world.prefix = sentences.to_vec())
@@ -570,7 +608,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// that sent it, and `receiver`, of the message and the node to which it is addressed.
     ///
     /// This reduction is sound only if the two conditions are right. The command `audit` checks
-    /// them in this world. For a small world, [`crate::reductions::obsolete::obligations`] checks them in every
+    /// them in this world. For a small world, [`crate::obsolete::obligations`] checks them in every
     /// state of the world without the reduction. Properties and boundaries see only the messages
     /// that are kept.
     #[must_use]
@@ -595,7 +633,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// refused: see [`World::only_observed`].
     ///
     /// This reduction assumes that the network and the Byzantine nodes forget nothing;
-    /// [`crate::reductions::fusion::obligations`] checks it. stateright's checkers ignore the reduction, and
+    /// [`crate::fusion::obligations`] checks it. stateright's checkers ignore the reduction, and
     /// traces show every step.
     #[must_use]
     pub fn fuse_invisible_steps(self) -> Self {
@@ -613,8 +651,16 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Declares `nodes` interchangeable. Among states that differ only by a renaming of these
     /// nodes, the engine then visits one. Call this once for each set of interchangeable nodes.
     ///
-    /// [`crate::reductions::symmetry::obligations`] checks this reduction in every state of the world without
+    /// [`crate::symmetry::obligations`] checks this reduction in every state of the world without
     /// it. stateright's checkers ignore the reduction.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // n0 coordinates, and the other two nodes have the same role.
+    /// world.symmetric(NodeSet::from(1..3))
+    /// # }
+    /// ```
     #[must_use]
     pub fn symmetric(self, nodes: NodeSet) -> Self {
         self.with(|world| world.declare_symmetric(nodes, Arc::new(Typed::<M>::default())))
@@ -624,7 +670,17 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Adds a safety property: `condition` must be true in every reachable state.
     ///
-    /// A condition that reads the messages rules out a [search by subsumption](crate::reductions::subsumption).
+    /// A condition that reads the messages rules out a [search by subsumption](crate::subsumption).
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Disk = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.always("agreement", |state| {
+    ///     let decisions: BTreeSet<u8> = state.disks().filter_map(|(_, disk)| *disk).collect();
+    ///     decisions.len() <= 1
+    /// })
+    /// # }
+    /// ```
     #[must_use]
     pub fn always(
         self,
@@ -694,6 +750,13 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Adds a reachability property: `condition` must be true in some reachable state. Use it to
     /// show that the other properties do not hold vacuously.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Disk = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.sometimes("a node decides", |state| state.disks().any(|(_, disk)| disk.is_some()))
+    /// # }
+    /// ```
     #[must_use]
     pub fn sometimes(
         self,
@@ -734,6 +797,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// From every reachable state, once all faults end, a fair schedule reaches `goal` `within` a
     /// number of timers or a time: see [`crate::world::recovery`].
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Disk = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.recovers("all nodes decide", Duration::from_secs(5), |state| {
+    ///     state.disks().all(|(_, disk)| disk.is_some())
+    /// })
+    /// # }
+    /// ```
     #[must_use]
     pub fn recovers(
         self,
@@ -889,6 +961,14 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// Makes the world finite by letting a timer fire only if `may_fire` is true, for example while
     /// the term is below 3. Unlike [`World::within`], this bound leaves the verdict EXHAUSTED. The
     /// bound is lifted in recoveries.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Disk = u64>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // The disk holds the term, which each election timeout raises.
+    /// world.timers_fire_if(|state, _timer| state.durable < 3)
+    /// # }
+    /// ```
     #[must_use]
     pub fn timers_fire_if(
         self,
@@ -970,7 +1050,7 @@ impl AnyWorld {
                 let failure = parts.environment.failure.as_ref();
                 failure.is_none_or(|failure| !is_it(&failure.bug))
             };
-            Condition::Of(crate::world::property::Scope::Observed, Arc::new(condition))
+            Condition::Of(property::Scope::Observed, Arc::new(condition))
         };
         let panics = without(|bug| matches!(bug, Bug::Panic(_)));
         world.add_property(NO_PANIC, Kind::Always, panics);
@@ -1265,10 +1345,7 @@ impl AnyWorld {
     }
 
     /// The machine of a node, for a process that replays a trace.
-    pub fn encoded_machine(
-        &self,
-        node: usize,
-    ) -> Option<Arc<dyn crate::world::encoded::EncodedMachine>> {
+    pub fn encoded_machine(&self, node: usize) -> Option<Arc<dyn encoded::EncodedMachine>> {
         self.machines
             .get(node)
             .map(|machine| machine.encoded_machine())

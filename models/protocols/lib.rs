@@ -47,37 +47,26 @@ pub mod vsr;
 
 use std::path::Path;
 
-use quorate_checker::check::Protocol;
-use quorate_checker::export;
+use quorate_checker::check::Suite;
+use quorate_checker::export::{self, ExportError};
 
 /// The folder of the repository.
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-
-/// The reason why the JSON of the atlas was not written.
-#[derive(Debug, thiserror::Error)]
-pub enum ExportError {
-    /// The checker could not export the registry or a trace.
-    #[error("{reason}")]
-    Registry { reason: String },
-    /// The comparison of resolvers could not be written.
-    #[error("cannot write resolvers.json: {0}")]
-    Resolvers(std::io::Error),
-}
 
 /// Writes the JSON of the atlas: the registry, its stored traces, and the comparison of resolvers.
 ///
 /// # Errors
 ///
 /// Fails if [`export::export`] fails, or if `resolvers.json` cannot be written.
-pub fn export(registry: &[Protocol], out: &Path) -> Result<(), ExportError> {
-    export::export(registry, Some(&Path::new(ROOT).join("tests/traces")), out)
-        .map_err(|reason| ExportError::Registry { reason })?;
+pub fn export(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
+    export::export(registry, Some(&Path::new(ROOT).join("tests/traces")), out)?;
     let resolvers = export::json(&split_brain::comparison::rows());
-    std::fs::write(out.join("resolvers.json"), resolvers).map_err(ExportError::Resolvers)
+    let file = out.join("resolvers.json");
+    std::fs::write(&file, resolvers).map_err(|error| ExportError::Write { file, error })
 }
 
 /// Every protocol, in the order in which they are best read.
-pub fn registry() -> Vec<Protocol> {
+pub fn registry() -> Vec<Suite> {
     vec![
         register::protocol(),
         raft::protocol(),

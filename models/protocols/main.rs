@@ -16,7 +16,7 @@ fn main() -> ExitCode {
     registry.push(quorate_models::matrix::protocol());
     let matches = quorate_checker::cli::parser(&registry).get_matches();
     quorate_checker::cli::execute_with(&registry, &matches, |registry, out| {
-        quorate_models::export(registry, out).map_err(|error| error.to_string())?;
+        quorate_models::export(registry, out)?;
         // The renderer is a separate program, so that no other command waits for a template library
         // to compile.
         let mut cargo = Command::new(env!("CARGO"));

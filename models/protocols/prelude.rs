@@ -6,7 +6,7 @@ pub(crate) use std::ops::Range;
 pub(crate) use std::time::Duration;
 
 pub(crate) use quorate_checker::action::Cut;
-pub(crate) use quorate_checker::check::{Check, Obligation, Protocol};
+pub(crate) use quorate_checker::check::{Check, Obligation, Suite};
 pub(crate) use quorate_checker::ghost::{Ghost, Violations};
 pub(crate) use quorate_checker::mutant::{Make, Mutation, Variant};
 pub(crate) use quorate_checker::state::{Envelope, Node, Snapshot, nobody_waits};

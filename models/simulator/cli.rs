@@ -182,7 +182,7 @@ impl Command {
     ///
     /// Exit codes: 0 for success, 1 for a violation, 2 for anything else that went wrong.
     /// `check-history` has its own exit codes, which its help lists.
-    pub fn run(self, registry: &[check::Protocol]) -> ExitCode {
+    pub fn run(self, registry: &[check::Suite]) -> ExitCode {
         // Exit quietly when the reader of a pipe is gone, where Rust would panic. Commands that
         // kill members keep ignoring SIGPIPE, because they write to the sockets of those members.
         if !self.kills_members() {
@@ -203,7 +203,7 @@ impl Command {
     }
 }
 
-fn run(command: Command, registry: &[check::Protocol]) -> Result<ExitCode, String> {
+fn run(command: Command, registry: &[check::Suite]) -> Result<ExitCode, String> {
     match command {
         Command::SimulateCluster(arguments) => {
             #[cfg(feature = "built-in")]
@@ -445,7 +445,7 @@ fn run_nemesis(arguments: NemesisArguments) -> Result<ExitCode, String> {
 }
 
 /// Replays the trace of this path, whose last two parts are the protocol and the seeded bug.
-fn replay_trace(registry: &[check::Protocol], trace: &Path) -> Result<(), String> {
+fn replay_trace(registry: &[check::Suite], trace: &Path) -> Result<(), String> {
     let mutant = trace.file_stem().unwrap_or_default().to_string_lossy();
     let folder = trace.parent().and_then(Path::file_name);
     let protocol = folder.map_or(mutant.clone(), |folder| folder.to_string_lossy());

@@ -46,7 +46,7 @@ impl<P: Protocol> Main for WorldOf<P> {
         let member = self.machines().next().expect("a valid world has nodes");
         register::<Member<P>>(self.name(), self.len()..=64, workload)
             .attach(member.machine().protocol.deployed());
-        main(&[check::Protocol::new(self.into(), others)])
+        main(&[check::Suite::new(self.into(), others)])
     }
 }
 
@@ -153,7 +153,7 @@ const HIDDEN: &str = "protocol protocols spares read_quorum write_quorum reads \
      snapshot_entries lease_drift_ms clock_tolerance_ms quota_bytes";
 
 /// Runs the command line on these checks, and on the protocols that were [registered](register).
-pub fn main(checks: &[check::Protocol]) -> ExitCode {
+pub fn main(checks: &[check::Suite]) -> ExitCode {
     let program = quorate_checker::cli::program();
     runtime::begin(program);
     #[cfg(feature = "cluster")]
@@ -204,7 +204,7 @@ pub fn main(checks: &[check::Protocol]) -> ExitCode {
     }
     // The nemesis starts members with `serve`, and would only report that they have ended.
     if matches!(matches.subcommand_name(), Some("serve" | "nemesis"))
-        && let Err(refusal) = (checks.iter()).try_for_each(check::Protocol::require_runtime_network)
+        && let Err(refusal) = (checks.iter()).try_for_each(check::Suite::require_runtime_network)
     {
         return runtime::fail(runtime::INVALID, &refusal.to_string());
     }

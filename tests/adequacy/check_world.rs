@@ -9,7 +9,7 @@
 
 use std::process::ExitCode;
 
-use quorate_checker::check::{Check, Depth, Expected, Protocol, Size};
+use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::engine::{
     Options, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
 };
@@ -32,7 +32,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn list(protocol: &Protocol) {
+fn list(protocol: &Suite) {
     for (number, check) in protocol.worlds.iter().enumerate() {
         let states = match check.expected {
             _ if check.depth == Depth::Deep => continue,
@@ -44,7 +44,7 @@ fn list(protocol: &Protocol) {
     }
 }
 
-fn find<'a>(registry: &'a [Protocol], arguments: &[String]) -> Option<&'a Check> {
+fn find<'a>(registry: &'a [Suite], arguments: &[String]) -> Option<&'a Check> {
     let [name, number] = arguments else {
         return None;
     };

@@ -205,7 +205,7 @@ fn any_world_has_an_atlas_which_overwrites_nothing_else() {
     let world = quorate_models::reference_models::two_phase(2)
         .named("../a <b>")
         .always("<i>", |state| state.messages().count() < 2);
-    let all = [quorate_checker::check::Protocol::new(world.into(), [])];
+    let all = [quorate_checker::check::Suite::new(world.into(), [])];
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("site");
     for _ in 0..2 {
@@ -217,6 +217,7 @@ fn any_world_has_an_atlas_which_overwrites_nothing_else() {
     assert!(
         export(&all, None, folder.path())
             .unwrap_err()
+            .to_string()
             .contains("holds other files")
     );
 }

@@ -54,7 +54,7 @@ proptest! {
             return Ok(());
         }
         let fused = || plan.observed().fuse_invisible_steps();
-        let discharged = fusion::obligations(fused).map_err(TestCaseError::fail)?;
+        let discharged = fusion::obligations(fused)?;
         prop_assert!(discharged.reduced <= discharged.states);
         let reduced = search_all(&fused());
         prop_assert_eq!(decided(&reduced), decided(&search_all(&plan.observed())));
@@ -94,7 +94,8 @@ fn the_audit_refutes_what_brute_force_refutes() {
         );
         // The audit is stricter in one case: it objects to a lost forgery even if that has no
         // effect.
-        let is_strict = (audit.as_ref()).is_err_and(|it| it.contains("cannot be forged"));
+        let is_strict =
+            (audit.as_ref()).is_err_and(|it| it.to_string().contains("cannot be forged"));
         assert!(
             is_strict || oracle.is_ok() == audit.is_ok(),
             "{plan:?}: {oracle:?}, {audit:?}"
@@ -194,7 +195,7 @@ fn fusion_despite_cuts_is_refuted() {
     let world = || paxos(1, 3, Proposers::Correct).cuts(Cut::all(4), 1);
     let refusal = fusion::obligations(|| world().fuse_invisible_steps_despite_cuts());
     let refusal = refusal.expect_err("a cut may come between the fused steps");
-    assert!(refusal.contains("cannot wait"), "{refusal}");
+    assert!(refusal.to_string().contains("cannot wait"), "{refusal}");
     // Sound fusion defers nothing before the last cut, which is possible in every state: no gain.
     let discharged = fusion::obligations(|| world().fuse_invisible_steps());
     let discharged = discharged.expect("fusion waits for the last cut");

@@ -294,7 +294,7 @@ fn a_machine_that_prefers_a_node_is_refuted() {
         messages_max: 4,
     };
     let refusals = (0..40).filter_map(|seed| obligations(|| biased(seed).world()).err());
-    let refusals: Vec<String> = refusals.collect();
+    let refusals: Vec<String> = refusals.map(String::from).collect();
     assert!(!refusals.is_empty());
     let names_image = |refusal: &String| refusal.contains("image");
     assert!(refusals.iter().all(names_image), "{refusals:?}");

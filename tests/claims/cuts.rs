@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use quorate_checker::action::Cut;
-use quorate_checker::check::{Depth, Protocol};
+use quorate_checker::check::{Depth, Suite};
 use quorate_checker::property::Property;
 use quorate_machine::NodeSet;
 
@@ -55,7 +55,7 @@ struct Asked {
     all: usize,
 }
 
-fn asked_worlds(protocol: &Protocol) -> Vec<Asked> {
+fn asked_worlds(protocol: &Suite) -> Vec<Asked> {
     let checks = protocol.worlds.iter();
     let worlds = checks.filter(|check| check.depth == Depth::Default);
     let asked = worlds.map(|check| {
@@ -73,7 +73,7 @@ fn asked_worlds(protocol: &Protocol) -> Vec<Asked> {
 }
 
 /// The table, unless a protocol lacks a world or an exception, or has an exception in vain.
-pub(crate) fn table(registry: &[Protocol]) -> Result<String, String> {
+pub(crate) fn table(registry: &[Suite]) -> Result<String, String> {
     let mut table = "| protocol | worlds, with the cuts that each lists | exception |\n".to_owned();
     table.push_str("|---|---|---|\n");
     let mut wrong = String::new();

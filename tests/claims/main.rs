@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use quorate_checker::check::{Depth, Expected, Protocol, Settings};
+use quorate_checker::check::{Depth, Expected, Settings, Suite};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::property::Kind;
 use quorate_checker::record;
@@ -86,7 +86,7 @@ fn compare(path: &Path, expected: &str) -> Result<(), Failed> {
 }
 
 /// The tests of one protocol.
-fn trials_of(registry: &Arc<Vec<Protocol>>, at: usize) -> Vec<Trial> {
+fn trials_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
     let protocol = &registry[at];
     let mut trials = Vec::new();
     for (place, check) in protocol.checks().enumerate() {
@@ -126,7 +126,7 @@ fn trials_of(registry: &Arc<Vec<Protocol>>, at: usize) -> Vec<Trial> {
     trials
 }
 
-fn run(protocol: &Protocol, place: usize) -> Result<(), Failed> {
+fn run(protocol: &Suite, place: usize) -> Result<(), Failed> {
     let check = protocol.checks().nth(place).ok_or("a check")?;
     // As in `cargo model check`, where all checks share the samples. The audits test more of them.
     let settings = Settings::one_of(usize::MAX);
@@ -141,13 +141,13 @@ fn run(protocol: &Protocol, place: usize) -> Result<(), Failed> {
     }
 }
 
-fn trace_of(protocol: &Protocol, mutant: &str) -> PathBuf {
+fn trace_of(protocol: &Suite, mutant: &str) -> PathBuf {
     let folder = root().join("tests/traces").join(protocol.name);
     folder.join(format!("{mutant}.txt"))
 }
 
 /// The tests of what is written of the registry.
-fn documents(registry: &Arc<Vec<Protocol>>) -> Vec<Trial> {
+fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let mut trials = Vec::new();
     let shared = Arc::clone(registry);
     trials.push(Trial::test(
@@ -186,7 +186,7 @@ fn documents(registry: &Arc<Vec<Protocol>>) -> Vec<Trial> {
     trials
 }
 
-fn every_trace_has_a_mutant(registry: &[Protocol]) -> Result<(), Failed> {
+fn every_trace_has_a_mutant(registry: &[Suite]) -> Result<(), Failed> {
     let mut expected = BTreeSet::new();
     for protocol in registry {
         let mutants = protocol.mutants.iter();
@@ -208,7 +208,7 @@ fn every_trace_has_a_mutant(registry: &[Protocol]) -> Result<(), Failed> {
 }
 
 /// Compares the recoveries that worlds lack with the table of exceptions, in both directions.
-fn every_world_recovers(registry: &[Protocol]) -> Result<(), Failed> {
+fn every_world_recovers(registry: &[Suite]) -> Result<(), Failed> {
     let text = fs::read_to_string(root().join(PROGRESS_PAGE))?;
     let table = text
         .lines()

@@ -10,7 +10,7 @@ use std::fs;
 use std::sync::Arc;
 
 use libtest_mimic::{Failed, Trial};
-use quorate_checker::check::{Check, Depth, Engine, Expected, Protocol};
+use quorate_checker::check::{Check, Depth, Engine, Expected, Suite};
 use quorate_checker::property::Kind;
 use quorate_checker::trace;
 use quorate_checker::world::FaultBudget;
@@ -30,7 +30,7 @@ pub(super) fn is_verified(check: &Check) -> bool {
     check.depth == Depth::Default && (is_small || check.is_cross_checked)
 }
 
-pub(super) fn trials(registry: &Arc<Vec<Protocol>>) -> Vec<Trial> {
+pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let shared = Arc::clone(registry);
     let name = "stateright::every protocol and every kind of fault is among the verified worlds";
     let mut trials = vec![Trial::test(name, move || covers_everything(&shared))];
@@ -61,7 +61,7 @@ pub(super) fn violates_safety(check: &Check) -> bool {
         && (check.world().properties().iter()).all(|property| property.kind == Kind::Always)
 }
 
-fn verify(protocol: &Protocol, check: &Check) -> Result<(), Failed> {
+fn verify(protocol: &Suite, check: &Check) -> Result<(), Failed> {
     let report = check.verify_safety_by_stateright(protocol.name)?;
     if let Some(mismatch) = report.mismatch {
         return Err(format!("{mismatch}\n{}", report.trace.unwrap_or_default()).into());
@@ -70,7 +70,7 @@ fn verify(protocol: &Protocol, check: &Check) -> Result<(), Failed> {
     Ok(())
 }
 
-fn confirm(protocol: &Protocol, check: &Check) -> Result<(), Failed> {
+fn confirm(protocol: &Suite, check: &Check) -> Result<(), Failed> {
     let world = check.world();
     let text = fs::read_to_string(trace_of(protocol, world.name()))?;
     let property = world.properties().first().ok_or("a property")?.name;
@@ -82,7 +82,7 @@ fn confirm(protocol: &Protocol, check: &Check) -> Result<(), Failed> {
 }
 
 /// Raft does not tolerate Byzantine members, so there stateright confirms the violation instead.
-fn covers_everything(registry: &[Protocol]) -> Result<(), Failed> {
+fn covers_everything(registry: &[Suite]) -> Result<(), Failed> {
     let mut missing = Vec::new();
     for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
         let verified = protocol.worlds.iter().filter(|it| is_verified(it));

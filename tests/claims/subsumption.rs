@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use libtest_mimic::{Failed, Trial};
-use quorate_checker::check::{Check, Depth, Expected, Protocol};
+use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::engine::{
     Options, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
 };
@@ -17,7 +17,7 @@ use quorate_checker::subsumption::compare;
 
 use super::is_set;
 
-pub(super) fn trials(registry: &Arc<Vec<Protocol>>) -> Vec<Trial> {
+pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     // A bound on the transitions of a world without its symmetry.
     let transitions_max = if is_set("DEEP") { 3_000_000 } else { 200_000 };
     let mut trials = Vec::new();

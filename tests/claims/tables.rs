@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use quorate_checker::check::{Check, Depth, Expected, Protocol, Size};
+use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::cli::thousands;
 use quorate_checker::engine::Subsumed;
 use quorate_checker::record::Run;
@@ -49,19 +49,19 @@ impl Figures {
 }
 
 /// The README's list of protocols.
-pub(super) fn summary(registry: &[Protocol]) -> String {
+pub(super) fn summary(registry: &[Suite]) -> String {
     let mut text = String::from(
         "| protocol | | worlds | worlds searched by subsumption | worlds that stateright verifies \
          | seeded bugs | bugs that stateright confirms |\n|---|---|---:|---:|---:|---:|---:|\n",
     );
     let protocols = || registry.iter().filter(|it| !it.worlds.is_empty());
     for protocol in protocols() {
-        let Protocol { name, summary, .. } = protocol;
+        let Suite { name, summary, .. } = protocol;
         let cells = Figures::of(protocol.checks()).cells();
         let link = format!("[`{name}`](tests/traces/{name}/README.md)");
         let _ = writeln!(text, "| {link} | {summary} | {cells} |");
     }
-    let all = Figures::of(protocols().flat_map(Protocol::checks));
+    let all = Figures::of(protocols().flat_map(Suite::checks));
     text + &format!("| all | | {} |\n", all.cells())
 }
 
@@ -91,7 +91,7 @@ fn searched(size: Size) -> String {
 }
 
 /// True if a run is one of this check as it is pinned today.
-fn is_run_of(run: &Run, protocol: &Protocol, check: &Check) -> bool {
+fn is_run_of(run: &Run, protocol: &Suite, check: &Check) -> bool {
     let has_result = match check.expected {
         Expected::Holds(size) => run.verdict == "EXHAUSTED" && size_of_run(run) == size,
         Expected::Violates { .. } => run.verdict == "REFUTED",
@@ -103,7 +103,7 @@ fn is_run_of(run: &Run, protocol: &Protocol, check: &Check) -> bool {
 }
 
 /// The deep checks: those with a recorded run, with its figures, and the others, without any.
-pub(super) fn deep(registry: &[Protocol], runs: &[Run]) -> String {
+pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
     let mut recorded = String::from(
         "| check | | verdict | searched | seconds | workers | commit | date |\n\
          |---|---|---|---:|---:|---:|---|---|\n",
@@ -137,7 +137,7 @@ pub(super) fn deep(registry: &[Protocol], runs: &[Run]) -> String {
 const DEEP: &str = "[deep](../../deep/README.md)";
 
 /// The worlds and the mutants of a protocol.
-pub(super) fn page(protocol: &Protocol) -> String {
+pub(super) fn page(protocol: &Suite) -> String {
     let mut text = format!("# {}\n\n{}.\n", protocol.name, protocol.summary);
     if !protocol.worlds.is_empty() {
         text += &worlds(protocol);
@@ -167,7 +167,7 @@ pub(super) fn page(protocol: &Protocol) -> String {
     text
 }
 
-fn worlds(protocol: &Protocol) -> String {
+fn worlds(protocol: &Suite) -> String {
     let mut text = String::new();
     let folder = match protocol.name {
         "commit" => "two_phase_commit",

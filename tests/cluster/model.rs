@@ -3,7 +3,7 @@
 
 use std::process::ExitCode;
 
-use quorate_checker::check::{Check, Protocol};
+use quorate_checker::check::{Check, Suite};
 use quorate_models::reference_models::two_phase;
 use quorate_models::register;
 
@@ -11,7 +11,7 @@ use quorate_models::register;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// One check for each way in which states are found and told apart, and some seeded bugs.
-fn small() -> Protocol {
+fn small() -> Suite {
     let mut protocol = register::protocol();
     protocol.name = "small";
     protocol.worlds.retain(|check| {
@@ -26,8 +26,8 @@ fn small() -> Protocol {
 /// A world whose memory is nearly all visited states. It has 6^10 + 4^10 + 2^10 of them.
 /// With one resource manager less, the memory that every process needs whatever it searches would
 /// be a quarter of the whole, and three processes could not stay below half.
-fn large() -> Protocol {
-    Protocol {
+fn large() -> Suite {
+    Suite {
         name: "large",
         summary: "two-phase commit with ten resource managers",
         worlds: vec![Check::holds(61_515_776, 512_802_818, || two_phase(10))],

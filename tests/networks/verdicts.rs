@@ -291,7 +291,7 @@ fn sending_in_the_order_of_ids_breaks_symmetry_only_on_ordered_links() {
 #[test]
 fn only_a_world_on_the_default_network_allows_serving() {
     let serves = |network, other: Option<Check>| {
-        let protocol = check::Protocol::new(judged(2, network).into(), other);
+        let protocol = check::Suite::new(judged(2, network).into(), other);
         protocol.require_runtime_network().is_ok()
     };
     let harsh = || judged(2, Network::Repeating);

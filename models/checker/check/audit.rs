@@ -100,11 +100,12 @@ fn audit_reductions(world: &AnyWorld, budget: Budget) -> Result<Vec<String>, Che
     }
     if world.drops_obsolete() {
         let broken = |evidence| Rule::Obsolete.broken(evidence);
-        let premise = if check_dropped(world, budget.dropped).map_err(broken)? {
-            "obsolete messages dropped (audited in every state)"
-        } else {
-            "obsolete messages dropped (audited on samples)"
-        };
+        let premise =
+            if check_dropped(world, budget.dropped).map_err(|error| broken(error.to_string()))? {
+                "obsolete messages dropped (audited in every state)"
+            } else {
+                "obsolete messages dropped (audited on samples)"
+            };
         audited.push(premise.to_owned());
     }
     Ok(audited)

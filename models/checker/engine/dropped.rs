@@ -1,9 +1,11 @@
 //! The obligations of dropping obsolete messages, checked in the world that drops them.
 //!
-//! With every message kept a world has too many states, unless it is very small. But all that the obligations ask of a state
-//! is whether each message that *may have been dropped on the way to it* is still obsolete, and changes nothing. So each state
-//! of the reduced world gets the union of those messages over all paths, as in a data-flow analysis, and is expanded again
-//! when its set grows. By induction on paths, the world that keeps them then has no other states but for these messages.
+//! With every message kept a world has too many states, unless it is very small. But all that the
+//! obligations ask of a state is whether each message that *may have been dropped on the way to it*
+//! is still obsolete, and changes nothing. So each state of the reduced world gets the union of
+//! those messages over all paths, as in a data-flow analysis, and is expanded again when its set
+//! grows. By induction on paths, the world that keeps all messages then reaches the same states,
+//! apart from the dropped messages.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -15,12 +17,13 @@ use super::numbers::{Fingerprint, Input, NONE, StateVector, bits, short};
 use super::space::{Forgeries, Origin, Space};
 use super::state_vectors::StateVectors;
 use super::successors::Successors;
+use crate::error::ObligationError;
 use crate::oracles::random_walk::WALK;
 use crate::world::AnyWorld;
 use crate::world::state::{AnyEnvelope, WorldState};
 use crate::world::value::Shared;
 
-/// Numbers of messages: a bit for each.
+/// A bit set of message numbers.
 #[derive(Clone, Default)]
 struct Messages(SmallVec<[u64; 2]>);
 
@@ -34,7 +37,7 @@ impl Messages {
         is_new
     }
 
-    /// Adds all of another set. True if some are new.
+    /// Adds all messages of `other`. Returns true if any of them is new.
     fn merge(&mut self, other: &Self) -> bool {
         self.0.resize(self.0.len().max(other.0.len()), 0);
         let words = self.0.iter_mut().zip(&other.0);
@@ -75,13 +78,16 @@ impl Reached {
     }
 }
 
-/// Checks that whatever a world drops stays obsolete and changes nothing: breadth first and without symmetry, until `states_max`
-/// states are known. Returns true if those were all. If not, a quarter as many follow on random walks, which reach deeper.
+/// Checks that every message that a world drops stays obsolete and would have no effect.
+///
+/// The search is breadth first and without symmetry, and stops once it knows more than `states_max`
+/// states. Returns true if it covered all states. Otherwise another `states_max / 4` states are
+/// checked on random walks, which reach deeper.
 ///
 /// # Errors
 ///
-/// The message that fails, and a state in which it does.
-pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, String> {
+/// Describes a message that breaks an obligation, and a state in which it does so.
+pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, ObligationError> {
     let (mut space, mut reached) = (Space::new(world), Reached::default());
     let (initial, fingerprint) = space.initial();
     let at_first = space.dropped_before(&initial);
@@ -96,7 +102,9 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, String
             reached.vectors.get(at).0.to_vec(),
             reached.dropped[at].clone(),
         );
-        let (next, steps) = space.advance(&vector, &mut dropped, &mut successors)?;
+        let (next, steps) = space
+            .advance(&vector, &mut dropped, &mut successors)
+            .map_err(ObligationError::Refuted)?;
         for (index, step) in steps {
             let dropped = space.dropped_after(&vector, &dropped, step, next.get(index).0);
             reached.add(next.get(index), &dropped);
@@ -106,7 +114,9 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, String
     let mut rng = Rng::with_seed(1);
     let (mut vector, mut dropped) = (initial.clone(), at_first.clone());
     for _ in 0..states_max / 4 {
-        let (next, steps) = space.advance(&vector, &mut dropped, &mut successors)?;
+        let (next, steps) = space
+            .advance(&vector, &mut dropped, &mut successors)
+            .map_err(ObligationError::Refuted)?;
         (vector, dropped) = match rng.choice(steps).filter(|_| rng.usize(..WALK) != 0) {
             None => (initial.clone(), at_first.clone()),
             Some((index, step)) => (
@@ -137,7 +147,8 @@ impl Space<'_> {
         dropped
     }
 
-    /// Expands a state and checks it. Returns its successors, and the index and the step of each within the boundary.
+    /// Expands a state and checks it. Returns its successors, and the index and the step of each
+    /// within the boundary.
     fn advance(
         &mut self,
         vector: &StateVector,
@@ -171,7 +182,8 @@ impl Space<'_> {
         dropped
     }
 
-    /// Checks the dropped messages in the state that was just expanded, and adds those that are sent and dropped without any other change.
+    /// Checks the dropped messages in the state that was just expanded, and adds those that are
+    /// sent and dropped without any other change.
     fn audit(
         &mut self,
         vector: &StateVector,
@@ -186,7 +198,8 @@ impl Space<'_> {
                 sent.for_each(|envelope| _ = dropped.insert(*envelope));
             }
         }
-        // With fused steps a node stands for all that it may become unseen.
+        // With fused steps, a node also stands for every state that it can reach by invisible
+        // steps, so the dropped messages must have no effect in those states either.
         let mut hidden: Vec<Box<[u32]>> = nodes.iter().map(|node| [*node].into()).collect();
         if self.is_fused(vector) {
             for (place, hidden) in hidden.iter_mut().enumerate() {
@@ -233,7 +246,8 @@ impl Space<'_> {
         self.is_obsolete_for(vector[from], envelope) && self.is_obsolete_for(vector[to], envelope)
     }
 
-    /// True if a step leaves its node and the environment as they are, and sends nothing that is new and not obsolete.
+    /// True if a step leaves its node and the environment as they are, and sends nothing that is
+    /// new and not obsolete.
     fn is_inert(&mut self, vector: &StateVector, node: u32, step: u32) -> bool {
         let ((_, environment, envelopes), entry) = (self.parts(vector), *self.stepped(step));
         entry.after == node

@@ -10,6 +10,7 @@
 //! and that the world reaches the same environments with and without fusion.
 
 use crate::engine::environments;
+use crate::error::ObligationError;
 use crate::oracles::brute_force::visit;
 use crate::world::action::Action;
 use crate::world::state::WorldState;
@@ -36,9 +37,9 @@ pub struct Discharged {
 /// # Errors
 ///
 /// Describes the obligation that fails, with the state or the counts that show it.
-pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, String> {
+pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, ObligationError> {
     let world = || make().into().without_symmetry();
-    check(&world(), &world().without_fusion())
+    check(&world(), &world().without_fusion()).map_err(ObligationError::Refuted)
 }
 
 fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {

@@ -10,6 +10,7 @@
 //! world with every message kept, and so suits only small worlds.
 //! [`check_dropped`](crate::engine::check_dropped) does the same for worlds of millions of states.
 
+use crate::error::ObligationError;
 use crate::oracles::brute_force::{States, visit};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
@@ -36,8 +37,8 @@ pub struct Discharged {
 /// # Errors
 ///
 /// Describes the obligation that fails, with the state or the counts that show it.
-pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, String> {
-    check(&make().into(), &make().into().with_obsolete())
+pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, ObligationError> {
+    check(&make().into(), &make().into().with_obsolete()).map_err(ObligationError::Refuted)
 }
 
 fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {

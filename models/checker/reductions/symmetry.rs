@@ -14,6 +14,7 @@ use std::collections::HashSet;
 use fastrand::Rng;
 
 use crate::engine::{Options, ignore_progress, search};
+use crate::error::ObligationError;
 use crate::oracles::brute_force::{successors, visit};
 use crate::oracles::random_walk::WALK;
 use crate::reductions::images::{Images, class, swaps};
@@ -50,8 +51,8 @@ pub struct Discharged {
 /// # Errors
 ///
 /// Describes the obligation that fails, with the state or the counts that show it.
-pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, String> {
-    check(&make().into(), &make().into().without_symmetry())
+pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, ObligationError> {
+    check(&make().into(), &make().into().without_symmetry()).map_err(ObligationError::Refuted)
 }
 
 fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {

@@ -20,7 +20,7 @@ use crate::world::AnyWorld;
 /// A counterexample, in the form in which the Explorer refers to it.
 pub(crate) struct Violation {
     pub(crate) property: &'static str,
-    /// The indices of its actions, separated by slashes: see [`crate::report::trace::link`].
+    /// The indices of its actions, separated by slashes: see [`crate::trace::link`].
     pub(crate) link: String,
 }
 

@@ -1,15 +1,17 @@
 //! Exports a registry of protocols as JSON, from which `quorate-atlas` generates its pages.
 
 use std::fs;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde::Serialize;
 
-use crate::check::{Check, Depth, Expected, Protocol, Reductions, Report, Settings};
+use crate::check::{Check, Depth, Expected, Reductions, Report, Settings, Suite};
 use crate::engine::ignore_progress;
+use crate::error::CheckError;
 use crate::oracles::random_walk::Walked;
 use crate::report::counterexample::{Counterexample, Named};
 use crate::world::network::Network;
@@ -90,7 +92,7 @@ struct ListedWorld {
 }
 
 impl Listed {
-    pub(crate) fn new(protocol: &Protocol) -> Self {
+    pub(crate) fn new(protocol: &Suite) -> Self {
         let list = |checks: &[Check]| checks.iter().map(ListedWorld::new).collect();
         Self {
             name: protocol.name,
@@ -165,6 +167,48 @@ impl WalkReport {
     }
 }
 
+/// The reason why the atlas, or its JSON, was not written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ExportError {
+    /// The folder holds other files than those of an earlier export.
+    #[error("{} holds other files: name a new or empty folder", .0.display())]
+    FolderInUse(PathBuf),
+    /// A file could not be written.
+    #[error("cannot write {}: {error}", file.display())]
+    Write {
+        /// The path of the file.
+        file: PathBuf,
+        /// The error of the file system.
+        error: io::Error,
+    },
+    /// The search for a counterexample ended without a verdict.
+    #[error(transparent)]
+    Check(#[from] CheckError),
+    /// A seeded bug was not caught as its check expects.
+    #[error("{check}: {mismatch}")]
+    Mismatch {
+        /// The name of the check, as `PROTOCOL/BUG`.
+        check: String,
+        /// The difference between the expected result and the actual one.
+        mismatch: String,
+    },
+    /// The program that renders the pages could not be started.
+    #[error(
+        "cannot run {command}: {error}; in a clone of quorate, \
+         `cargo install --path models/atlas` installs it"
+    )]
+    NoRenderer {
+        /// The command line.
+        command: String,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+    /// The program that renders the pages exited with a failure.
+    #[error("the JSON is written, the pages are not")]
+    RendererFailed,
+}
+
 /// Writes `schema.json`, `list.json` and each counterexample as `PROTOCOL/WORLD.json` into the
 /// folder `out`. If the folder `kept` has a stored trace `PROTOCOL/WORLD.txt` for a mutant, that
 /// trace is replayed. Other mutants, and worlds without pinned counts, are searched.
@@ -173,13 +217,10 @@ impl WalkReport {
 ///
 /// If `out` holds anything but an earlier export, a file cannot be written, or a mutant is not
 /// caught as expected.
-pub fn export(registry: &[Protocol], kept: Option<&Path>, out: &Path) -> Result<(), String> {
+pub fn export(registry: &[Suite], kept: Option<&Path>, out: &Path) -> Result<(), ExportError> {
     let is_used = fs::read_dir(out.join(".")).is_ok_and(|mut files| files.next().is_some());
     if is_used && !(out.join("list.json").exists() && out.join("schema.json").exists()) {
-        let out = out.display();
-        return Err(format!(
-            "{out} holds other files: name a new or empty folder"
-        ));
+        return Err(ExportError::FolderInUse(out.to_owned()));
     }
     let list: Vec<Listed> = registry.iter().map(Listed::new).collect();
     write(&out.join("schema.json"), &schema())?;
@@ -212,7 +253,7 @@ fn find(
     protocol: &str,
     check: &Check,
     kept: Option<String>,
-) -> Result<Option<Counterexample>, String> {
+) -> Result<Option<Counterexample>, ExportError> {
     let replayed = match check.expected {
         Expected::Holds { .. } => return Ok(None),
         Expected::Unpinned => None,
@@ -229,7 +270,10 @@ fn find(
         .mismatch
         .filter(|_| check.expected != Expected::Unpinned)
     {
-        Some(mismatch) => Err(format!("{protocol}/{}: {mismatch}", report.world)),
+        Some(mismatch) => Err(ExportError::Mismatch {
+            check: format!("{protocol}/{}", report.world),
+            mismatch,
+        }),
         None => Ok(report.counterexample),
     }
 }
@@ -239,10 +283,13 @@ pub fn json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("keys are strings")
 }
 
-fn write(file: &Path, text: &str) -> Result<(), String> {
+fn write(file: &Path, text: &str) -> Result<(), ExportError> {
     (file.parent().map_or(Ok(()), fs::create_dir_all))
         .and_then(|()| fs::write(file, text))
-        .map_err(|error| format!("cannot write {}: {error}", file.display()))
+        .map_err(|error| ExportError::Write {
+            file: file.to_owned(),
+            error,
+        })
 }
 
 /// Runs `command`, which starts `quorate-atlas`, and waits for it to finish.
@@ -250,12 +297,13 @@ fn write(file: &Path, text: &str) -> Result<(), String> {
 /// # Errors
 ///
 /// If the program cannot be started, or exits with a failure.
-pub fn render(command: &mut Command) -> Result<(), String> {
+pub fn render(command: &mut Command) -> Result<(), ExportError> {
     match command.status() {
         Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err("the JSON is written, the pages are not".to_owned()),
-        Err(error) => Err(format!(
-            "cannot run {command:?}: {error}; in a clone of quorate, `cargo install --path models/atlas` installs it"
-        )),
+        Ok(_) => Err(ExportError::RendererFailed),
+        Err(error) => Err(ExportError::NoRenderer {
+            command: format!("{command:?}"),
+            error,
+        }),
     }
 }

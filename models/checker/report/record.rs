@@ -28,7 +28,7 @@ pub struct Run {
     /// The day in UTC on which the search ended, such as `2026-12-26`.
     pub date: String,
     /// For a search by subsumption, the number of distinct cores: states without their messages
-    /// (not CPU cores). See [`crate::reductions::subsumption`].
+    /// (not CPU cores). See [`crate::subsumption`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cores: Option<usize>,
     /// The number of distinct states; with subsumption, of the maximal ones.

@@ -164,8 +164,8 @@ fn mutant(mutant: Mutant, clients: usize) -> Model {
 }
 
 /// Back-off, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "backoff",
         summary: "exponential back-off with jitter: clients that collided retry at random times",
         worlds: worlds(),

@@ -207,8 +207,8 @@ fn mutant(mutant: Mutant, room: u32, scripts: Scripts) -> Model {
 }
 
 /// Batching, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "batch",
         summary: "batching: each item is appended once, in order, and answered once",
         worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),

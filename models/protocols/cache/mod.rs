@@ -266,8 +266,8 @@ fn mutant(mutant: Mutant, scripts: Scripts) -> Model {
 }
 
 /// The cache, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "cache",
         summary: "a read-through cache: values of known age, and stale ones only if allowed",
         worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),

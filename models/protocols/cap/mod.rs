@@ -293,7 +293,7 @@ fn ap_mutant(mutant: Mutant, scripts: Scripts, faults: Faults) -> Model {
 }
 
 /// The CAP store.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let worlds = worlds()
         .into_iter()
         .chain(request_ids::worlds())
@@ -305,7 +305,7 @@ pub fn protocol() -> Protocol {
         .chain(weakened())
         .chain(served::mutants())
         .chain(lasting_cuts::mutants());
-    Protocol {
+    Suite {
         name: "cap",
         summary: "the CAP store: consistent or available, and never both during a partition",
         worlds: worlds.collect(),

@@ -181,7 +181,7 @@ fn survivors(name: &str, clients: &[Script], make: Make<'_, Causal>) -> Model {
 }
 
 /// The model, for the registry.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let worlds = [broadcast_worlds(), session_worlds(), served::worlds()];
     let mutants = [
         broadcast_mutants(),
@@ -189,7 +189,7 @@ pub fn protocol() -> Protocol {
         weakened(),
         served::mutants(),
     ];
-    Protocol {
+    Suite {
         name: "causal",
         summary: "the causal store: no effect is seen before its cause, and no node blocks another",
         worlds: worlds.into_iter().flatten().collect(),

@@ -255,7 +255,7 @@ fn replicas<V: Versioning>(
 }
 
 /// The model, for the registry.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let worlds = [
         lamport_worlds(),
         vector_worlds(),
@@ -268,7 +268,7 @@ pub fn protocol() -> Protocol {
         hybrid_mutants(),
         siblings_mutants(),
     ];
-    Protocol {
+    Suite {
         name: "clock",
         summary: "logical clocks: Lamport clocks, vector clocks, hybrid clocks and dotted versions",
         worlds: worlds.into_iter().flatten().collect(),

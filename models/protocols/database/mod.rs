@@ -392,7 +392,7 @@ fn mutant(cluster: Cluster, ops: &[Script], bug: Mutant) -> Model {
 }
 
 /// The database, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let worlds = [
         worlds(),
         repair::worlds(),
@@ -414,7 +414,7 @@ pub fn protocol() -> Protocol {
         transactions::obligations(),
         request_ids::obligations(),
     ];
-    Protocol {
+    Suite {
         name: "database",
         summary: "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions, sessions",
         worlds: worlds.into_iter().flatten().collect(),

@@ -145,8 +145,8 @@ fn mutant(mutant: Mutant, setting: Setting) -> World<PartiallySynchronous, Histo
 }
 
 /// Failure detectors, their worlds and their seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "detector",
         summary: "failure detectors: heartbeats, and timeouts that adapt",
         worlds: worlds(),

@@ -8,7 +8,7 @@ use quorate_protocols::values::clock::Vector;
 
 use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
-use quorate_checker::check::{Check, Obligation, Protocol};
+use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::mutant::{Make, Variant};
 use quorate_checker::world::{Disk, World};
 
@@ -238,8 +238,8 @@ fn partial(world: Model) -> Model {
 }
 
 /// Gossip, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "gossip",
         summary: "gossip: every node answers at once, and all converge",
         worlds: worlds().into_iter().chain(served::worlds()).collect(),

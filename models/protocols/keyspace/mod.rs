@@ -1,9 +1,9 @@
 //! The model of [`quorate_protocols::values::keyspace`], on the machines that `quorate serve` runs.
 //!
-//! Raft and PBFT themselves have larger worlds of their own. These begin after the first election,
-//! and heartbeats, retries by timers and view changes happen only in their recoveries. The commands
-//! themselves are tried on one replica without consensus, in `commands.rs`. Both kinds of world are
-//! judged by `specification.rs`.
+//! Raft and PBFT themselves have larger worlds of their own. The worlds here begin after the first
+//! election, and heartbeats, retries by timers and view changes happen only in their recoveries.
+//! The commands themselves are tried on one replica without consensus, in `commands.rs`. Both kinds
+//! of world are judged by `specification.rs`.
 
 mod agreed_time;
 mod clocks;
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::calls::RETURNS;
-use quorate_checker::check::{Check, Protocol};
+use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::mutant::{Mutation, Variant};
 use quorate_checker::state::nobody_waits;
@@ -171,7 +171,8 @@ where
     )
 }
 
-/// A served member without a window and with fixed timeouts, which the worlds of Raft check.
+/// A member as the server runs it, but without a flow-control window or election backoff. The
+/// worlds of Raft check those two features.
 fn raft_member(me: NodeId, all: NodeSet) -> Server {
     let mut server = Server::new(me, all, 100, None);
     server.raft.window_bytes_max = raft::NO_WINDOW;
@@ -179,8 +180,8 @@ fn raft_member(me: NodeId, all: NodeSet) -> Server {
     server
 }
 
-/// The bounds of a member of Raft. Of three, n2 only listens and forwards, and n1 may begin a
-/// second term.
+/// The bounds of a member of Raft. In a cluster of three, n2 only listens and forwards, and n1 may
+/// begin a second term.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     me: u64,
@@ -211,8 +212,9 @@ impl Bound<Server> for Bounds {
     }
 }
 
-/// A forwarded read begins a round of heartbeats each time that it arrives: there is one round for
-/// each read.
+/// A forwarded read begins a round of heartbeats each time that it arrives. To keep the world
+/// finite, the leader drops forwarded reads once it has begun as many rounds as the scripts have
+/// reads.
 impl Mutation<Server> for Bounds {
     fn mutate_input(
         &self,
@@ -250,7 +252,7 @@ const PREFIX: [&str; 10] = [
     "n0 receives from n1: Appended { term: t1, matching: 2",
 ];
 
-/// The call of Raft that does what a call of PBFT does.
+/// Converts a call of PBFT into the equivalent call of Raft.
 fn raft_call(call: pbft::Call) -> Call {
     if call.operation.is_read() {
         Call::Read {
@@ -283,7 +285,7 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         };
         server(node).within(bounds).bounded(bounds)
     });
-    // Within two seconds no call is given up.
+    // The recovery gets two seconds, too short for a call to return by being given up.
     let world = world(
         bounded.collect(),
         clients,
@@ -324,7 +326,7 @@ fn leader_crash() -> Model<Server> {
     })
 }
 
-/// Seeds a bug of a timer that fires only in recoveries.
+/// Seeds a bug only in the machines that run during recoveries.
 fn in_recoveries(world: Model<Server>, bug: Bug) -> Model<Server> {
     let mutant = |it: &Variant<Server>| Variant::mutant(it.machine().clone(), bug);
     let mutants = world.machines().map(mutant).collect();
@@ -377,12 +379,12 @@ fn pbft() -> Model<Pbft<Symbolic>> {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     const AHEAD: i64 = DRIFT.cast_signed();
     let watching = || raft(2, WATCHING, false);
     let failover = || raft(3, &[Client::at(NodeId(2), &[Transfer])], false);
     let impatient = || raft(2, &[Client::at(NodeId(1), &[Transfer, GetBoth])], true);
-    let mut protocol = Protocol {
+    let mut protocol = Suite {
         name: "keyspace",
         summary: "the store behind Redis's commands: transactions, watches and expiry, at any \
             member",

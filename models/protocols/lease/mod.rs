@@ -273,8 +273,8 @@ fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
 }
 
 /// Leases, their worlds and their seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "lease",
         summary: "leases and fencing: one holder while clocks are good, one writer always",
         worlds: worlds().into_iter().chain(rules::worlds()).collect(),

@@ -320,7 +320,7 @@ fn describe(place: Place) -> String {
 }
 
 /// The refuted cells, registered like seeded bugs so that each has a trace.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let all = Place::all().flat_map(|place| PROPERTIES.map(|property| (place, property)));
     let mutants = all.filter_map(|(place, property)| {
         let name = mutant_name(place, property);
@@ -332,7 +332,7 @@ pub fn protocol() -> Protocol {
                 .describe(&describe(place))
         }))
     });
-    Protocol {
+    Suite {
         name: "matrix",
         summary: "the CAP matrix: what a store lacks, by the nodes that gets and puts need",
         worlds: Vec::new(),

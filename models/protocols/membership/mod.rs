@@ -6,7 +6,7 @@
 use std::fmt;
 
 use quorate_checker::bounded::Bound;
-use quorate_checker::check::{Check, Protocol};
+use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::mutant::{Make, Variant};
 use quorate_checker::state::{Node, Snapshot, nobody_waits};
@@ -344,8 +344,8 @@ fn recovering(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
 }
 
 /// The composition of SWIM and the singleton service, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "membership",
         summary: "membership: SWIM detects failures, and one of the live workers runs the service",
         worlds: worlds().into_iter().chain(served::worlds()).collect(),

@@ -194,9 +194,9 @@ fn reading_from(
 }
 
 /// The model, for the registry.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let mutants = [follower_mutants(), reader_mutants()];
-    Protocol {
+    Suite {
         name: "merkle",
         summary: "Merkle trees: a log that only grows, and proofs for those who know its root",
         worlds: worlds(),

@@ -80,7 +80,7 @@ fn reduced_mutant(bug: Mutant, cluster: Cluster) -> Model {
 }
 
 /// Paxos Commit, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let mutants = [
         acceptor_mutants(),
         leader_mutants(),
@@ -88,7 +88,7 @@ pub fn protocol() -> Protocol {
         lock_mutants(),
         weakened(),
     ];
-    Protocol {
+    Suite {
         name: "paxos_commit",
         summary: "Paxos Commit: all or nothing, and no single crash blocks it",
         worlds: [worlds(), lasting_cuts(), large_worlds()]

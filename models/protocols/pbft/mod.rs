@@ -12,7 +12,7 @@
 //! ([`bounds`]).
 
 use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Obligation, Protocol};
+use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::mutant::Variant;
 use quorate_checker::obsolete as reduction;
@@ -368,14 +368,14 @@ impl Config {
 }
 
 /// PBFT, with its worlds and seeded bugs.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let worlds = [
         safety_worlds(),
         client_worlds(),
         served::worlds(),
         large_worlds(),
     ];
-    Protocol {
+    Suite {
         name: "pbft",
         summary: "Practical Byzantine fault tolerance: a replicated store with Byzantine replicas",
         worlds: worlds.into_iter().flatten().collect(),
@@ -707,7 +707,8 @@ fn obligations() -> Vec<Obligation> {
                     move |envelope, to| obsolete.holds(envelope, to),
                 )
             };
-            reduction::obligations(world).map(drop)
+            reduction::obligations(world)?;
+            Ok(())
         })
         .refuted(),
         symmetric("symmetric backups", Config::four(0, 1)),

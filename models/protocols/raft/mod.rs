@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
-use quorate_checker::check::{Check, Obligation, Protocol};
+use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::mutant::{Make, Variant};
 use quorate_checker::state::{Node, Snapshot};
@@ -350,8 +350,8 @@ pub fn member(world: &AnyWorld) -> Variant<Raft> {
 }
 
 /// Raft, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "raft",
         summary: "Raft: a replicated log, and the key-value store that it makes",
         worlds: [

@@ -401,14 +401,14 @@ fn only_replicas_have_it<G: Ghost<Variant<Database>>>(
 }
 
 /// Ring changes, their worlds and their seeded bugs.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let mutants = [
         worlds::mutants(),
         transactions::mutants(),
         log::mutants(),
         served::mutants(),
     ];
-    Protocol {
+    Suite {
         name: "rebalance",
         summary: "ring changes: a node joins or leaves the database, and nothing is lost",
         worlds: [

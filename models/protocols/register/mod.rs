@@ -200,8 +200,8 @@ fn everyone(cluster: Cluster) -> NodeSet {
 }
 
 /// The quorum register, with its worlds and seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "register",
         summary: "A quorum register: linearizable reads and writes while a majority is up",
         worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
@@ -528,7 +528,8 @@ fn obsolescence_obligations() -> Vec<Obligation> {
                 )
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             };
-            reduction::obligations(world).map(drop)
+            reduction::obligations(world)?;
+            Ok(())
         })
         .refuted(),
     ]
@@ -553,7 +554,8 @@ fn symmetry_obligations() -> Vec<Obligation> {
         ),
         Obligation::new("symmetric writers", || {
             let world = || correct("", TWO, &[&[Put("A")], &[Put("B")]]).symmetric(everyone(TWO));
-            symmetry::obligations(world).map(drop)
+            symmetry::obligations(world)?;
+            Ok(())
         })
         .refuted(),
     ]

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use quorate_checker::bounded::Bound;
-use quorate_checker::check::{Check, Obligation, Protocol};
+use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::mutant::Variant;
 use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_checker::world::World;
@@ -437,8 +437,8 @@ fn join(plan: Plan) -> Model<Rebalance> {
 
 /// The replacement of a lost disk, with its worlds and seeded bugs.
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "replace",
         summary: "a lost disk: the others notice it, fence it off and rebuild it",
         worlds: vec![

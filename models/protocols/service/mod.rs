@@ -342,8 +342,8 @@ fn mutant(mutant: Mutant, setup: Setup, scripts: Scripts) -> Model {
 }
 
 /// The service, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "service",
         summary: "exactly-once execution, and callers with retries, circuit breaker and bulkhead",
         worlds: worlds(),

@@ -322,8 +322,8 @@ fn strategy_worlds() -> Vec<Check> {
 }
 
 /// The singleton service, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "singleton",
         summary: "a singleton service: one writer per epoch, whatever its detectors believe",
         worlds: worlds().into_iter().chain(strategy_worlds()).collect(),

@@ -203,9 +203,9 @@ fn has_settled(machine: &Synchronous, strategy: &Strategy, cluster: &Cluster) ->
 }
 
 /// Split-brain prevention, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let mutants = [mutants_of_sides(), mutants_of_time(), mutants_of_status()];
-    Protocol {
+    Suite {
         name: "split_brain",
         summary: "split-brain prevention: each node decides alone which side of a partition goes \
             on",

@@ -241,7 +241,7 @@ fn mutant(mutant: Mutant, cluster: Cluster, scripts: &[Script]) -> Model {
 }
 
 /// The strong store, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let worlds = (live_worlds().into_iter())
         .chain(safe_worlds())
         .chain(request_ids::worlds())
@@ -257,7 +257,7 @@ pub fn protocol() -> Protocol {
         .chain(served::mutants())
         .chain(lasting_cuts::mutants())
         .chain(growth::mutants());
-    Protocol {
+    Suite {
         name: "store",
         summary: "the strong store: two phases, a majority, and terms that fence off old leaders",
         worlds: worlds.collect(),

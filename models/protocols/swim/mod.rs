@@ -1,7 +1,7 @@
 //! The model of [`quorate_protocols::membership::swim`].
 
 use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Obligation, Protocol};
+use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::mutant::{Make, Variant};
 use quorate_checker::world::{Disk, World};
 use quorate_machine::{NodeId, NodeSet};
@@ -220,8 +220,8 @@ fn with_calls(world: Model) -> Model {
 }
 
 /// SWIM, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "swim",
         summary: "SWIM: membership and failure detection, by each member for itself",
         worlds: [

@@ -191,8 +191,8 @@ fn mutant(mutant: Mutant, clients: &[Script]) -> Model {
 }
 
 /// The model, for the registry.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "sync",
         summary: "data synchronization: replicas find their differences by a tree of digests",
         worlds: worlds(),

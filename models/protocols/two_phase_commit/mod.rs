@@ -272,8 +272,8 @@ fn crash_stop(name: &str) -> Model {
 }
 
 /// Two-phase commit, its worlds and its seeded bugs.
-pub fn protocol() -> Protocol {
-    Protocol {
+pub fn protocol() -> Suite {
+    Suite {
         name: "commit",
         summary: "two-phase commit: all or nothing, unless the coordinator stays down",
         worlds: worlds(),

@@ -4,7 +4,7 @@ pub mod model;
 mod mutants;
 
 use quorate_checker::calls::{LINEARIZABLE, RETURNS, RETURNS_ONCE};
-use quorate_checker::check::{Check, Obligation, Protocol};
+use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_protocols::consensus::vsr::ViewChanges;
 
@@ -65,7 +65,7 @@ const STALE_VOTE: &[&str] = &[
 ];
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub fn protocol() -> Protocol {
+pub fn protocol() -> Suite {
     let normal = Bounds {
         clients: &[(0, 1), (1, 1)],
         ..ONE_CALL
@@ -156,7 +156,7 @@ pub fn protocol() -> Protocol {
     let under_cuts = |name, bug: Bug, summary| {
         move || cuts.world_with_cuts(name).describe(summary).with_bug(bug)
     };
-    Protocol {
+    Suite {
         name: "vsr",
         summary: "Viewstamped Replication: a replicated log in memory, with two errors of the \
             paper corrected",
