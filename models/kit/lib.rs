@@ -103,3 +103,8 @@ pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, String> {
     }
     Ok(outcome)
 }
+
+/// Tests the examples of the guide.
+#[cfg(doctest)]
+#[doc = include_str!("../book/libraries/kit.md")]
+struct Guide;

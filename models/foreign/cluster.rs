@@ -1,0 +1,242 @@
+//! Builds worlds whose nodes run a library.
+
+use std::fmt::{self, Debug};
+use std::hash::Hash;
+use std::sync::{Arc, Mutex};
+
+use quorate_checker::check::{Check, Report, Settings};
+use quorate_checker::engine::ignore_progress;
+use quorate_checker::error::CheckError;
+use quorate_checker::ghost::{Ghost, NoGhost};
+use quorate_checker::state::WithoutMessages;
+use quorate_checker::world::{AnyWorld, World};
+use quorate_machine::{CallId, NodeId, NodeSet};
+
+use crate::bounds::{Bounds, Budget};
+use crate::hosted::{DRAWS_MAX, Event};
+use crate::replay::{Cause, Outcome, Replay, Seeded, Step};
+use crate::states::States;
+use crate::{Hosted, Input, Library, Opaque};
+
+/// A world whose nodes run the library `L`, with the history variable `H`.
+pub type LibraryWorld<L, H = NoGhost> = World<Hosted<L>, Observer<H>>;
+
+/// A memory of the past, which properties read as `state.ghost.history`. Each distinct
+/// value multiplies the states of the world, so keep as little as possible.
+pub trait History<L: Library>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
+    /// Records that a client makes a call.
+    fn on_call(&mut self, _node: NodeId, _call: &L::Call) {}
+
+    /// Records that a node has started with this view, or that its view has changed.
+    fn on_view(&mut self, _node: NodeId, _view: &L::View) {}
+}
+
+impl<L: Library> History<L> for NoGhost {}
+
+/// The ghost of a library's world: a [`History`], and the remaining budgets of timers.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Observer<H> {
+    /// The history variable that was given to [`Cluster::world_with`].
+    pub history: H,
+    budgets: Vec<u32>,
+    /// True after a step that the search must not take.
+    is_excluded: bool,
+}
+
+impl<H: Debug> Debug for Observer<H> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.history.fmt(f)
+    }
+}
+
+impl<L: Library, H: History<L>> Ghost<Hosted<L>> for Observer<H> {
+    fn call_id(_: &Opaque) -> Option<CallId> {
+        None
+    }
+
+    fn finished(_: &Event) -> Option<CallId> {
+        None
+    }
+
+    fn on_call(&mut self, _: usize, node: NodeId, call: &Opaque) {
+        self.history.on_call(node, call.get());
+    }
+
+    fn on_event(&mut self, node: NodeId, event: &Event) {
+        match *event {
+            Event::View(view) => self.history.on_view(node, view.get()),
+            Event::Spent(index) if self.budgets[index] > 0 => self.budgets[index] -= 1,
+            Event::Spent(_) | Event::Busy => self.is_excluded = true,
+        }
+    }
+}
+
+/// The nodes of a library, their clients, and the limits on their timers.
+///
+/// [`Cluster::world`] turns these into an ordinary [`World`], to which you add the network, faults
+/// and properties. The [crate's documentation](crate) has an example.
+#[must_use]
+pub struct Cluster<L: Library> {
+    seeded: Seeded<L>,
+    bounds: Bounds<L>,
+    clients: Vec<(NodeSet, Vec<Opaque>)>,
+}
+
+impl<L: Library> Cluster<L> {
+    /// Creates a cluster of `count` nodes without clients, whose timers fire without limit.
+    pub fn new(count: usize, library: L) -> Self {
+        Self {
+            seeded: Seeded {
+                library,
+                nodes: NodeSet::first(count),
+                at_restart: |_| {},
+                before_step: |_, _| {},
+            },
+            bounds: Bounds {
+                budgets: Vec::new(),
+                conditions: Vec::new(),
+            },
+            clients: Vec::new(),
+        }
+    }
+
+    /// Adds a client that makes these calls in order, each at any node and at any time. The client
+    /// does not wait for answers, so its calls may overlap.
+    pub fn client(self, calls: impl IntoIterator<Item = L::Call>) -> Self {
+        let nodes = self.seeded.nodes;
+        self.client_at(nodes, calls)
+    }
+
+    /// As [`Cluster::client`], but the client calls only `contacts`, such as `0..2`.
+    pub fn client_at(
+        mut self,
+        contacts: impl Into<NodeSet>,
+        calls: impl IntoIterator<Item = L::Call>,
+    ) -> Self {
+        let calls = calls.into_iter().map(Opaque::new).collect();
+        self.clients.push((contacts.into(), calls));
+        self
+    }
+
+    /// Lets the timers whose `Debug` output begins with `prefix` fire at most so many `times` in a
+    /// run, over all nodes together. The limit is lifted when progress is checked. A budget that no
+    /// run uses up fails the check, since its prefix is probably misspelt.
+    ///
+    /// ```
+    /// # use quorate_foreign::prelude::*;
+    /// # fn bound<L: Library>(cluster: Cluster<L>) -> Cluster<L> {
+    /// cluster.timer_budget("Election", 2).timer_budget("Heartbeat", 0)
+    /// # }
+    /// ```
+    pub fn timer_budget(mut self, prefix: &'static str, times: u32) -> Self {
+        self.bounds.budgets.push(Budget { prefix, times });
+        self
+    }
+
+    /// Lets a timer fire only if `may_fire` is true of its node, that node's view and the timer.
+    /// The limit is lifted when progress is checked.
+    pub fn timers_fire_if(
+        mut self,
+        may_fire: impl Fn(NodeId, &L::View, &L::Timer) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.bounds.conditions.push(Box::new(may_fire));
+        self
+    }
+
+    /// Seeds a bug that changes the disk from which a node restarts, such as a forgotten vote.
+    pub fn bug_at_restart(mut self, bug: fn(&mut L::Disk)) -> Self {
+        self.seeded.at_restart = bug;
+        self
+    }
+
+    /// Seeds a bug that changes the core or its input before each step.
+    pub fn bug_before_step(mut self, bug: fn(&mut L::Core, &mut Input<L>)) -> Self {
+        self.seeded.before_step = bug;
+        self
+    }
+
+    /// Builds a world whose properties read only the present [`views`].
+    pub fn world(self, name: &str) -> LibraryWorld<L> {
+        self.world_with(name, NoGhost)
+    }
+
+    /// Builds a world whose properties may also read a history variable.
+    ///
+    /// The world uses its one assumption for budgets and draws, so do not call `assuming` on it.
+    pub fn world_with<H: History<L>>(self, name: &str, history: H) -> LibraryWorld<L, H> {
+        let nodes = self.seeded.nodes;
+        let library: Arc<dyn Replay> = Arc::new(self.seeded);
+        let bounds = Arc::new(self.bounds);
+        let host = |id| Hosted {
+            id,
+            states: Arc::new(Mutex::new(States::new(Arc::clone(&library), id))),
+            bounds: Some(Arc::clone(&bounds)),
+        };
+        let machines: Vec<_> = nodes.iter().map(host).collect();
+        let mut unbounded = machines.clone();
+        unbounded.iter_mut().for_each(|it| it.bounds = None);
+        let budgets = bounds.budgets.iter().map(|it| it.times).collect();
+        let observer = Observer {
+            history,
+            budgets,
+            is_excluded: false,
+        };
+        let mut world = World::new(name, machines, observer)
+            .describe(&format!(
+                "{} nodes of {}",
+                nodes.len(),
+                std::any::type_name::<L>()
+            ))
+            .recovery_machines(unbounded)
+            .assuming("steps are atomic", |observer| !observer.is_excluded)
+            .always_observed("`assuming` is not called again", |it| !it.ghost.is_excluded);
+        for (contacts, calls) in self.clients {
+            world = world.client_at(contacts, calls);
+        }
+        for (index, Budget { prefix, times }) in bounds.budgets.iter().enumerate() {
+            let name = format!("the budget of `{prefix}` timers is used up").leak();
+            world = world
+                .rests_on(&format!("a budget of {times} for `{prefix}` timers"))
+                .sometimes_observed(name, move |state| state.ghost.budgets[index] == 0);
+        }
+        if !bounds.conditions.is_empty() {
+            world = world.rests_on("the bound of `timers_fire_if`");
+        }
+        if has_digest(&*library) {
+            world = world.rests_on("the glue's digest (audited from second lists of inputs)");
+        }
+        world
+    }
+}
+
+/// Starts a core to see whether the glue has a digest. If in doubt, returns true.
+fn has_digest(library: &dyn Replay) -> bool {
+    let start = Step {
+        cause: Cause::Start(None),
+        draws: vec![0; DRAWS_MAX],
+    };
+    match library.replay(NodeId(0), &[&start]).0 {
+        Outcome::Finished(effect) => effect.digest.is_some(),
+        Outcome::Draws(_) | Outcome::Failed(_) => true,
+    }
+}
+
+/// The views of the nodes that run in a state, in the order of their ids.
+pub fn views<'a, L: Library, H: History<L>>(
+    state: &WithoutMessages<'a, Hosted<L>, Observer<H>>,
+) -> impl Iterator<Item = (NodeId, &'a L::View)> + use<'a, L, H> {
+    state
+        .running()
+        .filter_map(|(id, node)| Some((id, node.volatile.view?.get())))
+}
+
+/// Searches a world, for use in a test. Every property holds if the report has no `mismatch`.
+///
+/// # Errors
+///
+/// If the world is invalid, the core is not deterministic, or the audit refutes the digest.
+pub fn check(world: impl Into<AnyWorld>) -> Result<Report, CheckError> {
+    let world = world.into();
+    let name = world.name().to_owned();
+    Check::unpinned(move || world.clone()).run(&name, &Settings::default(), &mut ignore_progress)
+}

@@ -1,0 +1,299 @@
+//! A library's core as a [`Machine`].
+//!
+//! Timers are a machine's only source of nondeterminism. So a step that reaches a random draw is
+//! suspended, and the node sets one timer for each outcome. The timer that fires resumes the step.
+//! A suspended node answers any other input with [`Event::Busy`], which the world's assumption
+//! excludes, so that the input waits and is not lost.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::ops::Range;
+use std::panic::resume_unwind;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use quorate_machine::{Machine, NodeId, Outbox, State};
+use serde::{Deserialize, Serialize};
+
+use crate::bounds::Bounds;
+use crate::library::Output;
+use crate::replay::{Cause, Effect, Outcome, Step};
+use crate::states::{Key, States, UNSTARTED, successor};
+use crate::{Library, Opaque};
+
+/// The most draws in one step. A loop that draws until it likes the outcome would never end.
+pub(crate) const DRAWS_MAX: usize = 16;
+
+/// A timer of the library, or one outcome of a random draw.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Timer {
+    Draw(usize),
+    Library(Opaque, Duration),
+}
+
+impl fmt::Debug for Timer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Draw(outcome) => write!(f, "Draw({outcome})"),
+            Self::Library(timer, _) => timer.fmt(f),
+        }
+    }
+}
+
+/// A report from a node to the world's [`Observer`](crate::Observer).
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Event {
+    /// The node has started with this view, or its view has changed.
+    View(Opaque),
+    /// A timer has fired that counts against the budget with this index.
+    Spent(usize),
+    /// The node cannot take an input, because it waits for the outcome of a draw.
+    Busy,
+}
+
+impl fmt::Debug for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::View(view) => view.fmt(f),
+            Self::Spent(_) => f.write_str("TimerCounted"),
+            Self::Busy => f.write_str("Busy"),
+        }
+    }
+}
+
+/// The volatile state of a node. The core itself is represented by its key.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Memory {
+    core: Key,
+    /// `None` until the start has finished.
+    pub(crate) view: Option<Opaque>,
+    /// The delay of each timer that is set.
+    timers: BTreeMap<Opaque, Duration>,
+    /// A step that waits for a draw, and the number of outcomes of that draw.
+    suspended: Option<(Step, usize)>,
+    /// The number of draws so far in a recovery, which seeds the next.
+    recovery_draws: u8,
+}
+
+impl fmt::Debug for Memory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(view) = self.view {
+            view.fmt(f)?;
+        }
+        if self.suspended.is_some() {
+            f.write_str(" (draws a random number)")?;
+        }
+        Ok(())
+    }
+}
+
+/// The machine that runs a library at one node. [`Cluster`](crate::Cluster) builds it.
+pub struct Hosted<L: Library> {
+    pub(crate) id: NodeId,
+    pub(crate) states: Arc<Mutex<States>>,
+    /// `None` in a recovery, where all timers fire and draws are decided at once.
+    pub(crate) bounds: Option<Arc<Bounds<L>>>,
+}
+
+impl<L: Library> Hosted<L> {
+    fn handle(&self, state: &mut State<Self>, cause: Cause, out: &mut Outbox<Self>) {
+        if let Some((_, outcomes)) = state.volatile.suspended {
+            if self.bounds.is_some() {
+                return out.emit(Event::Busy);
+            }
+            let outcome = self.generator(&mut state.volatile).usize(..outcomes);
+            self.resume(state, outcome, out);
+        }
+        if let Cause::Timer(timer) = cause {
+            state.volatile.timers.remove(&timer);
+        }
+        self.take(
+            state,
+            Step {
+                cause,
+                draws: Vec::new(),
+            },
+            out,
+        );
+    }
+
+    fn resume(&self, state: &mut State<Self>, outcome: usize, out: &mut Outbox<Self>) {
+        if let Some((mut step, outcomes)) = state.volatile.suspended.take() {
+            (0..outcomes).for_each(|other| out.cancel_timer(Timer::Draw(other)));
+            step.draws.push(outcome);
+            self.take(state, step, out);
+        }
+    }
+
+    /// The generator for the next draw of a recovery. A constant outcome would be unfair, say to
+    /// all peers but the first.
+    fn generator(&self, memory: &mut Memory) -> fastrand::Rng {
+        memory.recovery_draws = memory.recovery_draws.wrapping_add(1);
+        let seed = self.id.0 << 8 | u64::from(memory.recovery_draws);
+        fastrand::Rng::with_seed(seed)
+    }
+
+    fn take(&self, state: &mut State<Self>, mut step: Step, out: &mut Outbox<Self>) {
+        assert!(
+            step.draws.len() <= DRAWS_MAX,
+            "a step calls `choose` over {DRAWS_MAX} times"
+        );
+        let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        let outcome = states.step(state.volatile.core, &step);
+        drop(states);
+        match outcome.unwrap_or_else(|error| error.raise()) {
+            Outcome::Finished(effect) => {
+                state.volatile.core = successor(state.volatile.core, &step, &effect);
+                self.apply(state, step.cause, effect, out);
+            }
+            Outcome::Draws(outcomes) if self.bounds.is_some() => {
+                (0..outcomes).for_each(|outcome| out.set_timer(Timer::Draw(outcome)));
+                state.volatile.suspended = Some((step, outcomes));
+            }
+            Outcome::Draws(outcomes) => {
+                step.draws
+                    .push(self.generator(&mut state.volatile).usize(..outcomes));
+                self.take(state, step, out);
+            }
+            Outcome::Failed(message) => resume_unwind(Box::new(message)),
+        }
+    }
+
+    /// Chooses the delay of a timer that is set in a step with this `cause`.
+    fn pick_delay(&self, memory: &mut Memory, cause: Cause, delays: Range<Duration>) -> Duration {
+        // Outside a recovery, delays have no effect, and different ones would only split states.
+        if self.bounds.is_some() || delays.is_empty() {
+            return delays.start;
+        }
+        // Most timers are restarted by heartbeats. Counting those draws would keep a quiet cluster
+        // from ever repeating a state, so there the message itself is the seed.
+        let percent = if let Cause::Message(_, message) = cause {
+            let mix = |seed: u64, byte| seed.wrapping_mul(31).wrapping_add(u64::from(byte));
+            fastrand::Rng::with_seed(message.text().bytes().fold(self.id.0, mix)).u32(..100)
+        } else {
+            self.generator(memory).u32(..100)
+        };
+        delays.start + delays.end.saturating_sub(delays.start) / 100 * percent
+    }
+
+    fn apply(&self, state: &mut State<Self>, cause: Cause, effect: Effect, out: &mut Outbox<Self>) {
+        state.durable = effect.disk;
+        let memory = &mut state.volatile;
+        if memory.view.replace(effect.view) != Some(effect.view) {
+            out.emit(Event::View(effect.view));
+        }
+        for output in effect.outputs {
+            // The checker takes a timer with another delay for another timer, so the old one has
+            // to be cancelled even when it is set again.
+            if let Output::SetTimer(timer, _) | Output::CancelTimer(timer) = output
+                && let Some(delay) = memory.timers.remove(&timer)
+            {
+                out.cancel_timer(Timer::Library(timer, delay));
+            }
+            match output {
+                Output::Send(to, message) => out.send(to, message),
+                Output::SetTimer(timer, delays) => {
+                    let delay = self.pick_delay(memory, cause, delays);
+                    memory.timers.insert(timer, delay);
+                    out.set_timer(Timer::Library(timer, delay));
+                }
+                Output::CancelTimer(_) => {}
+            }
+        }
+    }
+}
+
+impl<L: Library> Machine for Hosted<L> {
+    type Call = Opaque;
+    type Message = Opaque;
+    type Timer = Timer;
+    type Event = Event;
+    type Durable = Option<Opaque>;
+    type Volatile = Memory;
+
+    fn boot(&self, disk: &mut Option<Opaque>, out: &mut Outbox<Self>) -> Memory {
+        let volatile = Memory {
+            core: UNSTARTED,
+            view: None,
+            timers: BTreeMap::new(),
+            suspended: None,
+            recovery_draws: 0,
+        };
+        let mut state = State {
+            durable: *disk,
+            volatile,
+        };
+        self.handle(&mut state, Cause::Start(*disk), out);
+        *disk = state.durable;
+        state.volatile
+    }
+
+    fn on_call(&self, state: &mut State<Self>, call: Opaque, out: &mut Outbox<Self>) {
+        self.handle(state, Cause::Call(call), out);
+    }
+
+    fn on_message(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        message: Opaque,
+        out: &mut Outbox<Self>,
+    ) {
+        self.handle(state, Cause::Message(from, message), out);
+    }
+
+    fn on_timer(&self, state: &mut State<Self>, fired: Timer, out: &mut Outbox<Self>) {
+        let timer = match fired {
+            Timer::Draw(outcome) => return self.resume(state, outcome, out),
+            Timer::Library(timer, _) => timer,
+        };
+        if let Some(bounds) = &self.bounds {
+            if !bounds.allow(self.id, state.volatile.view, timer) {
+                return out.set_timer(fired);
+            }
+            bounds
+                .budgets_of(timer)
+                .for_each(|index| out.emit(Event::Spent(index)));
+        }
+        self.handle(state, Cause::Timer(timer), out);
+    }
+
+    fn delay(&self, timer: &Timer) -> Range<Duration> {
+        let delay = match timer {
+            Timer::Draw(_) => Duration::ZERO,
+            Timer::Library(_, delay) => *delay,
+        };
+        delay..delay.saturating_add(Duration::from_nanos(1))
+    }
+}
+
+impl<L: Library> Clone for Hosted<L> {
+    fn clone(&self) -> Self {
+        Self {
+            id: self.id,
+            states: Arc::clone(&self.states),
+            bounds: self.bounds.clone(),
+        }
+    }
+}
+
+impl<L: Library> fmt::Debug for Hosted<L> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at {}", std::any::type_name::<L>(), self.id)
+    }
+}
+
+impl<L: Library> PartialEq for Hosted<L> {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.states, &other.states) && self.bounds.is_some() == other.bounds.is_some()
+    }
+}
+
+impl<L: Library> Eq for Hosted<L> {}
+
+impl<L: Library> Hash for Hosted<L> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.id.hash(hasher);
+    }
+}

@@ -1,0 +1,89 @@
+//! Searches every state of a Rust library that was not written for quorate.
+//!
+//! The library must have a *core*: one node of its protocol, which takes one input at a time and
+//! does no I/O of its own. You write the *glue*, an implementation of [`Library`], and describe a
+//! [`Cluster`]. For a replicated log, the properties are ready-made: see [`log`].
+//!
+//! The core needs no `Clone`, `Eq` or `Hash`. To take a step, the search builds a new core and
+//! replays the inputs that led to the present state. This is affordable because a world of millions
+//! of states has only thousands of distinct steps of single nodes, and each is computed once.
+//!
+//! ```
+//! use quorate_foreign::prelude::*;
+//!
+//! /// Spreads the highest number that any node has been given.
+//! struct Maximum;
+//!
+//! impl Library for Maximum {
+//!     type Core = u8;
+//!     type Call = u8;
+//!     type Message = u8;
+//!     type Timer = ();
+//!     type Disk = ();
+//!     type View = u8;
+//!
+//!     fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<u8> {
+//!         Ok(0)
+//!     }
+//!
+//!     fn step(&self, highest: &mut u8, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+//!         match input {
+//!             Input::Call(number) => io.nodes().iter().for_each(|to| io.send(to, number)),
+//!             Input::Message(_, number) => *highest = number.max(*highest),
+//!             Input::Timer(()) => {}
+//!         }
+//!         Ok(())
+//!     }
+//!
+//!     fn view(&self, highest: &u8) -> u8 {
+//!         *highest
+//!     }
+//!
+//!     fn digest(&self, highest: &u8) -> Option<String> {
+//!         Some(highest.to_string())
+//!     }
+//! }
+//!
+//! let world = Cluster::new(3, Maximum)
+//!     .client([1, 2])
+//!     .world("maximum")
+//!     .always("no number is invented", |state| views(state).all(|(_, it)| *it <= 2))
+//!     .sometimes("all know the highest", |state| views(state).all(|(_, it)| *it == 2));
+//! assert_eq!(check(world)?.mismatch, None);
+//! # Ok::<(), CheckError>(())
+//! ```
+
+mod bounds;
+mod cluster;
+mod draw;
+mod hosted;
+mod library;
+pub mod log;
+mod opaque;
+mod replay;
+mod states;
+
+pub use cluster::{Cluster, History, LibraryWorld, Observer, check, views};
+pub use draw::choose;
+pub use hosted::Hosted;
+pub use library::{ByDebug, Fallible, Input, Io, Library, Plain};
+pub use opaque::Opaque;
+pub use quorate_checker as checker;
+
+/// The names that glue and its worlds need.
+pub mod prelude {
+    pub use std::process::ExitCode;
+    pub use std::time::Duration;
+
+    pub use quorate_checker::error::CheckError;
+    pub use quorate_checker::prelude::{Check, Cut, Main, Network};
+    pub use quorate_machine::{NodeId, NodeSet};
+
+    pub use crate::{ByDebug, Cluster, Fallible, History, Input, Io, Library, LibraryWorld};
+    pub use crate::{check, choose, log, views};
+}
+
+/// Tests the examples of the guide.
+#[cfg(doctest)]
+#[doc = include_str!("../book/libraries/README.md")]
+struct Guide;

@@ -1,0 +1,166 @@
+//! The interface between the search and the glue of a library.
+
+use std::fmt::{self, Debug};
+use std::ops::Range;
+use std::time::Duration;
+
+use quorate_machine::{NodeId, NodeSet};
+
+/// The result of glue. An error ends the run and is reported with a trace, as a panic is. So
+/// return an error only for what should never happen; a refused call is `Ok`.
+pub type Fallible<T = ()> = Result<T, Box<dyn std::error::Error>>;
+
+/// Data that the search keeps: calls, messages, timers, disks and views.
+///
+/// Few libraries implement `Hash` and `Ord`, so such a value is identified by its `Debug` output.
+/// If two values print alike but are not equal, the check ends with an error. A clone must not
+/// share mutable state with the original.
+pub trait Plain: Clone + Debug + PartialEq + Send + Sync + 'static {}
+
+impl<T: Clone + Debug + PartialEq + Send + Sync + 'static> Plain for T {}
+
+/// Makes a type without `PartialEq` [`Plain`], by comparing its `Debug` output. Nothing can then
+/// test that the output shows every field, so use this only where `Debug` is derived.
+#[derive(Clone)]
+pub struct ByDebug<T>(pub T);
+
+impl<T: Debug> Debug for ByDebug<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl<T: Debug> PartialEq for ByDebug<T> {
+    fn eq(&self, other: &Self) -> bool {
+        format!("{self:?}") == format!("{other:?}")
+    }
+}
+
+/// The glue of a library. `self` holds the settings that all nodes share.
+///
+/// Every method must be deterministic: it may read no clock, and may draw random numbers only from
+/// [`choose`](crate::choose). The [crate's documentation](crate) has an example.
+pub trait Library: Sized + Send + Sync + 'static {
+    /// One node of the library, with whatever an application keeps beside it.
+    type Core;
+    /// A request of the local application.
+    type Call: Plain;
+    /// A message between nodes: the library's own type, or bytes.
+    type Message: Plain;
+    /// Identifies a timer.
+    type Timer: Plain;
+    /// The data that survives a crash.
+    type Disk: Plain;
+    /// The part of a core that properties read and traces show.
+    type View: Plain + Default;
+
+    /// Builds a core. `disk` is `None` at the first start; after a crash it is the last result of
+    /// [`Library::disk`].
+    ///
+    /// # Errors
+    ///
+    /// If the library refuses its settings or its disk.
+    fn start(&self, disk: Option<Self::Disk>, io: &mut Io<Self>) -> Fallible<Self::Core>;
+
+    /// Gives one input to the core, and carries out everything that the core asks for in return.
+    ///
+    /// # Errors
+    ///
+    /// If the library reports a failure that no valid input should cause.
+    fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible;
+
+    /// Returns what the core has persisted. Nodes crash only between steps, so a step's writes
+    /// count as atomic, and as durable before its messages leave. By default nothing survives.
+    fn disk(&self, _core: &Self::Core) -> Option<Self::Disk> {
+        None
+    }
+
+    /// Returns what properties may know about the core.
+    fn view(&self, _core: &Self::Core) -> Self::View {
+        Self::View::default()
+    }
+
+    /// Prints everything that decides the core's future behaviour, apart from its disk and view.
+    /// Two cores of one node are one state if their digests, disks and views are equal.
+    ///
+    /// With `None`, the default, each list of inputs is a state of its own. That is always sound,
+    /// but it is finite only on a network that does not repeat messages.
+    ///
+    /// A digest that omits something hides states. So the search takes each step from a second
+    /// list of inputs with the same digest, and ends with an error if the results differ. This
+    /// audit is a test and no proof, and the verdict says that it rests on the digest.
+    fn digest(&self, _core: &Self::Core) -> Option<String> {
+        None
+    }
+
+    /// Describes a message in traces, for example by decoding bytes. Details may be left out.
+    /// Begin with the kind of the message, capitalised, since coverage is counted by that word.
+    fn describe(&self, message: &Self::Message) -> String {
+        format!("{message:?}")
+    }
+}
+
+/// An input of a core.
+pub enum Input<L: Library> {
+    /// The local application makes a request.
+    Call(L::Call),
+    /// A message arrives from this node.
+    Message(NodeId, L::Message),
+    /// A timer fires, and is no longer set.
+    Timer(L::Timer),
+}
+
+/// An effect of a step outside its core.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Output<M, T> {
+    Send(NodeId, M),
+    SetTimer(T, Range<Duration>),
+    CancelTimer(T),
+}
+
+/// A node's identity, network and timers during one step.
+pub struct Io<L: Library> {
+    pub(crate) id: NodeId,
+    pub(crate) nodes: NodeSet,
+    pub(crate) outputs: Vec<Output<L::Message, L::Timer>>,
+}
+
+impl<L: Library> Io<L> {
+    /// The id of this node. Ids count from 0.
+    pub fn id(&self) -> NodeId {
+        self.id
+    }
+
+    /// All nodes of the world, including this one.
+    pub fn nodes(&self) -> NodeSet {
+        self.nodes
+    }
+
+    /// Sends a message. Panics if the world has no such node, which usually means that the glue
+    /// has not converted an id that counts from 1.
+    pub fn send(&mut self, to: NodeId, message: L::Message) {
+        let nodes = self.nodes;
+        assert!(
+            nodes.contains(to),
+            "a message to {to}, but the nodes are {nodes}"
+        );
+        self.outputs.push(Output::Send(to, message));
+    }
+
+    /// Sets a timer to fire once, replacing an equal timer. Safety is checked with timers that
+    /// fire at any time; the delay orders them when progress is checked.
+    pub fn set_timer(&mut self, timer: L::Timer, delay: Duration) {
+        self.set_random_timer(timer, delay..delay);
+    }
+
+    /// As [`Io::set_timer`], with a delay that is drawn from a range when progress is checked. Use
+    /// this for election timeouts: with fixed delays, candidates may defeat each other for ever.
+    pub fn set_random_timer(&mut self, timer: L::Timer, delays: Range<Duration>) {
+        self.outputs.push(Output::SetTimer(timer, delays));
+    }
+
+    /// Cancels a timer, if it is set.
+    pub fn cancel_timer(&mut self, timer: L::Timer) {
+        self.outputs.push(Output::CancelTimer(timer));
+    }
+}

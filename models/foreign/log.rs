@@ -1,0 +1,219 @@
+//! The properties of a replicated log, for Raft, Multi-Paxos and their relatives.
+//!
+//! Use this module's [`Call`] and [`View`] in the glue, and build the world with
+//! [`Cluster::log_world`]. The glue only says who leads and what is committed.
+//!
+//! ```
+//! use quorate_foreign::log::{Call, LogWorld, View};
+//! use quorate_foreign::prelude::*;
+//!
+//! fn world<L: Library<Call = Call, View = View>>(glue: L) -> LogWorld<L> {
+//!     Cluster::new(3, glue)
+//!         .client([Call::Write(1)])
+//!         .timer_budget("Election", 2)
+//!         .log_world("two-elections", Duration::from_secs(1))
+//!         .crashes(0..3, 1)
+//!         .sometimes_observed("the leader changes", |it| it.ghost.history.leaders().len() > 1)
+//! }
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate_checker::ghost::Violations;
+use quorate_checker::state::Node;
+use quorate_machine::{NodeId, NodeSet};
+
+use crate::{Cluster, History, Hosted, Library, LibraryWorld, Opaque, views};
+
+/// No two nodes ever lead in the same term, even at different times.
+pub const ONE_LEADER: &str = "one leader a term";
+/// No two nodes ever commit different entries at one index, even at different times.
+pub const AGREEMENT: &str = "committed logs agree";
+/// A read sees every write that any node had committed when the read was first requested.
+pub const LINEARIZABLE_READS: &str = "reads are linearizable";
+/// If all nodes restart from their disks, a leader commits again all that was ever committed.
+pub const SURVIVAL: &str = "committed entries survive";
+/// Once faults end, the cluster has a leader and commits a new write.
+pub const PROGRESS: &str = "a new write is committed";
+
+/// The value that [`PROGRESS`] writes. Clients should write other values.
+const PROBE: u8 = u8::MAX;
+
+/// A world with the properties of a replicated log.
+pub type LogWorld<L> = LibraryWorld<L, LogHistory>;
+
+/// A request to a replicated log. A node refuses a request by ignoring it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Call {
+    /// Proposes an entry with this value, which should be below 255.
+    Write(u8),
+    /// Requests a linearizable read with this id. A second call with the same id is a retry.
+    Read(u8),
+    /// Proposes to make this node a voter.
+    Add(NodeId),
+    /// Proposes to remove this voter.
+    Remove(NodeId),
+    /// Replaces the node's committed entries by a snapshot.
+    Compact,
+}
+
+/// A committed entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Entry {
+    /// The value of a [`Call::Write`].
+    Write(u8),
+    /// A change of the membership.
+    Membership,
+    /// An entry of the library's own, such as a new leader's no-op. The number, usually the term,
+    /// tells such entries apart.
+    Internal(u64),
+}
+
+/// The facts that the properties need about a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct View {
+    /// The term, ballot or view in which this node leads, or `None` if it does not lead.
+    pub leads: Option<u64>,
+    /// The entries that this node knows to be committed, from the first on, including those in its
+    /// snapshot. The list may be shorter after a restart.
+    pub committed: Vec<Entry>,
+    /// The id and the read index of each read that the library has granted. The read counts as
+    /// answered from `committed` as soon as that list has at least so many entries.
+    pub reads: BTreeMap<u8, u64>,
+}
+
+/// All that nodes have reported in their views, as far as the properties need it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct LogHistory {
+    leaders: BTreeMap<u64, NodeId>,
+    committed: Vec<Entry>,
+    /// For each unanswered read, the number of writes that it has to see.
+    open_reads: BTreeMap<u8, usize>,
+    answered_reads: BTreeSet<u8>,
+    violations: Violations,
+}
+
+impl LogHistory {
+    /// The nodes that have led at some time.
+    pub fn leaders(&self) -> NodeSet {
+        self.leaders.values().copied().collect()
+    }
+
+    /// The longest log that any node has committed.
+    pub fn committed(&self) -> &[Entry] {
+        &self.committed
+    }
+
+    /// True if the call has had its effect. A compaction has none that a view shows.
+    fn has_served(&self, call: Call) -> bool {
+        match call {
+            Call::Write(value) => self.committed.contains(&Entry::Write(value)),
+            Call::Read(id) => self.answered_reads.contains(&id),
+            Call::Add(_) | Call::Remove(_) => self.committed.contains(&Entry::Membership),
+            Call::Compact => true,
+        }
+    }
+}
+
+fn writes(log: &[Entry]) -> usize {
+    log.iter()
+        .filter(|it| matches!(it, Entry::Write(_)))
+        .count()
+}
+
+impl<L: Library<Call = Call, View = View>> History<L> for LogHistory {
+    fn on_call(&mut self, _: NodeId, call: &Call) {
+        // A node may acknowledge a write as soon as it has committed the write. Other entries do
+        // not change what a read returns, so missing them is no violation.
+        if let Call::Read(id) = call
+            && !self.answered_reads.contains(id)
+        {
+            self.open_reads
+                .entry(*id)
+                .or_insert(writes(&self.committed));
+        }
+    }
+
+    fn on_view(&mut self, node: NodeId, view: &View) {
+        if let Some(term) = view.leads {
+            let first = *self.leaders.entry(term).or_insert(node);
+            self.violations.note(first != node, ONE_LEADER);
+        }
+        if view.committed.starts_with(&self.committed) {
+            self.committed.clone_from(&view.committed);
+        }
+        let agrees = self.committed.starts_with(&view.committed);
+        self.violations.note(!agrees, AGREEMENT);
+        for (id, index) in &view.reads {
+            if *index <= view.committed.len() as u64
+                && let Some(required) = self.open_reads.remove(id)
+            {
+                self.answered_reads.insert(*id);
+                let is_stale = writes(&view.committed) < required;
+                self.violations.note(is_stale, LINEARIZABLE_READS);
+            }
+        }
+    }
+}
+
+fn has_committed_probe<L: Library>(node: &Node<Hosted<L>>) -> bool {
+    let view = node.up().and_then(|state| state.volatile.view);
+    view.is_some_and(|view| view.get::<View>().committed.contains(&Entry::Write(PROBE)))
+}
+
+impl<L: Library<Call = Call, View = View>> Cluster<L> {
+    /// Builds a world with the five properties of [this module](self). So that they cannot hold
+    /// vacuously, each write and read of the clients must also succeed in some run, and so must a
+    /// change of the membership if one is requested.
+    ///
+    /// `election_timeout` is the longest time for which a node waits before it campaigns.
+    /// [`PROGRESS`] and [`SURVIVAL`] allow 20 times as long for each of their goals.
+    pub fn log_world(self, name: &str, election_timeout: Duration) -> LogWorld<L> {
+        let mut world = self.world_with(name, LogHistory::default());
+        for property in [ONE_LEADER, AGREEMENT, LINEARIZABLE_READS] {
+            world = world.always_observed(property, move |it| {
+                !it.ghost.history.violations.of(property)
+            });
+        }
+        let calls = world.clients().flat_map(|(_, calls)| calls);
+        let mut calls: BTreeSet<Call> = calls.map(|call| *call.get()).collect();
+        calls.remove(&Call::Compact);
+        for call in calls {
+            let name = format!("{call:?} succeeds").leak();
+            world = world.sometimes_observed(name, move |it| it.ghost.history.has_served(call));
+        }
+        let nodes = NodeSet::first(world.len());
+        let patience = election_timeout * 20;
+        world
+            .recovers_with(
+                SURVIVAL,
+                patience,
+                |state| {
+                    let committed = state.ghost.history.committed();
+                    let has_all = |it: &View| it.leads.is_some() && it.committed == committed;
+                    committed.is_empty() || views(state).any(|(_, view)| has_all(view))
+                },
+                |recovery| recovery.from_disks().without_calls(),
+            )
+            .recovers_with(
+                PROGRESS,
+                patience,
+                |state| views(state).any(|(_, view)| view.leads.is_some()),
+                |recovery| {
+                    recovery
+                        .without_history()
+                        .without_calls()
+                        .without_messages()
+                        // A deposed leader may rightly lose the write, so the write waits until
+                        // the leaders have stopped changing.
+                        .then_keeps(election_timeout * 2, |state| {
+                            views(state).map(|(_, view)| view.leads).collect::<Vec<_>>()
+                        })
+                        .then_reaches(nodes, Opaque::new(Call::Write(PROBE)), |nodes| {
+                            nodes.iter().copied().any(has_committed_probe)
+                        })
+                },
+            )
+    }
+}

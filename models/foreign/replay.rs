@@ -1,0 +1,161 @@
+//! Takes a step of a core by building the core anew and replaying its inputs.
+
+use std::any::Any;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use quorate_checker::error::CheckError;
+use quorate_machine::{NodeId, NodeSet, state};
+
+use crate::draw::{Undecided, with_outcomes};
+use crate::library::Output;
+use crate::opaque::fingerprint;
+use crate::{Fallible, Input, Io, Library, Opaque};
+
+state! {
+    /// An input without the library's types. A start, from a disk or without one, counts as one.
+    #[derive(Copy)]
+    pub(crate) enum Cause {
+        Start(Option<Opaque>),
+        Call(Opaque),
+        Message(NodeId, Opaque),
+        Timer(Opaque),
+    }
+
+    /// An input, and the outcomes of the random draws that it leads to.
+    pub(crate) struct Step {
+        pub(crate) cause: Cause,
+        pub(crate) draws: Vec<usize>,
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.cause)?;
+        if !self.draws.is_empty() {
+            write!(f, ", drawing {:?}", self.draws)?;
+        }
+        Ok(())
+    }
+}
+
+/// All that can be observed of a finished step.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Effect {
+    pub(crate) outputs: Vec<Output<Opaque, Opaque>>,
+    pub(crate) view: Opaque,
+    pub(crate) disk: Option<Opaque>,
+    /// The fingerprint of the digest. The text would take most of the search's memory.
+    pub(crate) digest: Option<u128>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Outcome {
+    Finished(Effect),
+    /// The step needs a further random draw, which has so many outcomes.
+    Draws(usize),
+    /// The step panicked or returned an error, with this message.
+    Failed(String),
+}
+
+/// A library without its types, so that the code that drives it is compiled once.
+pub(crate) trait Replay: Send + Sync {
+    /// Takes `steps`, of which the first is a start. Returns the outcome of the last step, and the
+    /// text of the digest after it.
+    fn replay(&self, id: NodeId, steps: &[&Step]) -> (Outcome, Option<String>);
+}
+
+/// A library with the bugs that a world seeds into it.
+pub(crate) struct Seeded<L: Library> {
+    pub(crate) library: L,
+    pub(crate) nodes: NodeSet,
+    pub(crate) at_restart: fn(&mut L::Disk),
+    pub(crate) before_step: fn(&mut L::Core, &mut Input<L>),
+}
+
+impl<L: Library> Seeded<L> {
+    fn take(&self, cause: Cause, core: Option<L::Core>, io: &mut Io<L>) -> Fallible<L::Core> {
+        let mut input = match cause {
+            Cause::Start(disk) => {
+                let mut disk = disk.map(|disk| disk.get::<L::Disk>().clone());
+                if let Some(disk) = &mut disk {
+                    (self.at_restart)(disk);
+                }
+                return self.library.start(disk, io);
+            }
+            Cause::Call(call) => Input::Call(call.get::<L::Call>().clone()),
+            Cause::Message(from, sent) => Input::Message(from, sent.get::<L::Message>().clone()),
+            Cause::Timer(timer) => Input::Timer(timer.get::<L::Timer>().clone()),
+        };
+        let mut core = core.expect("the first step is a start");
+        (self.before_step)(&mut core, &mut input);
+        self.library.step(&mut core, input, io)?;
+        Ok(core)
+    }
+
+    fn run(&self, id: NodeId, steps: &[&Step]) -> Fallible<(Effect, Option<String>)> {
+        let mut io = Io {
+            id,
+            nodes: self.nodes,
+            outputs: Vec::new(),
+        };
+        let mut core = None;
+        for step in steps {
+            io.outputs.clear();
+            let take = || self.take(step.cause, core, &mut io);
+            core = Some(with_outcomes(step.draws.clone(), take)?);
+        }
+        let core = core.expect("there is at least a start");
+        // The order of messages to different nodes has no effect, and often follows a hash map.
+        // The sort is stable, so each link keeps its order, as do the timers.
+        io.outputs.sort_by_key(|output| match output {
+            Output::Send(to, _) => Some(*to),
+            Output::SetTimer(..) | Output::CancelTimer(_) => None,
+        });
+        let digest = self.library.digest(&core);
+        let effect = Effect {
+            outputs: io.outputs.into_iter().map(|it| self.erase(it)).collect(),
+            view: Opaque::new(self.library.view(&core)),
+            disk: self.library.disk(&core).map(Opaque::new),
+            digest: digest.as_ref().map(fingerprint),
+        };
+        Ok((effect, digest))
+    }
+
+    fn erase(&self, output: Output<L::Message, L::Timer>) -> Output<Opaque, Opaque> {
+        match output {
+            Output::Send(to, message) => {
+                let description = self.library.describe(&message);
+                Output::Send(to, Opaque::described(message, Some(description)))
+            }
+            Output::SetTimer(timer, delay) => Output::SetTimer(Opaque::new(timer), delay),
+            Output::CancelTimer(timer) => Output::CancelTimer(Opaque::new(timer)),
+        }
+    }
+}
+
+impl<L: Library> Replay for Seeded<L> {
+    fn replay(&self, id: NodeId, steps: &[&Step]) -> (Outcome, Option<String>) {
+        match catch_unwind(AssertUnwindSafe(|| self.run(id, steps))) {
+            Ok(Ok((effect, digest))) => (Outcome::Finished(effect), digest),
+            Ok(Err(error)) => (
+                Outcome::Failed(format!("the glue returns an error: {error}")),
+                None,
+            ),
+            Err(payload) => (interrupted(&*payload), None),
+        }
+    }
+}
+
+/// The outcome of a step that unwound with this payload.
+fn interrupted(payload: &(dyn Any + Send)) -> Outcome {
+    if let Some(error) = payload.downcast_ref::<CheckError>() {
+        error.clone().raise();
+    }
+    if let Some(Undecided { outcomes }) = payload.downcast_ref() {
+        return Outcome::Draws(*outcomes);
+    }
+    let message = payload.downcast_ref::<String>().map(String::as_str);
+    let message = message.or_else(|| payload.downcast_ref::<&str>().copied());
+    Outcome::Failed(message.unwrap_or("a panic without a message").to_owned())
+}

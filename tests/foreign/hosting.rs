@@ -1,0 +1,238 @@
+//! Replay, the audit of digests, draws and timers.
+
+use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use quorate_checker::error::Rule;
+use quorate_checker::world::NO_PANIC;
+
+use quorate_foreign::prelude::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A core that is not `Clone`, `Eq` or `Hash`. Its view shows only one of its two numbers.
+#[derive(Default)]
+struct Core {
+    shown: usize,
+    hidden: usize,
+}
+
+type Handler = fn(&mut Core, Input<Scripted>, &mut Io<Scripted>) -> Fallible;
+type Digest = fn(&Core) -> Option<String>;
+
+const COMPLETE: Digest = |core| Some(core.hidden.to_string());
+const INCOMPLETE: Digest = |_| Some(String::new());
+const ABSENT: Digest = |_| None;
+
+struct Scripted {
+    handler: Handler,
+    digest: Digest,
+}
+
+/// A message whose `Debug` hides its content.
+#[derive(Clone, PartialEq)]
+struct Packet(usize);
+
+impl fmt::Debug for Packet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Packet")
+    }
+}
+
+impl Library for Scripted {
+    type Core = Core;
+    type Call = usize;
+    type Message = Packet;
+    type Timer = u8;
+    type Disk = ();
+    type View = usize;
+
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Core> {
+        Ok(Core::default())
+    }
+
+    fn step(&self, core: &mut Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        (self.handler)(core, input, io)
+    }
+
+    fn view(&self, core: &Core) -> usize {
+        core.shown
+    }
+
+    fn digest(&self, core: &Core) -> Option<String> {
+        (self.digest)(core)
+    }
+}
+
+fn one_node(digest: Digest, handler: Handler) -> Cluster<Scripted> {
+    Cluster::new(1, Scripted { handler, digest })
+}
+
+/// Requires that the node shows each of these numbers in some state, and never another.
+fn shows_exactly(cluster: Cluster<Scripted>, numbers: &'static [usize]) -> LibraryWorld<Scripted> {
+    let mut world = cluster
+        .world("test")
+        .always("no other number", move |state| {
+            views(state).all(|(_, shown)| numbers.contains(shown))
+        });
+    for number in numbers {
+        let name = format!("shows {number}").leak();
+        world = world.sometimes(name, move |state| views(state).any(|(_, it)| it == number));
+    }
+    world
+}
+
+fn broken_rule(world: LibraryWorld<Scripted>) -> (Rule, String) {
+    match check(world) {
+        Err(CheckError::Broken { rule, evidence }) => (rule, evidence),
+        other => panic!("expected a broken rule, got {other:?}"),
+    }
+}
+
+/// The hidden number shows only at the third call.
+fn counter(digest: Digest) -> LibraryWorld<Scripted> {
+    let cluster = one_node(digest, |core, _, _| {
+        core.hidden += 1;
+        core.shown = core.hidden / 3;
+        Ok(())
+    });
+    shows_exactly(cluster.client([0, 1, 2]), &[0, 1])
+}
+
+#[test]
+fn the_verdict_names_the_digest_only_if_there_is_one() {
+    for (digest, is_named) in [(COMPLETE, true), (ABSENT, false)] {
+        let report = check(counter(digest)).unwrap();
+        assert_eq!(report.mismatch, None);
+        assert_eq!(
+            report.premises.iter().any(|it| it.contains("digest")),
+            is_named
+        );
+    }
+}
+
+#[test]
+fn a_digest_that_omits_a_counter_is_refuted() {
+    let (rule, evidence) = broken_rule(counter(INCOMPLETE));
+    assert_eq!(rule, Rule::CompleteDigest);
+    assert_eq!(evidence.matches("Start(None)").count(), 2, "{evidence}");
+}
+
+#[test]
+fn a_digest_is_refuted_by_a_list_that_arrives_after_the_step_was_taken() {
+    let cluster = one_node(INCOMPLETE, |core, input, _| {
+        match input {
+            Input::Call(0) => core.shown = core.hidden,
+            Input::Call(_) | Input::Message(..) | Input::Timer(_) => core.hidden = 1,
+        }
+        Ok(())
+    });
+    let (rule, _) = broken_rule(cluster.client([0, 1, 0]).world("test"));
+    assert_eq!(rule, Rule::CompleteDigest);
+}
+
+#[test]
+fn a_nondeterministic_core_is_not_blamed_on_the_digest() {
+    static CLOCK: AtomicUsize = AtomicUsize::new(0);
+    for digest in [COMPLETE, ABSENT] {
+        let cluster = one_node(digest, |core, _, _| {
+            core.shown = CLOCK.fetch_add(1, Ordering::Relaxed);
+            Ok(())
+        });
+        let (rule, evidence) = broken_rule(cluster.client([7]).world("test"));
+        assert_eq!(rule, Rule::Deterministic);
+        assert!(evidence.contains("Call(7)"), "{evidence}");
+    }
+}
+
+#[test]
+fn a_panic_or_an_error_is_a_counterexample_with_its_message() {
+    let panics: Handler = |_, _, _| panic!("overheated");
+    let fails: Handler = |_, _, _| Err("overheated".into());
+    for handler in [panics, fails] {
+        let report = check(one_node(COMPLETE, handler).client([0]).world("test")).unwrap();
+        assert_eq!(report.refuted, Some(NO_PANIC));
+        assert!(report.trace.unwrap().contains("overheated"));
+    }
+}
+
+#[test]
+fn different_messages_that_print_alike_are_refused() {
+    let cluster = one_node(COMPLETE, |_, input, io| {
+        if let Input::Call(number) = input {
+            io.send(io.id(), Packet(number));
+        }
+        Ok(())
+    });
+    let error = check(cluster.client([0, 1]).world("test")).unwrap_err();
+    assert!(
+        error.to_string().contains("both print as Packet"),
+        "{error}"
+    );
+}
+
+#[test]
+fn every_outcome_of_dependent_draws_is_tried() {
+    let cluster = one_node(ABSENT, |core, _, _| {
+        let first = 1 + choose(3);
+        core.shown = 10 * first + choose(first);
+        Ok(())
+    });
+    let world = shows_exactly(cluster.client([0]), &[0, 10, 20, 21, 30, 31, 32]);
+    assert_eq!(check(world).unwrap().mismatch, None);
+}
+
+#[test]
+fn no_message_is_lost_while_a_node_draws() {
+    let cluster = one_node(COMPLETE, |core, input, io| {
+        if let Input::Call(_) = input {
+            io.send(io.id(), Packet(0));
+        } else {
+            core.hidden = choose(2);
+            core.shown += 1;
+        }
+        Ok(())
+    });
+    let world = shows_exactly(cluster.client([0, 0]), &[0, 1, 2])
+        .network(Network::Ordered { resets: 0 })
+        .eventually("both arrive", |state| views(state).all(|(_, it)| *it == 2));
+    assert_eq!(check(world).unwrap().mismatch, None);
+}
+
+#[test]
+fn a_recovery_lifts_the_budget_and_varies_its_draws() {
+    let cluster = one_node(COMPLETE, |core, _, io| {
+        core.shown |= 1 << choose(3);
+        io.set_timer(0, SECOND);
+        Ok(())
+    });
+    let world = shows_exactly(
+        cluster.client([0]).timer_budget("0", 1),
+        &[0, 1, 2, 3, 4, 5, 6],
+    )
+    .recovers("all are drawn", 50, |state| {
+        views(state).all(|(_, it)| *it == 7)
+    });
+    assert_eq!(check(world).unwrap().mismatch, None);
+}
+
+#[test]
+fn a_timer_that_is_set_again_fires_once_after_its_last_delay() {
+    for (seconds, refuted) in [(4, Some("fires")), (6, None)] {
+        let cluster = one_node(COMPLETE, |core, input, io| {
+            if let Input::Call(_) = input {
+                io.set_timer(0, SECOND);
+                io.set_timer(0, SECOND * 5);
+            } else {
+                core.shown += 1;
+            }
+            Ok(())
+        });
+        let world = shows_exactly(cluster.client([0]), &[0, 1]).recovers(
+            "fires",
+            SECOND * seconds,
+            |state| views(state).all(|(_, it)| *it == 1),
+        );
+        assert_eq!(check(world).unwrap().refuted, refuted);
+    }
+}

@@ -1,0 +1,132 @@
+//! Each property of a replicated log holds for a primary and its backup, and catches a seeded bug.
+
+use quorate_foreign::log::{Call, Entry, LogWorld, View};
+use quorate_foreign::prelude::*;
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Node 0 leads, and commits the entries that node 1 has stored.
+struct Pair;
+
+struct Replica {
+    log: Vec<Entry>,
+    view: View,
+}
+
+impl Library for Pair {
+    type Core = Replica;
+    type Call = Call;
+    type Message = Vec<Entry>;
+    type Timer = ();
+    type Disk = Vec<Entry>;
+    type View = View;
+
+    fn start(&self, disk: Option<Vec<Entry>>, io: &mut Io<Self>) -> Fallible<Replica> {
+        let mut view = View::default();
+        if io.id() == NodeId(0) {
+            view.leads = Some(1);
+            io.set_timer((), TIMEOUT);
+        }
+        Ok(Replica {
+            log: disk.unwrap_or_default(),
+            view,
+        })
+    }
+
+    fn step(&self, replica: &mut Replica, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        let Replica { log, view } = replica;
+        let leads = view.leads.is_some();
+        match input {
+            Input::Call(Call::Write(value)) if leads => log.push(Entry::Write(value)),
+            Input::Call(Call::Read(id)) if leads => _ = view.reads.insert(id, log.len() as u64),
+            Input::Timer(()) => {
+                io.send(NodeId(1), log.clone());
+                io.set_timer((), TIMEOUT);
+            }
+            Input::Message(_, stored) if leads && stored.len() > view.committed.len() => {
+                view.committed = stored;
+            }
+            Input::Message(from, entries) if !leads && entries.len() >= log.len() => {
+                log.clone_from(&entries);
+                io.send(from, entries);
+            }
+            Input::Call(_) | Input::Message(..) => {}
+        }
+        Ok(())
+    }
+
+    fn disk(&self, replica: &Replica) -> Option<Vec<Entry>> {
+        Some(replica.log.clone())
+    }
+
+    fn view(&self, replica: &Replica) -> View {
+        replica.view.clone()
+    }
+
+    fn digest(&self, _: &Replica) -> Option<String> {
+        Some(String::new())
+    }
+}
+
+fn pair() -> Cluster<Pair> {
+    Cluster::new(2, Pair)
+        .client([Call::Write(1), Call::Write(2)])
+        .client([Call::Read(1)])
+}
+
+fn world(cluster: Cluster<Pair>) -> LogWorld<Pair> {
+    cluster.log_world("pair", TIMEOUT).crashes(0..2, 1)
+}
+
+fn assert_violates(cluster: Cluster<Pair>, property: &'static str) {
+    let report = check(world(cluster).only(&[property])).unwrap();
+    assert_eq!(report.violated, [property]);
+}
+
+#[test]
+fn the_correct_pair_has_every_property() {
+    let report = check(world(pair())).unwrap();
+    assert_eq!(report.mismatch, None, "{:?}", report.trace);
+}
+
+#[test]
+fn a_call_that_the_glue_ignores_fails_the_check() {
+    let report = check(world(pair().client([Call::Remove(NodeId(1))]))).unwrap();
+    assert_eq!(report.unreached, ["Remove(n1) succeeds"]);
+}
+
+#[test]
+fn a_backup_that_promotes_itself_is_a_second_leader() {
+    let cluster = pair().bug_before_step(|replica, _| replica.view.leads = Some(1));
+    assert_violates(cluster, log::ONE_LEADER);
+}
+
+#[test]
+fn a_log_that_is_read_backwards_disagrees() {
+    assert_violates(pair().bug_at_restart(|log| log.reverse()), log::AGREEMENT);
+}
+
+#[test]
+fn a_log_that_loses_its_last_entry_does_not_survive() {
+    assert_violates(pair().bug_at_restart(|log| _ = log.pop()), log::SURVIVAL);
+}
+
+#[test]
+fn a_read_at_the_backup_is_stale() {
+    let cluster = pair().bug_before_step(|replica, input| {
+        if let Input::Call(Call::Read(id)) = input {
+            replica.view.reads.insert(*id, 0);
+        }
+    });
+    assert_violates(cluster, log::LINEARIZABLE_READS);
+}
+
+#[test]
+fn a_limit_on_the_size_of_messages_ends_progress() {
+    let cluster = pair().bug_before_step(|_, input| {
+        if let Input::Message(_, entries) = input {
+            entries.truncate(2);
+        }
+    });
+    assert_violates(cluster, log::PROGRESS);
+}
