@@ -1,0 +1,123 @@
+//! The timers, and the parts of worlds, that several libraries share.
+
+use quorate_foreign::checker::check::Protocol;
+use quorate_foreign::checker::world::AnyWorld;
+use quorate_foreign::log::{Call, Entry, LogWorld, View};
+use quorate_foreign::prelude::*;
+
+pub const N0: NodeId = NodeId(0);
+pub const N1: NodeId = NodeId(1);
+pub const N2: NodeId = NodeId(2);
+
+/// The longest election timeout of every replicated log here.
+pub const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The timers of a Raft node.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Timer {
+    Election,
+    Heartbeat,
+}
+
+/// Restarts the one timer that a Raft node has in its present role.
+pub fn set_timer_of_role<L: Library<Timer = Timer>>(leads: bool, io: &mut Io<L>) {
+    if leads {
+        io.cancel_timer(Timer::Election);
+        io.set_timer(Timer::Heartbeat, TIMEOUT * 2 / 5);
+    } else {
+        io.cancel_timer(Timer::Heartbeat);
+        io.set_random_timer(Timer::Election, TIMEOUT / 2..TIMEOUT);
+    }
+}
+
+/// A world in which every property must hold. Its counts are pinned in the page of results.
+pub fn holds<W: Into<AnyWorld> + 'static>(world: fn() -> W) -> Check {
+    Check::unpinned(world)
+}
+
+pub fn violates<W: Into<AnyWorld> + 'static>(property: &'static str, world: fn() -> W) -> Check {
+    Check::violates(property, None, world)
+}
+
+pub fn protocol(
+    name: &'static str,
+    summary: &'static str,
+    worlds: Vec<Check>,
+    mutants: Vec<Check>,
+) -> Protocol {
+    Protocol {
+        name,
+        summary,
+        worlds,
+        mutants,
+        obligations: Vec::new(),
+    }
+}
+
+/// Three Raft nodes with so many election timeouts, at any nodes.
+pub fn elections<L: Library<Timer = Timer>>(glue: L, count: u32) -> Cluster<L> {
+    Cluster::new(3, glue).timer_budget("Election", count)
+}
+
+/// Three Raft nodes, of which n0 campaigns once and gets these calls.
+pub fn led_by_n0<L: Library<Call = Call, Timer = Timer>>(glue: L, calls: &[Call]) -> Cluster<L> {
+    elections(glue, 1)
+        .timers_fire_if(|id, _, _| id == N0)
+        .client_at(N0, calls.iter().copied())
+}
+
+/// Settings, and properties which show that a world reaches the situation that it is about.
+pub trait Scenario: Sized {
+    /// Uses ordered links with so many resets.
+    fn ordered(self, resets: u8) -> Self;
+    /// Lets any one node crash, and requires a run in which all nodes then know a committed write.
+    fn with_crash(self) -> Self;
+    fn with_two_leaders(self) -> Self;
+    /// Requires a run in which n2 commits so many changes of the membership.
+    fn with_changes(self, count: usize) -> Self;
+}
+
+impl<L: Library<Call = Call, View = View>> Scenario for LogWorld<L> {
+    fn ordered(self, resets: u8) -> Self {
+        self.network(Network::Ordered { resets }).link_capacity(16)
+    }
+
+    fn with_crash(self) -> Self {
+        self.crashes(0..3, 1)
+            .sometimes_without_messages("all commit despite a crash", |state| {
+                let informed =
+                    views(state).filter(|(_, it)| it.committed.contains(&Entry::Write(1)));
+                state.adversary.crashes == 0 && informed.count() == 3
+            })
+    }
+
+    fn with_two_leaders(self) -> Self {
+        self.sometimes_without_messages("a deposed leader has not noticed", |state| {
+            views(state)
+                .filter(|(_, view)| view.leads.is_some())
+                .count()
+                == 2
+        })
+    }
+
+    fn with_changes(self, count: usize) -> Self {
+        self.sometimes_without_messages("n2 commits every change", move |state| {
+            views(state).any(|(id, view)| {
+                let changes = view.committed.iter().filter(|it| **it == Entry::Membership);
+                id == N2 && changes.count() == count
+            })
+        })
+    }
+}
+
+/// Requires a run in which n2 has a snapshot. Only n0 compacts, so n2 must have received it.
+pub fn with_snapshot_at_n2<L: Library<Call = Call, View = View>>(
+    world: LogWorld<L>,
+    has_snapshot: fn(&L::Disk) -> bool,
+) -> LogWorld<L> {
+    world.sometimes_without_messages("n2 installs a snapshot", move |state| {
+        state
+            .disks()
+            .any(|(id, disk)| id == N2 && disk.is_some_and(|it| has_snapshot(it.get())))
+    })
+}

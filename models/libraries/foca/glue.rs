@@ -1,0 +1,56 @@
+//! The glue of `foca`. Its state is private, so there is no digest.
+
+use foca::{Codec, Config, Foca, Header, Member, PostcardCodec};
+use quorate_foreign::prelude::*;
+
+use super::environment::{Address, Generator, Node, Notes, Runtime, Submitted, address};
+use super::{Leave, View};
+
+pub struct Glue {
+    pub config: Config,
+    /// The nodes that every node knows at its start. The others join by contacting them.
+    pub founders: NodeSet,
+}
+
+impl Library for Glue {
+    type Core = (Node, Notes);
+    type Call = Leave;
+    type Message = Vec<u8>;
+    type Timer = Submitted;
+    type Disk = ();
+    type View = View;
+
+    fn start(&self, _: Option<()>, io: &mut Io<Self>) -> Fallible<Self::Core> {
+        let config = self.config.clone();
+        let mut foca = Foca::new(address(io.id()), config, Generator(io.id()), PostcardCodec);
+        let mut notes = Notes::default();
+        let founders = self.founders.iter().map(|id| Member::alive(address(id)));
+        foca.apply_many(founders, false, Runtime(io, &mut notes))?;
+        Ok((foca, notes))
+    }
+
+    fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        let (foca, notes) = core;
+        let result = match input {
+            Input::Call(Leave) => foca.leave_cluster(Runtime(io, notes)),
+            Input::Message(_, bytes) => foca.handle_data(&bytes, Runtime(io, notes)),
+            Input::Timer(timer) => foca.handle_timer(timer.0, Runtime(io, notes)),
+        };
+        match result {
+            // The library reports timers that fire out of order, and recovers by itself.
+            Err(foca::Error::IncompleteProbeCycle) => Ok(()),
+            result => Ok(result?),
+        }
+    }
+
+    fn view(&self, (foca, notes): &Self::Core) -> View {
+        let mut view = notes.view.clone();
+        view.members = foca.iter_membership_state().cloned().collect();
+        view
+    }
+
+    fn describe(&self, bytes: &Vec<u8>) -> String {
+        let header: Header<Address> = PostcardCodec.decode_header(&bytes[..]).expect("a header");
+        format!("{:?}", header.message)
+    }
+}

@@ -1,0 +1,88 @@
+//! The glue of `noraft` and of `raftbare`. Neither library has linearizable reads.
+
+use quorate_foreign::log::{Call, Entry, View};
+use quorate_foreign::prelude::*;
+
+use super::application::{Body, Disk, Host};
+use super::library::Message;
+use crate::common::{Timer, set_timer_of_role};
+
+pub(crate) struct Glue {
+    /// The number of nodes that are voters from the start.
+    pub voters: u64,
+}
+
+impl Library for Glue {
+    type Core = Host;
+    type Call = Call;
+    type Message = Body;
+    type Timer = Timer;
+    type Disk = Disk;
+    type View = View;
+
+    fn start(&self, disk: Option<Disk>, io: &mut Io<Self>) -> Fallible<Host> {
+        let mut host = Host::start(io.id().0, disk.unwrap_or_else(|| Disk::new(0..self.voters)));
+        finish_step(&mut host, io);
+        Ok(host)
+    }
+
+    fn step(&self, host: &mut Host, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        match input {
+            Input::Message(_, body) if is_from_removed_candidate(host, &body) => {}
+            Input::Message(_, body) => host.receive(body)?,
+            Input::Timer(_) => host.node.handle_election_timeout(),
+            Input::Call(Call::Write(value)) => host.write(value.into()),
+            Input::Call(Call::Add(id)) => host.change_voters(&[id.0.into()], &[]),
+            Input::Call(Call::Remove(id)) => host.change_voters(&[], &[id.0.into()]),
+            Input::Call(Call::Compact) => host.compact(),
+            Input::Call(Call::Read(_)) => {}
+        }
+        finish_step(host, io);
+        Ok(())
+    }
+
+    fn disk(&self, host: &Host) -> Option<Disk> {
+        Some(host.disk.clone())
+    }
+
+    fn view(&self, host: &Host) -> View {
+        let node = &host.node;
+        let committed = host
+            .committed()
+            .into_iter()
+            .map(|record| match record.value {
+                Some(value) => Entry::Write(value as u8),
+                None if record.changes_members => Entry::Membership,
+                None => Entry::Internal(record.term),
+            });
+        View {
+            leads: node.role().is_leader().then_some(node.current_term().get()),
+            committed: committed.collect(),
+            ..View::default()
+        }
+    }
+
+    fn digest(&self, host: &Host) -> Option<String> {
+        // `Debug` is derived. The last field of `noraft` has counters that decide nothing.
+        let node = format!("{:?}", host.node);
+        node.split("metrics").next().map(str::to_owned)
+    }
+}
+
+/// True for a request that cannot win this node's vote and would only raise its term. A removed
+/// node sends such requests for ever (thesis §4.2.3), and `noraft` leaves the filter to us.
+fn is_from_removed_candidate(host: &Host, body: &Body) -> bool {
+    let Body::Raft(request @ Message::RequestVoteCall { last_position, .. }, _) = body else {
+        return false;
+    };
+    !host.node.config().contains(request.from()) && *last_position < host.node.log().last_position()
+}
+
+fn finish_step(host: &mut Host, io: &mut Io<Glue>) {
+    if host.node.actions().set_election_timeout {
+        set_timer_of_role(host.node.role().is_leader(), io);
+    }
+    for (to, body) in host.finish_step() {
+        io.send(NodeId(to.get()), body);
+    }
+}

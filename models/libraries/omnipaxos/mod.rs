@@ -1,0 +1,134 @@
+//! The worlds of `omnipaxos`, on ordered links.
+//!
+//! Without a digest, recoveries from different states share few steps and are slow. So the larger
+//! worlds check safety alone.
+
+mod glue;
+mod storage;
+
+use omnipaxos::messages::Message;
+use omnipaxos::messages::sequence_paxos::PaxosMsg;
+use omnipaxos::storage::Storage as _;
+use quorate_foreign::checker::check::Protocol;
+use quorate_foreign::log::Call::{Compact, Remove, Write};
+use quorate_foreign::log::{AGREEMENT, Call, LogWorld, PROGRESS, SURVIVAL};
+use quorate_foreign::prelude::*;
+
+use crate::common::*;
+use glue::Glue;
+use storage::{Disk, Value, Values};
+
+/// A ballot without faults, after which no message is in flight.
+const SETTLED_LEADER: &[&str] = &[
+    "n0's timer fires: Takeover",
+    "n1 receives from n0: Prepare",
+    "n2 receives from n0: Prepare",
+    "n0 receives from n1: Promise",
+    "n0 receives from n2: Promise",
+    "n1 receives from n0: AcceptSync",
+    "n2 receives from n0: AcceptSync",
+    "n0 receives from n1: Accepted",
+    "n0 receives from n2: Accepted",
+];
+
+fn ballots(count: u32) -> Cluster<Glue> {
+    Cluster::new(3, Glue)
+        .timer_budget("Takeover", count)
+        .timer_budget("Tick", 0)
+}
+
+fn calls_at_n0(calls: &[Call]) -> Cluster<Glue> {
+    ballots(1)
+        .timers_fire_if(|id, _, _| id == N0)
+        .client_at(N0, calls.iter().copied())
+}
+
+fn one_write() -> Cluster<Glue> {
+    ballots(1).client([Write(1)])
+}
+
+fn safety(name: &str, cluster: Cluster<Glue>, resets: u8) -> LogWorld<Glue> {
+    cluster
+        .log_world(name, TIMEOUT)
+        .ordered(resets)
+        .except(PROGRESS)
+        .except(SURVIVAL)
+}
+
+pub fn checks() -> Protocol {
+    let worlds = vec![
+        holds(|| {
+            one_write()
+                .log_world("write", TIMEOUT)
+                .ordered(0)
+                .describe("One ballot and a write, each at any node.")
+        }),
+        holds(|| {
+            safety("crash", calls_at_n0(&[Write(1)]), 0)
+                .with_crash()
+                .describe("n0 leads and writes. Any node crashes.")
+        }),
+        holds(|| {
+            safety("two-ballots", ballots(2).client([Write(1)]), 0)
+                .begins_after(SETTLED_LEADER)
+                .with_two_leaders()
+                .describe("A second ballot and a write, each at any node.")
+        }),
+        holds(|| {
+            let world = safety("snapshot", calls_at_n0(&[Write(1), Compact]), 1);
+            with_snapshot_at_n2(world, |ByDebug(Disk(store))| {
+                store.get_snapshot().is_ok_and(|it| it.is_some())
+            })
+            .describe("n0 leads, writes and compacts.")
+        }),
+        holds(|| {
+            safety("stop-sign", calls_at_n0(&[Write(1), Remove(N1)]), 0)
+                .with_changes(1)
+                .describe("n0 leads, writes and ends the configuration. The next is not started.")
+        }),
+    ];
+    let violations = vec![
+        violates(SURVIVAL, || {
+            one_write()
+                .bug_at_restart(|disk| disk.0 = Disk::default())
+                .log_world("forgets-disk", TIMEOUT)
+                .ordered(0)
+                .describe("Seeded into `write`: a node restarts with new storage.")
+        }),
+        violates(SURVIVAL, || {
+            let cluster = one_write().bug_at_restart(|ByDebug(Disk(store))| {
+                if store.get_snapshot().is_ok_and(|it| it.is_some()) {
+                    store
+                        .set_snapshot(Some(Values(Vec::new())))
+                        .expect("it is in memory");
+                }
+            });
+            cluster
+                .log_world("empty-snapshot", TIMEOUT)
+                .ordered(0)
+                .describe("Seeded into `write`: a snapshot is stored without its values.")
+        }),
+        violates(AGREEMENT, || {
+            let cluster = one_write().bug_before_step(|_, input| {
+                if let Input::Message(_, ByDebug(Message::SequencePaxos(message))) = input
+                    && let PaxosMsg::AcceptSync(sync) = &mut message.msg
+                {
+                    sync.log_sync.suffix.fill(Value(0));
+                }
+            });
+            safety("sync-loses-values", cluster, 0)
+                .describe("Seeded into `write`: a follower catches up with blank entries.")
+        }),
+        violates(AGREEMENT, || {
+            safety("two-writes", calls_at_n0(&[Write(1), Write(2)]), 1)
+                .begins_after(SETTLED_LEADER)
+                .describe("Found: n0 leads and writes twice.")
+        }),
+    ];
+    protocol(
+        "omnipaxos",
+        "The crate omnipaxos 0.2.4.",
+        worlds,
+        violations,
+    )
+}

@@ -1,0 +1,139 @@
+//! The worlds of the crate `raft` of TiKV.
+
+mod application;
+mod glue;
+
+use quorate_foreign::checker::check::Protocol;
+use quorate_foreign::log::Call::{Add, Compact, Read, Remove, Write};
+use quorate_foreign::log::{
+    AGREEMENT, Call, LINEARIZABLE_READS, LogWorld, ONE_LEADER, PROGRESS, SURVIVAL,
+};
+use quorate_foreign::prelude::*;
+
+use crate::common::*;
+use glue::Raft;
+
+const THREE: Raft = Raft { voters: 3 };
+
+/// An election without faults, after which no message is in flight.
+const SETTLED_LEADER: &[&str] = &[
+    "n0's timer fires: Election",
+    "n1 receives from n0: RequestVote",
+    "n2 receives from n0: RequestVote",
+    "n0 receives from n1: RequestVoteResponse",
+    "n0 receives from n2: RequestVoteResponse",
+    "n1 receives from n0: Append",
+    "n2 receives from n0: Append",
+    "n0 receives from n1: AppendResponse",
+    "n0 receives from n2: AppendResponse",
+    "n1 receives from n0: Append",
+    "n2 receives from n0: Append",
+    "n0 receives from n1: AppendResponse",
+    "n0 receives from n2: AppendResponse",
+];
+
+fn one_write() -> Cluster<Raft> {
+    elections(THREE, 1).client([Write(1)])
+}
+
+fn two_elections() -> Cluster<Raft> {
+    elections(THREE, 2).timer_budget("Heartbeat", 0)
+}
+
+fn write_and_read() -> Cluster<Raft> {
+    led_by_n0(THREE, &[Write(1)]).client([Read(1)])
+}
+
+/// A settled cluster in which any follower may campaign, while a client calls any members. Progress
+/// is left to the smaller worlds: on ordered links it costs a recovery from every state.
+fn reads_across_terms(name: &str, calls: &[Call]) -> LogWorld<Raft> {
+    two_elections()
+        .client(calls.iter().copied())
+        .log_world(name, TIMEOUT)
+        .ordered(0)
+        .begins_after(SETTLED_LEADER)
+        .with_two_leaders()
+        .except(PROGRESS)
+        .except(SURVIVAL)
+}
+
+pub fn checks() -> Protocol {
+    let worlds = vec![
+        holds(|| {
+            one_write()
+                .log_world("crash", TIMEOUT)
+                .with_crash()
+                .describe("One election, a write and a crash, each at any node.")
+        }),
+        holds(|| {
+            two_elections()
+                .log_world("elections", TIMEOUT)
+                .crashes(0..3, 1)
+                .with_two_leaders()
+                .describe("Two elections and a crash, each at any node. No heartbeats.")
+        }),
+        holds(|| {
+            write_and_read()
+                .log_world("read", TIMEOUT)
+                .describe("n0 leads and writes, while a client reads at any node.")
+        }),
+        holds(|| {
+            let world = led_by_n0(THREE, &[Write(1), Compact]).log_world("snapshot", TIMEOUT);
+            with_snapshot_at_n2(world, |disk| disk.compacted.0 > 0)
+                .with_crash()
+                .describe("n0 leads, writes and compacts. Any node crashes.")
+        }),
+        holds(|| {
+            led_by_n0(Raft { voters: 2 }, &[Add(N2), Remove(N0)])
+                .log_world("membership", TIMEOUT)
+                .crashes(0..3, 1)
+                .with_changes(2)
+                .describe("n0 leads, adds a third voter and removes itself. Any node crashes.")
+        }),
+        holds(|| {
+            two_elections()
+                .client([Write(1)])
+                .log_world("two-terms", TIMEOUT)
+                .with_two_leaders()
+                .describe("Two elections and a write, each at any node. No heartbeats.")
+        })
+        .deep(),
+        holds(|| {
+            reads_across_terms("reads-across-terms", &[Read(1), Write(1), Read(2)])
+                .describe("As `retried-read`, without the retry.")
+        })
+        .deep(),
+    ];
+    let violations = vec![
+        violates(ONE_LEADER, || {
+            two_elections()
+                .bug_at_restart(|disk| disk.state.vote = 0)
+                .log_world("forgets-vote", TIMEOUT)
+                .crashes(0..3, 1)
+                .describe("Seeded into `elections`: the vote is not stored.")
+        }),
+        violates(AGREEMENT, || {
+            one_write()
+                .bug_at_restart(|disk| disk.log.iter_mut().for_each(|it| it.clear_data()))
+                .log_world("forgets-commands", TIMEOUT)
+                .with_crash()
+                .describe("Seeded into `crash`: entries are stored without their data.")
+        }),
+        violates(LINEARIZABLE_READS, || {
+            let cluster = write_and_read().bug_before_step(|host, input| {
+                if let Input::Call(Read(id)) = *input {
+                    host.reads
+                        .insert(id.into(), host.node.raft.raft_log.committed);
+                }
+            });
+            cluster
+                .log_world("reads-locally", TIMEOUT)
+                .describe("Seeded into `read`: a node reads at its own commit index.")
+        }),
+        violates(LINEARIZABLE_READS, || {
+            reads_across_terms("retried-read", &[Read(1), Write(1), Read(2), Read(1)])
+                .describe("Found: a second election, a write, two reads and a retry, at any nodes.")
+        }),
+    ];
+    protocol("raft", "The crate raft 0.7.0.", worlds, violations)
+}
