@@ -41,6 +41,8 @@
 //! sends; ours ignore them. The translation panics on a message without a counterpart.
 #![allow(missing_docs, reason = "the names say it; this crate is not published")]
 
+#[path = "../../models/libraries/raft/application.rs"]
+mod application;
 pub mod cluster;
 pub mod history;
 pub mod member;

@@ -2,22 +2,23 @@
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Command, Flow, Term};
-use raft::eraftpb::{self, HardState};
+use raft::eraftpb;
 use raft::storage::MemStorage;
 use raft::{Config, RawNode, StateRole};
 
+use crate::application::{Disk, Host};
 use crate::member::{Effects, Kind, Member, MemberState, Settings};
-use crate::tikv::Host;
 use crate::translation::{
     AnyMessage, add_commit_term, encoded, node, our_entry, their_entry, their_id,
 };
 
 pub struct Theirs {
     me: NodeId,
+    settings: Settings,
     host: Host,
 }
 
-fn boot(me: NodeId, settings: Settings, disk: MemStorage) -> Host {
+fn boot(me: NodeId, settings: Settings, disk: Disk) -> Host {
     let inflight = match settings.flow {
         Flow::StopAndWait => 1,
         Flow::Pipelined { messages_max } => messages_max as usize,
@@ -32,7 +33,7 @@ fn boot(me: NodeId, settings: Settings, disk: MemStorage) -> Host {
         max_inflight_msgs: inflight,
         ..Config::default()
     };
-    Host::new(config, disk)
+    Host::start(config, disk).expect("the configuration is sound")
 }
 
 impl Member for Theirs {
@@ -68,7 +69,10 @@ impl Member for Theirs {
     }
 
     fn restart(&mut self) -> Effects {
-        self.host.restart();
+        let mut disk = self.host.disk();
+        // Here the state machine is in memory, so the committed entries are applied again.
+        disk.applied.clear();
+        self.host = boot(self.me, self.settings, disk);
         self.act(|_| {})
     }
 
@@ -87,19 +91,15 @@ impl Member for Theirs {
 impl Theirs {
     pub fn at(me: NodeId, settings: Settings, seen: &MemberState) -> Self {
         let ids = NodeSet::first(settings.members).iter().map(their_id);
-        let voters = (ids.collect::<Vec<_>>(), Vec::new());
-        let disk = MemStorage::new_with_conf_state(voters);
+        let mut disk = Disk::new(ids);
         let entries = (1..).zip(&seen.log);
         let entries = entries.map(|(index, entry)| their_entry(index, entry));
-        let entries: Vec<_> = entries.collect();
-        disk.wl().append(&entries).expect("they follow");
-        let mut state = HardState::default();
-        state.set_term(seen.term.0);
-        state.set_vote(seen.vote.map_or(0, their_id));
-        state.set_commit(seen.commit);
-        disk.wl().set_hardstate(state);
+        disk.log = entries.collect();
+        disk.state.set_term(seen.term.0);
+        disk.state.set_vote(seen.vote.map_or(0, their_id));
+        disk.state.set_commit(seen.commit);
         let host = boot(me, settings, disk);
-        let mut theirs = Self { me, host };
+        let mut theirs = Self { me, settings, host };
         theirs.act(|_| {});
         theirs
     }
@@ -108,8 +108,9 @@ impl Theirs {
     fn act(&mut self, act: impl FnOnce(&mut RawNode<MemStorage>)) -> Effects {
         let led = self.led();
         act(&mut self.host.node);
-        let mut committed = Vec::new();
-        let sent = self.host.drain(|_, entry| committed.push(entry));
+        let applied_before = self.host.applied.len();
+        let sent = self.host.finish_step().expect("the disk is written");
+        let committed = &self.host.applied[applied_before..];
         let numbered = |entry: &eraftpb::Entry| (entry.get_index(), our_entry(entry));
         Effects {
             sent: sent

@@ -42,7 +42,8 @@ SEEDS = [
     ("no-pre-vote", "raft", "else if self.pre_vote", "$ && !ON"),
     ("pre-votes-for-anyone lease-without-promises", "raft", "if !force && in_lease", "$ && !ON"),
 ]
-MAIN = """mod tikv;
+MAIN = """mod application;
+mod tikv;
 use quorate_raft_kit::*;
 fn main() {
     let script = scripts().into_iter().find(|it| std::env::args().any(|bug| bug == it.bug));
@@ -62,6 +63,7 @@ with tempfile.TemporaryDirectory() as folder:
         path.write_text(path.read_text().replace(old, new.replace("ON", on).replace("$", old), 1))
     (folder / "src").mkdir()
     shutil.copy(root / "tests/differential/tikv.rs", folder / "src")
+    shutil.copy(root / "models/libraries/raft/application.rs", folder / "src")
     shutil.copy(root / "Cargo.lock", folder)
     (folder / "src/main.rs").write_text(MAIN)
     (folder / "Cargo.toml").write_text(f"""package = {{ name = "seeded", edition = "2024" }}
