@@ -1,4 +1,5 @@
-//! The nodes of one run, and the network between them. Every input passes through here, and is judged.
+//! The nodes of one run, and the network between them. Every input passes through here, and is
+//! judged.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
@@ -173,7 +174,8 @@ impl<'a, D: Driver> Cluster<'a, D> {
             ],
             None => {
                 return Err(Stop::Violation(format!(
-                    "Log Matching: n{id} next has a snapshot up to {index} of term {term}, which no log had"
+                    "Log Matching: n{id} next has a snapshot up to {index} of term {term}, which \
+                     no log had"
                 )));
             }
         };

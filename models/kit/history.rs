@@ -30,7 +30,8 @@ pub(crate) struct Member {
     pub votes: BTreeMap<u64, (Id, usize)>,
     /// The votes received, by term.
     pub supporters: BTreeSet<(u64, Id)>,
-    /// The last message of a leader since the election timer fired: its term, the tick, and the value of `boots`.
+    /// The last message of a leader since the election timer fired: its term, the tick, and the
+    /// value of `boots`.
     pub heard: Option<(u64, usize, usize)>,
     pub boots: usize,
     /// All inputs, with their ticks.
@@ -127,7 +128,8 @@ impl History {
         index <= common(&self.members[id].state.log, &of.log)
     }
 
-    /// The number of restarts since a node heard the leader of its term, if that was within an election timeout.
+    /// The number of restarts since a node heard the leader of its term, if that was within an
+    /// election timeout.
     pub(crate) fn restarts_since_leader(&self, id: Id) -> Option<usize> {
         let member = &self.members[id];
         let (term, tick, boots) = member.heard?;
@@ -146,7 +148,8 @@ impl History {
         self.writes(index).fold(0, u64::wrapping_add)
     }
 
-    /// Adds an event. Where it contradicts the history, the earlier fact stays, for the properties to find.
+    /// Adds an event. Where it contradicts the history, the earlier fact stays, for the properties
+    /// to find.
     pub(crate) fn record(&mut self, event: &Event) {
         let (member, after) = (&mut self.members[event.id], &event.after);
         member.state = after.clone();

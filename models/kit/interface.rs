@@ -21,7 +21,8 @@ pub trait Driver {
     /// Creates a node with an empty disk. Its first input is [`Input::Boot`].
     fn create(&self, id: Id, config: &Config) -> Self::Node;
 
-    /// Handles one input deterministically and to its end: writes the disk, and applies what is committed.
+    /// Handles one input deterministically and to its end: writes the disk, and applies what is
+    /// committed.
     ///
     /// # Errors
     ///
@@ -37,7 +38,8 @@ pub trait Driver {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Feature {
-    /// Pre-votes, which a node refuses from a leader's message until its own election timeout (§9.6).
+    /// Pre-votes, which a node refuses from a leader's message until its own election timeout
+    /// (§9.6).
     PreVote,
     /// A leader that no majority answers steps down at [`Timer::Quorum`] (§6.2).
     CheckQuorum,
@@ -95,7 +97,8 @@ pub enum Timer {
     Transfer,
 }
 
-/// An input of a node. Calls other than reads go to leaders only. Any call may be refused, by doing nothing.
+/// An input of a node. Calls other than reads go to leaders only. Any call may be refused, by doing
+/// nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "input", rename_all = "snake_case")]
 #[allow(missing_docs, reason = "each variant explains its fields")]
@@ -106,22 +109,25 @@ pub enum Input<B> {
     Message { from: Id, body: B },
     /// Act as if this timer had expired.
     Timeout { timer: Timer },
-    /// Advance the clock, with [`Feature::Leases`] only. All clocks tick together. A tick starts no election.
+    /// Advance the clock, with [`Feature::Leases`] only. All clocks tick together. A tick starts no
+    /// election.
     Tick,
-    /// Propose to add a number to the state machine, which is a sum. With [`Feature::Sessions`], `request` is a
-    /// client and its serial number.
+    /// Propose to add a number to the state machine, which is a sum. With [`Feature::Sessions`],
+    /// `request` is a client and its serial number.
     Write {
         add: u64,
         #[serde(skip_serializing_if = "Option::is_none")]
         request: Option<(u64, u64)>,
     },
-    /// Read the sum, and give it in [`Output::answers`] under this `id`, in this step or a later one.
+    /// Read the sum, and give it in [`Output::answers`] under this `id`, in this step or a later
+    /// one.
     Read { id: u64 },
     /// Propose to add a member without a vote.
     AddLearner { member: Id },
     /// Propose to remove a voter.
     Remove { member: Id },
-    /// Propose these voters by joint consensus, and leave the joint configuration when it is committed.
+    /// Propose these voters by joint consensus, and leave the joint configuration when it is
+    /// committed.
     Replace { voters: Vec<Id> },
     /// Transfer the leadership.
     Transfer { to: Id },
@@ -135,7 +141,8 @@ pub struct Output<B> {
     pub state: State,
     /// The messages to other nodes.
     pub sent: Vec<Message<B>>,
-    /// The calls that succeeded, each with the sum: reads by their `id`, and writes that have a `request` by their `add`.
+    /// The calls that succeeded, each with the sum: reads by their `id`, and writes that have a
+    /// `request` by their `add`.
     #[serde(default)]
     pub answers: Vec<(u64, u64)>,
 }
@@ -157,7 +164,8 @@ pub struct State {
     pub commit: usize,
     /// The state machine: the sum of the applied writes.
     pub sum: u64,
-    /// A leader's match index for each of the [`Config::nodes`]; 0 where it has none. Ignored of other nodes.
+    /// A leader's match index for each of the [`Config::nodes`]; 0 where it has none. Ignored of
+    /// other nodes.
     #[serde(default)]
     pub matched: Vec<usize>,
     /// The voters of the configuration in use; the new ones during joint consensus.
@@ -209,8 +217,8 @@ pub struct Message<B> {
     pub kind: Kind,
     /// The term that it carries.
     pub term: u64,
-    /// Of an append, the index before its entries and that of the last one; equal if it has none. Of a snapshot,
-    /// 0 and the last index that it includes. Otherwise not needed.
+    /// Of an append, the index before its entries and that of the last one; equal if it has none.
+    /// Of a snapshot, 0 and the last index that it includes. Otherwise not needed.
     pub span: Option<(usize, usize)>,
     /// The message itself.
     pub body: B,

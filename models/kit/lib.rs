@@ -12,7 +12,7 @@ mod situations;
 
 use cluster::{Cluster, Stop};
 pub use interface::*;
-pub use process::Process;
+pub use process::{Process, StartError};
 pub use report::{Outcome, Report, Verdict};
 pub use script::{Script, Step, scripts};
 pub use situations::situation;
@@ -22,12 +22,24 @@ const VARIATIONS: u64 = 1000;
 /// The number of random continuations of the run in which it arose.
 const SEQUELS: u64 = 20;
 
+/// A driver has failed, or its output was malformed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{bug}, step {step}: {reason}")]
+pub struct DriverError {
+    /// The bug whose script was being played.
+    pub bug: String,
+    /// The number of the step that failed, counted from 1.
+    pub step: usize,
+    /// The driver's own error, or the fault in its output.
+    pub reason: String,
+}
+
 /// Plays all scripts.
 ///
 /// # Errors
 ///
 /// As [`play`].
-pub fn play_all(driver: &impl Driver) -> Result<Report, String> {
+pub fn play_all(driver: &impl Driver) -> Result<Report, DriverError> {
     let outcomes = scripts().into_iter().map(|script| play(driver, &script));
     outcomes.collect::<Result<_, _>>().map(Report)
 }
@@ -37,7 +49,7 @@ pub fn play_all(driver: &impl Driver) -> Result<Report, String> {
 /// # Errors
 ///
 /// If the driver fails, or its output is malformed.
-pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, String> {
+pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, DriverError> {
     let unplayed = |reason| Outcome {
         bug: script.bug.clone(),
         verdict: Verdict::CannotBePlayed,
@@ -60,12 +72,12 @@ pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, String> {
     let run = |variation, sequel| {
         let mut cluster = Cluster::new(driver, &config, situation);
         let (verdict, reason) = match cluster.run(&script.steps, variation, sequel) {
-            Err(Stop::Driver(error)) => {
-                return Err(format!(
-                    "{}, step {}: {error}",
-                    script.bug,
-                    cluster.events.len() + 1
-                ));
+            Err(Stop::Driver(reason)) => {
+                return Err(DriverError {
+                    bug: script.bug.clone(),
+                    step: cluster.events.len() + 1,
+                    reason,
+                });
             }
             Err(Stop::Violation(violation)) => (Verdict::Exposed, violation),
             Ok(()) if cluster.critical.is_some() => (Verdict::Immune, situation.clone()),

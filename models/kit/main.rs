@@ -55,10 +55,11 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     }
     scripts.retain(|it| (bug.is_empty() || bug.contains(&it.bug)) && !skip.contains(&it.bug));
     let timeout = Duration::from_secs(arguments.timeout.into());
-    let process = Process::start(Command::new(program).args(rest), timeout)?;
+    let process = Process::start(Command::new(program).args(rest), timeout)
+        .map_err(|error| error.to_string())?;
     let mut report = Report(Vec::new());
     for script in &scripts {
-        let outcome = play(&process, script)?;
+        let outcome = play(&process, script).map_err(|error| error.to_string())?;
         print(&match (arguments.json, bug.is_empty()) {
             (true, _) => serde_json::json!(outcome).to_string(),
             (false, true) => outcome.to_string(),

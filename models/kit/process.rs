@@ -21,25 +21,46 @@ pub struct Process {
     features: Vec<Feature>,
 }
 
+/// The reason why a program cannot serve as a driver.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The program could not be started.
+    #[error("cannot start {command}: {error}")]
+    Spawn {
+        /// The command line.
+        command: String,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+    /// The program did not begin by printing its features. The text says what it did instead.
+    #[error("{0}\n  expected a first line such as {{\"features\":[]}}")]
+    FirstLine(String),
+}
+
 impl Process {
-    /// Starts a program, and reads its features. `timeout` is the time that each of its lines may take.
+    /// Starts a program, and reads its features. `timeout` is the time that each of its lines may
+    /// take.
     ///
     /// # Errors
     ///
     /// If it does not start, or does not print its features.
-    pub fn start(command: &mut Command, timeout: Duration) -> Result<Self, String> {
+    pub fn start(command: &mut Command, timeout: Duration) -> Result<Self, StartError> {
         #[derive(Deserialize)]
         struct FirstLine {
             features: Vec<Feature>,
         }
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut child = child.map_err(|error| format!("cannot start {command:?}: {error}"))?;
+        let mut child = child.map_err(|error| StartError::Spawn {
+            command: format!("{command:?}"),
+            error,
+        })?;
         let (mut input, output) = child
             .stdin
             .take()
             .zip(child.stdout.take())
             .expect("both are piped");
-        // Threads do the waiting, so that a program that neither reads nor writes runs into the timeout.
+        // Threads do the waiting, so that a program that neither reads nor writes runs into the
+        // timeout.
         let ((requests, unwritten), (read, answers)) = (channel::<String>(), sync_channel(1));
         thread::spawn(move || {
             unwritten
@@ -59,11 +80,7 @@ impl Process {
             features: Vec::new(),
         };
         let first = process.read::<FirstLine>();
-        process.features = first
-            .map_err(|error| {
-                format!("{error}\n  expected a first line such as {{\"features\":[]}}")
-            })?
-            .features;
+        process.features = first.map_err(StartError::FirstLine)?.features;
         Ok(process)
     }
 

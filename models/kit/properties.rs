@@ -1,5 +1,5 @@
-//! The properties, checked after every input: Figure 3 of the paper, and the rules of Figure 2 on which it rests. A
-//! broken rule shows at once, where the loss of data would take more steps.
+//! The properties, checked after every input: Figure 3 of the paper, and the rules of Figure 2 on
+//! which it rests. A broken rule shows at once, where the loss of data would take more steps.
 
 use crate::history::{Event, History, common};
 use crate::interface::{Config, Feature, Id, Input, Kind, State, Timer};
@@ -95,7 +95,8 @@ fn logs(history: &History, event: &Event) -> Result<(), String> {
         });
         ensure!(
             conflicts,
-            "committed entries survive: n{id} drops entry {index}, which no current leader contradicts"
+            "committed entries survive: n{id} drops entry {index}, which no current leader \
+             contradicts"
         );
     }
     for (index, entry) in (1..).zip(&after.log) {

@@ -15,8 +15,8 @@ const ROUNDS: usize = 24;
 const DELIVERIES_MAX: usize = 200;
 
 impl<D: Driver> Cluster<'_, D> {
-    /// Plays a script. Unless they are 0, `variation` seeds random steps until the critical situation arises, and
-    /// `sequel` those that follow it.
+    /// Plays a script. Unless they are 0, `variation` seeds random steps until the critical
+    /// situation arises, and `sequel` those that follow it.
     pub(crate) fn run(&mut self, steps: &[Step], variation: u64, sequel: u64) -> Played {
         for id in self.all() {
             self.give(id, &Input::Boot)?;
@@ -77,7 +77,10 @@ impl<D: Driver> Cluster<'_, D> {
             }
             Step::Crash { node } => self.is_up[node] = false,
             Step::ReplaceDisk { node } => {
-                let is_removed = |it: &Self| matches!(it.leaders()[..], [id] if !it.state(id).has_member(node) && !it.state(id).is_changing());
+                let is_removed = |it: &Self| match it.leaders()[..] {
+                    [id] => !it.state(id).has_member(node) && !it.state(id).is_changing(),
+                    _ => false,
+                };
                 self.exchange(&self.all(), is_removed)?;
                 if is_removed(self) {
                     self.empty_disk(node)?;
@@ -128,7 +131,8 @@ impl<D: Driver> Cluster<'_, D> {
         })
     }
 
-    /// Delivers the chosen messages in flight, oldest first, until the goal is reached or none is left.
+    /// Delivers the chosen messages in flight, oldest first, until the goal is reached or none is
+    /// left.
     fn flush(
         &mut self,
         is_chosen: impl Fn(&Envelope) -> bool,
@@ -273,7 +277,8 @@ impl<D: Driver> Cluster<'_, D> {
                     }
                 }
             }
-            // Each node that hears no leader times out, in a random order, and its election runs undisturbed.
+            // Each node that hears no leader times out, in a random order, and its election runs
+            // undisturbed.
             rng.shuffle(&mut up);
             for &id in &up {
                 if !self.events[start..]
@@ -297,7 +302,8 @@ impl<D: Driver> Cluster<'_, D> {
             return Ok(());
         }
         Err(Stop::Violation(format!(
-            "a leader commits: no write reaches all running members in {ROUNDS} election timeouts without faults"
+            "a leader commits: no write reaches all running members in {ROUNDS} election timeouts \
+             without faults"
         )))
     }
 }

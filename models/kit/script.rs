@@ -11,7 +11,8 @@ pub struct Script {
     pub bug: String,
     /// The bug in a sentence.
     pub summary: String,
-    /// The critical situation, which must arise for the verdict *immune*. None if the trace shows no bug of code.
+    /// The critical situation, which must arise for the verdict *immune*. None if the trace shows
+    /// no bug of code.
     pub expect: Option<String>,
     /// The features without which the bug cannot exist.
     pub needs: Vec<Feature>,
@@ -22,7 +23,8 @@ pub struct Script {
     pub steps: Vec<Step>,
 }
 
-/// A step of a script. One that does not apply, such as the delivery of a vote that was refused, is skipped.
+/// A step of a script. One that does not apply, such as the delivery of a vote that was refused, is
+/// skipped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 #[allow(missing_docs, reason = "each variant explains its fields")]
@@ -33,8 +35,8 @@ pub enum Step {
         #[serde(flatten)]
         input: Input<()>,
     },
-    /// Deliver the message that step `sent_in` caused, or else the latest of its kind. With `entry_of`, the two nodes
-    /// go on until the receiver has the entry which that step created.
+    /// Deliver the message that step `sent_in` caused, or else the latest of its kind. With
+    /// `entry_of`, the two nodes go on until the receiver has the entry which that step created.
     Deliver {
         from: Id,
         to: Id,
@@ -51,8 +53,8 @@ pub enum Step {
     Wait { ticks: usize },
     /// Let the leaders among these nodes send heartbeats, and deliver all messages among them.
     Settle { nodes: Vec<Id> },
-    /// Lose the messages in flight, and run all nodes but those that are `down` without faults. Expect a new write to be
-    /// applied by all members that run.
+    /// Lose the messages in flight, and run all nodes but those that are `down` without faults.
+    /// Expect a new write to be applied by all members that run.
     Recover { down: Vec<Id> },
 }
 

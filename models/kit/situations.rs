@@ -1,4 +1,5 @@
-//! The critical situation of each bug: the one in which an implementation that has the bug goes wrong.
+//! The critical situation of each bug: the one in which an implementation that has the bug goes
+//! wrong.
 
 use crate::history::{Envelope, Event, History, Member, common};
 use crate::interface::{Input, Kind, State, Timer};
@@ -13,10 +14,8 @@ pub(crate) struct Moment<'a> {
 
 /// The critical situation of a bug, in words.
 pub fn situation(bug: &str) -> Option<&'static str> {
-    let found = SITUATIONS
-        .iter()
-        .find(|(bugs, ..)| bugs.split(' ').any(|it| it == bug));
-    found.map(|(_, words, _)| *words)
+    let found = SITUATIONS.iter().find(|it| it.bugs.contains(&bug));
+    found.map(|it| it.description)
 }
 
 pub(crate) fn arises(situation: &str, history: &History, event: &Event) -> bool {
@@ -29,124 +28,497 @@ pub(crate) fn arises(situation: &str, history: &History, event: &Event) -> bool 
     };
     SITUATIONS
         .iter()
-        .any(|(_, words, test)| *words == situation && test(&moment) == Some(true))
+        .any(|it| it.description == situation && (it.arises)(&moment) == Some(true))
 }
 
-/// The bugs, their situation in words, and its test.
-#[rustfmt::skip]
-const SITUATIONS: &[(&str, &str, fn(&Moment<'_>) -> Option<bool>)] = &[
-    ("half-elects", "a candidate has one vote of two",
-        |m| Some(m.state.voters.len() == 2 && m.event.sends(Kind::VoteRequest))),
-    ("votes-twice votes-without-the-term", "a second candidate of a term asks a node that has voted",
-        |m| Some(m.second_request()?.0 != m.event.id && m.member.heard.is_none())),
-    ("vote-forgotten vote-before-flush", "a second candidate of a term asks a node that has voted and restarted",
-        |m| Some(m.second_request()?.1 < m.member.boots && m.member.heard.is_none())),
-    ("step-down-clears-vote", "a candidate asks the leader of the same term, which has stepped down",
-        |m| m.second_request().map(|_| !m.state.leads && m.history.leaders.get(&m.state.term) == Some(&m.event.id))),
-    ("following-clears-vote", "a second candidate of a term asks a node that has voted, and follows the winner",
-        |m| m.second_request().and(m.history.restarts_since_leader(m.event.id)).map(|_| true)),
-    ("term-forgotten", "a node restarts after it has voted",
-        |m| Some(m.boots() && !m.member.votes.is_empty())),
-    ("vote-counted-twice", "a candidate that lacks one vote receives another a second time",
-        |m| m.vote().map(|it| it.term == m.state.term && m.member.supporters.contains(&(it.term, it.from)))),
-    ("late-vote", "a candidate receives a vote of an earlier term",
-        |m| Some(m.vote()?.term < m.state.term)),
-    ("no-up-to-date-check", "a candidate of a new term asks a node whose log is ahead",
-        |m| Some(m.new_request()?.sender.end() < m.state.end())),
-    ("last-term-alone", "a candidate of a new term asks a node with a longer log of the same last term",
-        |m| m.new_request().map(|it| it.sender.end() < m.state.end() && it.sender.end().0 == m.state.end().0)),
-    ("vote-outlives-its-term", "a candidate needs a node that voted for another in an earlier term",
-        |m| Some(m.new_request()?.from != m.member.votes.values().last()?.0)),
-    ("never-steps-down", "a leader receives a request of a later term",
-        |m| m.new_request().map(|_| m.state.leads)),
-    ("half-commits", "a leader has one copy of two",
-        |m| Some(m.writes() && m.state.voters.len() == 2)),
-    ("log-forgotten", "a follower restarts with a write in its log",
-        |m| Some(m.boots() && m.state.log.iter().any(|it| 0 < it.add))),
-    ("counts-older-terms", "a leader learns that a majority has an uncommitted entry of an earlier term",
-        |m| m.older_entry().map(|_| true)),
-    ("figure-8-counted", "a leader learns that a majority has an older entry, which a rival could still overwrite",
-        |m| m.older_entry().map(|index| m.history.states().any(|(id, it)| !m.holds(id, index) && m.state.term_at(index) < it.end().0))),
-    ("leader-overwrites-entries", "a leader takes a write while nobody else has the one before",
-        |m| Some(m.writes() && 0 < m.state.log.last()?.add && m.copies(m.state.log.len()) == 1)),
-    ("conflict-acknowledges never-backs-off next-index-past-the-end", "a leader learns that a follower lacks the previous entry",
-        |m| m.reply().map(|(reply, append)| !m.holds(reply.from, append.previous) && m.state.term_at(append.previous) < m.state.term)),
-    ("no-consistency-check", "a follower receives entries, and its previous entry is of another term",
-        |m| m.append().map(|(it, same)| same < it.previous && it.previous <= m.state.log.len() && it.previous < it.last)),
-    ("truncates-always", "a follower receives uncommitted entries again, after later ones",
-        |m| m.append().map(|(it, _)| (m.state.commit..it.last).contains(&it.previous) && it.last < m.state.log.len() && m.state.end().0 == it.term)),
-    ("truncates-never conflict-never-repaired", "a follower receives an entry that conflicts with its own",
-        |m| m.diverges().map(|(it, same)| (it.previous..it.last).contains(&same))),
-    ("commits-its-own-tail", "an append ends before a follower's stale entry, at an index that the leader has committed",
-        |m| m.diverges().map(|(it, same)| it.last <= same && same < it.sender.commit)),
-    ("commits-on-conflict", "an append does not fit a follower with a stale entry at an index that the leader has committed",
-        |m| m.diverges().map(|(it, same)| same < it.previous && same < it.sender.commit)),
-    ("acknowledges-its-own-tail", "a leader receives the answer to an append that ended before a follower's stale entry",
-        |m| m.reply().map(|(it, append)| m.holds(it.from, append.last) && !m.holds(it.from, it.sender.log.len()) && it.sender.log.len() <= m.state.log.len())),
-    ("accepts-stale-leader", "a deposed leader's entry would fit, and overwrite a later one",
-        |m| m.message(Kind::Append).map(|it| it.term < m.state.term_at(it.previous + 1) && it.previous < it.last && it.previous == common(&it.sender.log, &m.state.log) && m.state.commit <= it.previous)),
-    ("ack-before-flush", "a leader receives the acknowledgement of a write",
-        |m| m.reply().map(|(it, append)| m.holds(it.from, append.previous) && m.state.log.iter().take(append.last).skip(append.previous).any(|it| 0 < it.add))),
-    ("in-flight-counts-as-acked", "a leader sends a new write",
-        |m| Some(m.writes() && m.event.sent.iter().any(|it| m.state.log.len() < it.last))),
-    ("in-flight-never-reset", "a leader goes on after the entries in flight were lost",
-        |m| Some(m.state.leads && m.history.lost.iter().any(|it| it.term == m.state.term && !m.holds(it.to, it.last)))),
-    ("reads-anywhere", "a read reaches a follower that has not applied a committed write",
-        |m| Some(m.reads_behind() && !m.state.leads)),
-    ("reads-unconfirmed", "a read reaches an established leader whose successor has committed a write",
-        |m| Some(m.reads_behind() && m.state.leads && m.is_established())),
-    ("reads-too-early", "a read reaches a new leader that does not know a write to be committed",
-        |m| Some(m.reads_behind() && m.state.leads && *m.history.leaders.keys().last()? == m.state.term)),
-    ("read-reuses-round", "a deposed leader with a new read receives the confirmation of an earlier one",
-        |m| m.reply().map(|(_, append)| matches!(append.cause, Input::Read { .. }) && m.history.reads.values().any(|least| m.state.sum < m.history.sum(*least)))),
-    ("forgets-sessions id-conflict-ignored expired-session-accepted retry-marked-fresh", "a node applies a request id a second time",
-        |m| Some(m.repeats())),
-    ("snapshot-forgets-sessions", "a node that restarted from a snapshot applies a request id a second time",
-        |m| Some(m.repeats() && 1 < m.member.boots && 0 < m.state.compacted.0)),
-    ("snapshot-omits-expiry", "a node that installed a snapshot applies the retry of a forgotten client",
-        |m| Some(m.repeats() && m.append().is_some() && m.received(Kind::Snapshot).next().is_some())),
-    ("mixes-snapshots", "a transfer goes on after the leader has taken a newer snapshot",
-        |m| m.message(Kind::Snapshot).map(|new| m.received(Kind::Snapshot).any(|(_, old)| m.state.commit < old.last && old.sender.sum < new.sender.sum))),
-    ("installs-older", "a follower receives a snapshot that ends before its commit index",
-        |m| m.message(Kind::Snapshot).map(|it| it.term == m.state.term && it.last < m.state.commit)),
-    ("keeps-the-log", "a follower receives a snapshot that conflicts with its log",
-        |m| m.message(Kind::Snapshot).map(|it| m.state.term <= it.term && common(&it.sender.log, &m.state.log) < it.last.min(m.state.log.len()))),
-    ("compacted-is-a-conflict", "a follower with uncommitted entries has compacted the previous entry of an append",
-        |m| m.append().map(|(it, same)| 0 < it.last && it.previous < m.state.compacted.0 && m.state.commit.max(it.last) < same)),
-    ("restarts-empty", "a node restarts with a write in its snapshot",
-        |m| Some(m.boots() && 0 < m.history.sum(m.state.compacted.0))),
-    ("transfer-skips-election", "a transferee is asked to campaign",
-        |m| Some(m.state.term <= m.message(Kind::TimeoutNow)?.term)),
-    ("transfer-never-times-out", "the time for a transfer ends while the transferee is down",
-        |m| Some(m.event.input.fires(Timer::Transfer) && m.member.inputs.iter().any(|(_, it)| matches!(it, Input::Transfer { .. })))),
-    ("changes-too-early", "a second leader is asked for a change before either has committed in its term",
-        |m| Some(m.removes() && !m.is_established() && m.history.members.iter().any(|it| it.state.term_at(it.state.commit) < it.state.term && it.inputs.iter().any(|(_, it)| matches!(it, Input::Remove { .. }))))),
-    ("overlapping-changes", "a leader is asked for a change while another is uncommitted",
-        |m| Some(m.removes() && m.is_established() && m.state.is_changing())),
-    ("removed-never-campaigns removed-of-four-never-campaigns", "a former leader times out, and nobody else has the entry that completes its removal",
-        |m| Some(m.event.input.fires(Timer::Election) && m.state.is_changing() && m.state.outgoing.is_empty() && m.copies(m.state.log.len()) == 1)),
-    ("learner-hides-its-term", "a learner has a later term than its leader",
-        |m| m.message(Kind::Append).map(|it| it.sender.learners.contains(&it.to) && it.term < m.state.term && m.history.leaders.keys().last() == Some(&it.term))),
-    ("answer-from-before-removal", "a leader receives an acknowledgement from before a member was removed, emptied and added again",
-        |m| m.reply().map(|(it, append)| m.state.has_member(it.from) && append.last <= common(&it.sender.log, &m.state.log) && !m.holds(it.from, append.last))),
-    ("counts-from-commit", "a node restarts with a change in its log, after two voters of three were removed",
-        |m| Some(m.boots() && m.state.log.iter().any(|it| it.change) && m.history.states().any(|(id, it)| it.is_quorum(|voter| voter == id)))),
-    ("removed-leader-counts", "a leader that is no voter has the only copy of an entry",
-        |m| Some(m.has_only_copy() && !m.event.after.has_voter(m.event.id))),
-    ("new-majority-alone", "during joint consensus, only the new voters have an entry",
-        |m| Some(m.has_only_copy() && m.event.after.voters == [m.event.id] && !m.event.after.outgoing.is_empty())),
-    ("learner-counts", "a learner acknowledges an entry that lacks one copy for a majority",
-        |m| m.reply().map(|(it, append)| m.state.learners.contains(&it.from) && m.holds(it.from, append.last) && append.last <= it.sender.log.len() && m.state.term_at(append.last) == it.term && m.copies(append.last) == 2)),
-    ("no-pre-vote", "a follower times out while its leader leads",
-        |m| Some(m.event.input.fires(Timer::Election) && m.history.states().any(|(_, it)| it.leads))),
-    ("pre-votes-for-anyone lease-without-promises", "an eligible candidate asks a follower that has just heard its leader",
-        |m| Some(m.challenged()? == 0)),
-    ("promise-forgotten", "an eligible candidate asks a follower that has just heard its leader, and restarted",
-        |m| Some(0 < m.challenged()?)),
-    ("lease-from-answer lease-from-stale-reply", "a read reaches a deposed leader that received an answer late",
-        |m| Some(m.reads_behind() && m.received(Kind::Reply).any(|(tick, it)| it.tick < tick))),
-    ("lease-kept-during-transfer lease-after-transfer", "a read reaches a leader whose transferee has committed a write",
-        |m| Some(m.reads_behind())),
+/// A moment at which a Raft with one of these bugs would act differently from a correct one.
+struct Situation {
+    bugs: &'static [&'static str],
+    description: &'static str,
+    /// Returns `Some(true)` at such a moment, and `None` if the event is of another kind.
+    arises: fn(&Moment<'_>) -> Option<bool>,
+}
+
+const SITUATIONS: &[Situation] = &[
+    Situation {
+        bugs: &["half-elects"],
+        description: "a candidate has one vote of two",
+        arises: |m| Some(m.state.voters.len() == 2 && m.event.sends(Kind::VoteRequest)),
+    },
+    Situation {
+        bugs: &["votes-twice", "votes-without-the-term"],
+        description: "a second candidate of a term asks a node that has voted",
+        arises: |m| Some(m.second_request()?.0 != m.event.id && m.member.heard.is_none()),
+    },
+    Situation {
+        bugs: &["vote-forgotten", "vote-before-flush"],
+        description: "a second candidate of a term asks a node that has voted and restarted",
+        arises: |m| Some(m.second_request()?.1 < m.member.boots && m.member.heard.is_none()),
+    },
+    Situation {
+        bugs: &["step-down-clears-vote"],
+        description: "a candidate asks the leader of the same term, which has stepped down",
+        arises: |m| {
+            m.second_request().map(|_| {
+                !m.state.leads && m.history.leaders.get(&m.state.term) == Some(&m.event.id)
+            })
+        },
+    },
+    Situation {
+        bugs: &["following-clears-vote"],
+        description: "a second candidate of a term asks a node that has voted, and follows the \
+            winner",
+        arises: |m| {
+            m.second_request()
+                .and(m.history.restarts_since_leader(m.event.id))
+                .map(|_| true)
+        },
+    },
+    Situation {
+        bugs: &["term-forgotten"],
+        description: "a node restarts after it has voted",
+        arises: |m| Some(m.boots() && !m.member.votes.is_empty()),
+    },
+    Situation {
+        bugs: &["vote-counted-twice"],
+        description: "a candidate that lacks one vote receives another a second time",
+        arises: |m| {
+            m.vote().map(|it| {
+                it.term == m.state.term && m.member.supporters.contains(&(it.term, it.from))
+            })
+        },
+    },
+    Situation {
+        bugs: &["late-vote"],
+        description: "a candidate receives a vote of an earlier term",
+        arises: |m| Some(m.vote()?.term < m.state.term),
+    },
+    Situation {
+        bugs: &["no-up-to-date-check"],
+        description: "a candidate of a new term asks a node whose log is ahead",
+        arises: |m| Some(m.new_request()?.sender.end() < m.state.end()),
+    },
+    Situation {
+        bugs: &["last-term-alone"],
+        description: "a candidate of a new term asks a node with a longer log of the same last \
+            term",
+        arises: |m| {
+            m.new_request()
+                .map(|it| it.sender.end() < m.state.end() && it.sender.end().0 == m.state.end().0)
+        },
+    },
+    Situation {
+        bugs: &["vote-outlives-its-term"],
+        description: "a candidate needs a node that voted for another in an earlier term",
+        arises: |m| Some(m.new_request()?.from != m.member.votes.values().last()?.0),
+    },
+    Situation {
+        bugs: &["never-steps-down"],
+        description: "a leader receives a request of a later term",
+        arises: |m| m.new_request().map(|_| m.state.leads),
+    },
+    Situation {
+        bugs: &["half-commits"],
+        description: "a leader has one copy of two",
+        arises: |m| Some(m.writes() && m.state.voters.len() == 2),
+    },
+    Situation {
+        bugs: &["log-forgotten"],
+        description: "a follower restarts with a write in its log",
+        arises: |m| Some(m.boots() && m.state.log.iter().any(|it| 0 < it.add)),
+    },
+    Situation {
+        bugs: &["counts-older-terms"],
+        description: "a leader learns that a majority has an uncommitted entry of an earlier term",
+        arises: |m| m.older_entry().map(|_| true),
+    },
+    Situation {
+        bugs: &["figure-8-counted"],
+        description: "a leader learns that a majority has an older entry, which a rival could \
+            still overwrite",
+        arises: |m| {
+            m.older_entry().map(|index| {
+                m.history
+                    .states()
+                    .any(|(id, it)| !m.holds(id, index) && m.state.term_at(index) < it.end().0)
+            })
+        },
+    },
+    Situation {
+        bugs: &["leader-overwrites-entries"],
+        description: "a leader takes a write while nobody else has the one before",
+        arises: |m| {
+            Some(m.writes() && 0 < m.state.log.last()?.add && m.copies(m.state.log.len()) == 1)
+        },
+    },
+    Situation {
+        bugs: &[
+            "conflict-acknowledges",
+            "never-backs-off",
+            "next-index-past-the-end",
+        ],
+        description: "a leader learns that a follower lacks the previous entry",
+        arises: |m| {
+            m.reply().map(|(reply, append)| {
+                !m.holds(reply.from, append.previous)
+                    && m.state.term_at(append.previous) < m.state.term
+            })
+        },
+    },
+    Situation {
+        bugs: &["no-consistency-check"],
+        description: "a follower receives entries, and its previous entry is of another term",
+        arises: |m| {
+            m.append().map(|(it, same)| {
+                same < it.previous && it.previous <= m.state.log.len() && it.previous < it.last
+            })
+        },
+    },
+    Situation {
+        bugs: &["truncates-always"],
+        description: "a follower receives uncommitted entries again, after later ones",
+        arises: |m| {
+            m.append().map(|(it, _)| {
+                (m.state.commit..it.last).contains(&it.previous)
+                    && it.last < m.state.log.len()
+                    && m.state.end().0 == it.term
+            })
+        },
+    },
+    Situation {
+        bugs: &["truncates-never", "conflict-never-repaired"],
+        description: "a follower receives an entry that conflicts with its own",
+        arises: |m| {
+            m.diverges()
+                .map(|(it, same)| (it.previous..it.last).contains(&same))
+        },
+    },
+    Situation {
+        bugs: &["commits-its-own-tail"],
+        description: "an append ends before a follower's stale entry, at an index that the leader \
+            has committed",
+        arises: |m| {
+            m.diverges()
+                .map(|(it, same)| it.last <= same && same < it.sender.commit)
+        },
+    },
+    Situation {
+        bugs: &["commits-on-conflict"],
+        description: "an append does not fit a follower with a stale entry at an index that the \
+            leader has committed",
+        arises: |m| {
+            m.diverges()
+                .map(|(it, same)| same < it.previous && same < it.sender.commit)
+        },
+    },
+    Situation {
+        bugs: &["acknowledges-its-own-tail"],
+        description: "a leader receives the answer to an append that ended before a follower's \
+            stale entry",
+        arises: |m| {
+            m.reply().map(|(it, append)| {
+                m.holds(it.from, append.last)
+                    && !m.holds(it.from, it.sender.log.len())
+                    && it.sender.log.len() <= m.state.log.len()
+            })
+        },
+    },
+    Situation {
+        bugs: &["accepts-stale-leader"],
+        description: "a deposed leader's entry would fit, and overwrite a later one",
+        arises: |m| {
+            m.message(Kind::Append).map(|it| {
+                it.term < m.state.term_at(it.previous + 1)
+                    && it.previous < it.last
+                    && it.previous == common(&it.sender.log, &m.state.log)
+                    && m.state.commit <= it.previous
+            })
+        },
+    },
+    Situation {
+        bugs: &["ack-before-flush"],
+        description: "a leader receives the acknowledgement of a write",
+        arises: |m| {
+            m.reply().map(|(it, append)| {
+                m.holds(it.from, append.previous)
+                    && m.state
+                        .log
+                        .iter()
+                        .take(append.last)
+                        .skip(append.previous)
+                        .any(|it| 0 < it.add)
+            })
+        },
+    },
+    Situation {
+        bugs: &["in-flight-counts-as-acked"],
+        description: "a leader sends a new write",
+        arises: |m| Some(m.writes() && m.event.sent.iter().any(|it| m.state.log.len() < it.last)),
+    },
+    Situation {
+        bugs: &["in-flight-never-reset"],
+        description: "a leader goes on after the entries in flight were lost",
+        arises: |m| {
+            Some(
+                m.state.leads
+                    && m.history
+                        .lost
+                        .iter()
+                        .any(|it| it.term == m.state.term && !m.holds(it.to, it.last)),
+            )
+        },
+    },
+    Situation {
+        bugs: &["reads-anywhere"],
+        description: "a read reaches a follower that has not applied a committed write",
+        arises: |m| Some(m.reads_behind() && !m.state.leads),
+    },
+    Situation {
+        bugs: &["reads-unconfirmed"],
+        description: "a read reaches an established leader whose successor has committed a write",
+        arises: |m| Some(m.reads_behind() && m.state.leads && m.is_established()),
+    },
+    Situation {
+        bugs: &["reads-too-early"],
+        description: "a read reaches a new leader that does not know a write to be committed",
+        arises: |m| {
+            Some(
+                m.reads_behind()
+                    && m.state.leads
+                    && *m.history.leaders.keys().last()? == m.state.term,
+            )
+        },
+    },
+    Situation {
+        bugs: &["read-reuses-round"],
+        description: "a deposed leader with a new read receives the confirmation of an earlier one",
+        arises: |m| {
+            m.reply().map(|(_, append)| {
+                matches!(append.cause, Input::Read { .. })
+                    && m.history
+                        .reads
+                        .values()
+                        .any(|least| m.state.sum < m.history.sum(*least))
+            })
+        },
+    },
+    Situation {
+        bugs: &[
+            "forgets-sessions",
+            "id-conflict-ignored",
+            "expired-session-accepted",
+            "retry-marked-fresh",
+        ],
+        description: "a node applies a request id a second time",
+        arises: |m| Some(m.repeats()),
+    },
+    Situation {
+        bugs: &["snapshot-forgets-sessions"],
+        description: "a node that restarted from a snapshot applies a request id a second time",
+        arises: |m| Some(m.repeats() && 1 < m.member.boots && 0 < m.state.compacted.0),
+    },
+    Situation {
+        bugs: &["snapshot-omits-expiry"],
+        description: "a node that installed a snapshot applies the retry of a forgotten client",
+        arises: |m| {
+            Some(m.repeats() && m.append().is_some() && m.received(Kind::Snapshot).next().is_some())
+        },
+    },
+    Situation {
+        bugs: &["mixes-snapshots"],
+        description: "a transfer goes on after the leader has taken a newer snapshot",
+        arises: |m| {
+            m.message(Kind::Snapshot).map(|new| {
+                m.received(Kind::Snapshot)
+                    .any(|(_, old)| m.state.commit < old.last && old.sender.sum < new.sender.sum)
+            })
+        },
+    },
+    Situation {
+        bugs: &["installs-older"],
+        description: "a follower receives a snapshot that ends before its commit index",
+        arises: |m| {
+            m.message(Kind::Snapshot)
+                .map(|it| it.term == m.state.term && it.last < m.state.commit)
+        },
+    },
+    Situation {
+        bugs: &["keeps-the-log"],
+        description: "a follower receives a snapshot that conflicts with its log",
+        arises: |m| {
+            m.message(Kind::Snapshot).map(|it| {
+                m.state.term <= it.term
+                    && common(&it.sender.log, &m.state.log) < it.last.min(m.state.log.len())
+            })
+        },
+    },
+    Situation {
+        bugs: &["compacted-is-a-conflict"],
+        description: "a follower with uncommitted entries has compacted the previous entry of an \
+            append",
+        arises: |m| {
+            m.append().map(|(it, same)| {
+                0 < it.last
+                    && it.previous < m.state.compacted.0
+                    && m.state.commit.max(it.last) < same
+            })
+        },
+    },
+    Situation {
+        bugs: &["restarts-empty"],
+        description: "a node restarts with a write in its snapshot",
+        arises: |m| Some(m.boots() && 0 < m.history.sum(m.state.compacted.0)),
+    },
+    Situation {
+        bugs: &["transfer-skips-election"],
+        description: "a transferee is asked to campaign",
+        arises: |m| Some(m.state.term <= m.message(Kind::TimeoutNow)?.term),
+    },
+    Situation {
+        bugs: &["transfer-never-times-out"],
+        description: "the time for a transfer ends while the transferee is down",
+        arises: |m| {
+            Some(
+                m.event.input.fires(Timer::Transfer)
+                    && m.member
+                        .inputs
+                        .iter()
+                        .any(|(_, it)| matches!(it, Input::Transfer { .. })),
+            )
+        },
+    },
+    Situation {
+        bugs: &["changes-too-early"],
+        description: "a second leader is asked for a change before either has committed in its \
+            term",
+        arises: |m| {
+            Some(
+                m.removes()
+                    && !m.is_established()
+                    && m.history.members.iter().any(|it| {
+                        it.state.term_at(it.state.commit) < it.state.term
+                            && it
+                                .inputs
+                                .iter()
+                                .any(|(_, it)| matches!(it, Input::Remove { .. }))
+                    }),
+            )
+        },
+    },
+    Situation {
+        bugs: &["overlapping-changes"],
+        description: "a leader is asked for a change while another is uncommitted",
+        arises: |m| Some(m.removes() && m.is_established() && m.state.is_changing()),
+    },
+    Situation {
+        bugs: &["removed-never-campaigns", "removed-of-four-never-campaigns"],
+        description: "a former leader times out, and nobody else has the entry that completes its \
+            removal",
+        arises: |m| {
+            Some(
+                m.event.input.fires(Timer::Election)
+                    && m.state.is_changing()
+                    && m.state.outgoing.is_empty()
+                    && m.copies(m.state.log.len()) == 1,
+            )
+        },
+    },
+    Situation {
+        bugs: &["learner-hides-its-term"],
+        description: "a learner has a later term than its leader",
+        arises: |m| {
+            m.message(Kind::Append).map(|it| {
+                it.sender.learners.contains(&it.to)
+                    && it.term < m.state.term
+                    && m.history.leaders.keys().last() == Some(&it.term)
+            })
+        },
+    },
+    Situation {
+        bugs: &["answer-from-before-removal"],
+        description: "a leader receives an acknowledgement from before a member was removed, \
+            emptied and added again",
+        arises: |m| {
+            m.reply().map(|(it, append)| {
+                m.state.has_member(it.from)
+                    && append.last <= common(&it.sender.log, &m.state.log)
+                    && !m.holds(it.from, append.last)
+            })
+        },
+    },
+    Situation {
+        bugs: &["counts-from-commit"],
+        description: "a node restarts with a change in its log, after two voters of three were \
+            removed",
+        arises: |m| {
+            Some(
+                m.boots()
+                    && m.state.log.iter().any(|it| it.change)
+                    && m.history
+                        .states()
+                        .any(|(id, it)| it.is_quorum(|voter| voter == id)),
+            )
+        },
+    },
+    Situation {
+        bugs: &["removed-leader-counts"],
+        description: "a leader that is no voter has the only copy of an entry",
+        arises: |m| Some(m.has_only_copy() && !m.event.after.has_voter(m.event.id)),
+    },
+    Situation {
+        bugs: &["new-majority-alone"],
+        description: "during joint consensus, only the new voters have an entry",
+        arises: |m| {
+            Some(
+                m.has_only_copy()
+                    && m.event.after.voters == [m.event.id]
+                    && !m.event.after.outgoing.is_empty(),
+            )
+        },
+    },
+    Situation {
+        bugs: &["learner-counts"],
+        description: "a learner acknowledges an entry that lacks one copy for a majority",
+        arises: |m| {
+            m.reply().map(|(it, append)| {
+                m.state.learners.contains(&it.from)
+                    && m.holds(it.from, append.last)
+                    && append.last <= it.sender.log.len()
+                    && m.state.term_at(append.last) == it.term
+                    && m.copies(append.last) == 2
+            })
+        },
+    },
+    Situation {
+        bugs: &["no-pre-vote"],
+        description: "a follower times out while its leader leads",
+        arises: |m| {
+            Some(m.event.input.fires(Timer::Election) && m.history.states().any(|(_, it)| it.leads))
+        },
+    },
+    Situation {
+        bugs: &["pre-votes-for-anyone", "lease-without-promises"],
+        description: "an eligible candidate asks a follower that has just heard its leader",
+        arises: |m| Some(m.challenged()? == 0),
+    },
+    Situation {
+        bugs: &["promise-forgotten"],
+        description: "an eligible candidate asks a follower that has just heard its leader, and \
+            restarted",
+        arises: |m| Some(0 < m.challenged()?),
+    },
+    Situation {
+        bugs: &["lease-from-answer", "lease-from-stale-reply"],
+        description: "a read reaches a deposed leader that received an answer late",
+        arises: |m| {
+            Some(m.reads_behind() && m.received(Kind::Reply).any(|(tick, it)| it.tick < tick))
+        },
+    },
+    Situation {
+        bugs: &["lease-kept-during-transfer", "lease-after-transfer"],
+        description: "a read reaches a leader whose transferee has committed a write",
+        arises: |m| Some(m.reads_behind()),
+    },
 ];
 
 impl Moment<'_> {
@@ -222,7 +594,8 @@ impl Moment<'_> {
         (is_eligible && !has_won && vote.0 != request.from).then_some(vote)
     }
 
-    /// The restarts since the node heard its leader, if that is the only reason to refuse this request.
+    /// The restarts since the node heard its leader, if that is the only reason to refuse this
+    /// request.
     fn challenged(&self) -> Option<usize> {
         let request = self.message(Kind::PreVoteRequest).or(self.new_request())?;
         let is_eligible =
@@ -252,7 +625,8 @@ impl Moment<'_> {
             .then_some((reply, append))
     }
 
-    /// The index of an uncommitted entry of an earlier term that a reply shows to be on two nodes of three.
+    /// The index of an uncommitted entry of an earlier term that a reply shows to be on two nodes
+    /// of three.
     fn older_entry(&self) -> Option<usize> {
         let index = *self.event.after.matched.get(self.reply()?.0.from)?;
         let is_older = self.state.term_at(index) < self.state.term;

@@ -45,7 +45,10 @@ fn mistakes_are_explained() {
     assert_prints(&["true"], 2, "the program ended");
     assert_prints(&["--timeout=1", "cat"], 2, "flush");
     assert_prints(&["echo", "starting"], 2, "standard error");
-    let idle = r#"{"state":{"term":0,"leads":false,"log":[],"commit":0,"sum":0,"voters":[0,1]},"sent":[]}"#;
+    let idle = concat!(
+        r#"{"state":{"term":0,"leads":false,"log":[],"commit":0,"sum":0,"voters":[0,1]},"#,
+        r#""sent":[]}"#
+    );
     let append = r#"[{"to":1,"kind":"append","term":0,"body":0}]}"#;
     for (answer, expected) in [
         (idle.into(), "nothing could be played"),

@@ -178,7 +178,8 @@ impl Translation {
     }
 
     fn timer(&mut self, node: Id, name: &str) {
-        // Each clock of the model has its own pace, and three ticks in a timeout. Those of the kit do not drift.
+        // Each clock of the model has its own pace, and three ticks in a timeout. Those of the kit
+        // do not drift.
         if name == "Tick" {
             let count = self.ticks.entry(node).or_default();
             *count += 1;

@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use quorate_checker::mutant::Variant;
 use quorate_protocols::consensus::raft::{Elections, FirstEntry, Flow, Raft};
-use quorate_raft_kit::{Feature, Kind, Report, Verdict, play, play_all, scripts};
+use quorate_raft_kit::{DriverError, Feature, Kind, Report, Verdict, play, play_all, scripts};
 
 mod generate;
 mod noraft;
@@ -131,7 +131,7 @@ fn correct_raft_is_not_exposed_with_other_settings() {
     assert_eq!(ours(false, pipelined).bugs(Verdict::Exposed), [""; 0]);
 }
 
-fn assert_report(name: &str, report: Result<Report, String>, least: usize) {
+fn assert_report(name: &str, report: Result<Report, DriverError>, least: usize) {
     let report = shown(report.expect("the driver works"));
     assert!(!report.to_string().contains("no panic"));
     assert_current(&format!("reports/{name}.txt"), &report.to_string());

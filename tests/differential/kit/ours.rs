@@ -17,7 +17,8 @@ pub(crate) struct Ours {
     /// The settings and the bug of every node.
     pub member: Variant<Raft>,
     pub features: Vec<Feature>,
-    /// The messages that the last node sends without writing its disk: a bug of the host, not of the machine.
+    /// The messages that the last node sends without writing its disk: a bug of the host, not of
+    /// the machine.
     pub unflushed: Option<Kind>,
 }
 
