@@ -25,6 +25,7 @@ if [[ ${1-} != --without-rebuild ]]; then
     trap 'rm -f "$kept"' EXIT
     cargo build -q --bin model
 fi
-measure "all tests, compiled" cargo test --no-run
+measure "the tests of cargo test, compiled" cargo test --no-run
+measure "the tests of the server and of the tools, compiled" cargo test-tools --no-run
 # Nothing, unless a dev-dependency has changed a feature: see tests/Cargo.toml.
 measure "the commands again, after the tests" cargo build --bin model --bin simulator --bin quorate
