@@ -115,8 +115,8 @@ pub enum Depth {
 pub enum Engine {
     /// quorate's own search.
     Quorate,
-    /// stateright's breadth-first search, without symmetry, fused steps and subsumption. quorate's search runs
-    /// too, and the two must agree.
+    /// stateright's breadth-first search, without symmetry, fused steps and subsumption. quorate's
+    /// search runs too, and the two must agree.
     Stateright,
 }
 
@@ -193,16 +193,17 @@ pub struct Report {
 pub struct Settings {
     /// The options of each engine; when it stops is up to the expected result.
     pub options: Options,
-    /// The workers that search together. Each check has a folder of its own in that of the checkpoints.
+    /// The workers that search together. Each check has a folder of its own in that of the
+    /// checkpoints.
     pub workers: Workers,
     /// Search on after a violation.
     pub keeps_going: bool,
 }
 
 impl Settings {
-    /// The settings for each of so many worlds with pinned counts. They share a budget for the tests
-    /// that are made on samples, so such a world is tested further when it is checked alone. A world
-    /// whose counts are not pinned always has the whole budget.
+    /// The settings for each of so many worlds with pinned counts. They share a budget for the
+    /// tests that are made on samples, so such a world is tested further when it is checked alone.
+    /// A world whose counts are not pinned always has the whole budget.
     pub fn one_of(checks: usize) -> Self {
         Self {
             options: Options {
@@ -237,7 +238,8 @@ impl Check {
     }
 
     /// Expects every property to hold in a [search by subsumption](crate::subsumption), which finds
-    /// so many cores and maximal states. `check` prints both for a large world that is not pinned yet.
+    /// so many cores and maximal states. `check` prints both for a large world that is not pinned
+    /// yet.
     pub fn holds_by_subsumption<W: Into<AnyWorld> + 'static>(
         cores: usize,
         maximal: usize,
@@ -341,7 +343,8 @@ impl Check {
         }
     }
 
-    /// False for a deep world that is pinned to hold: the search for a counterexample may take hours.
+    /// False for a deep world that is pinned to hold: the search for a counterexample may take
+    /// hours.
     pub(crate) fn may_have_counterexample(&self) -> bool {
         self.depth == Depth::Default || !matches!(self.expected, Expected::Holds { .. })
     }
@@ -352,7 +355,8 @@ impl Check {
         counterexample(world, &search(world, options, &mut ignore_progress))
     }
 
-    /// Searches the world, and compares the result with the expected one. `protocol` is the name that traces print.
+    /// Searches the world, and compares the result with the expected one. `protocol` is the name
+    /// that traces print.
     ///
     /// # Errors
     ///
@@ -370,7 +374,8 @@ impl Check {
         Ok(report)
     }
 
-    /// Searches a valid form of this check's world, which may have other counts than the pinned ones.
+    /// Searches a valid form of this check's world, which may have other counts than the pinned
+    /// ones.
     fn search(
         &self,
         protocol: &str,
@@ -501,7 +506,8 @@ impl Check {
         }
     }
 
-    /// The difference from the expected result: the verdict, the counts where they are comparable, or the steps.
+    /// The difference from the expected result: the verdict, the counts where they are comparable,
+    /// or the steps.
     fn mismatch(
         &self,
         verdict: &Verdict,
@@ -543,7 +549,8 @@ impl Check {
                 Some(format!("expected a violation of {property:?}, which holds"))
             }
             (Expected::Violates { property, .. }, Verdict::Bounded { .. }) => Some(format!(
-                "expected a violation of {property:?}, and found none in the states that were searched"
+                "expected a violation of {property:?}, and found none in the states that were \
+                 searched"
             )),
         }
     }
@@ -687,7 +694,8 @@ fn queue_advice(world: &AnyWorld) -> Option<String> {
     ))
 }
 
-/// The reason why every state of a large world was visited, although the settings allow subsumption.
+/// The reason why every state of a large world was visited, although the settings allow
+/// subsumption.
 fn no_subsumption(outcome: &Outcome, allowed: Subsumption) -> Option<String> {
     if allowed == Subsumption::Never || outcome.subsumed.is_some() || outcome.unique <= SMALL {
         return None;
@@ -701,7 +709,8 @@ fn no_subsumption(outcome: &Outcome, allowed: Subsumption) -> Option<String> {
     }
 }
 
-/// The kinds of actions that never changed anything in an exhausted world, or did though it was declared that they never do.
+/// The kinds of actions that never changed anything in an exhausted world, or did though it was
+/// declared that they never do.
 fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
     let wrong = outcome
         .coverage
@@ -794,8 +803,9 @@ impl Obligation {
         Self { name, discharge }
     }
 
-    /// [`obsolete::obligations`]. The [audit](Check::audit), which large worlds rest on, must come to the same verdict. It is
-    /// stricter in one case: a Byzantine node must not lose a forgery by a dropped message, even one that has no effect.
+    /// [`obsolete::obligations`]. The [audit](Check::audit), which large worlds rest on, must come
+    /// to the same verdict. It is stricter in one case: a Byzantine node must not lose a forgery by
+    /// a dropped message, even one that has no effect.
     pub fn obsolete<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
@@ -836,7 +846,8 @@ impl Obligation {
         })
     }
 
-    /// The same for a reduction that is wrong on purpose: it must be refuted, or the obligations prove nothing.
+    /// The same for a reduction that is wrong on purpose: it must be refuted, or the obligations
+    /// prove nothing.
     #[must_use]
     pub fn refuted(self) -> Self {
         let Self { name, discharge } = self;
@@ -862,7 +873,8 @@ fn proven(is_proven: bool, done: &dyn fmt::Debug) -> Result<(), ObligationError>
     is_proven.then_some(()).ok_or_else(vacuous)
 }
 
-/// The checks of one protocol: the worlds in which its properties hold, and the seeded bugs and weakened worlds that violate them.
+/// The checks of one protocol: the worlds in which its properties hold, and the seeded bugs and
+/// weakened worlds that violate them.
 pub struct Suite {
     /// The name.
     pub name: &'static str,

@@ -31,7 +31,8 @@ use crate::report::trace::{self, Source, quoted, set_program, wrap};
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
 
-/// Checks distributed protocols in every reachable state of finite worlds, and shows how seeded bugs violate them.
+/// Checks distributed protocols in every reachable state of finite worlds, and shows how seeded
+/// bugs violate them.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
@@ -51,7 +52,8 @@ enum Command {
     },
     /// Search each world exhaustively, and compare the result with the expected one.
     Check(CheckArguments),
-    /// Print a counterexample, a shortest one unless it says otherwise; for a world that holds, a run in which all calls return.
+    /// Print a counterexample, a shortest one unless it says otherwise; for a world that holds, a
+    /// run in which all calls return.
     Trace {
         /// The protocol.
         protocol: String,
@@ -129,7 +131,8 @@ enum Command {
         #[arg(long, requires = "protocols")]
         world: Option<String>,
         /// Go on with random walks after this many states, which take some 700 bytes each.
-        #[arg(long, default_value_t = 200_000, value_parser = RangedU64ValueParser::<usize>::from(100..))]
+        #[arg(long, default_value_t = 200_000)]
+        #[arg(value_parser = RangedU64ValueParser::<usize>::from(100..))]
         states: usize,
     },
 }
@@ -152,26 +155,32 @@ struct CheckArguments {
     /// subset of those of an otherwise equal state.
     #[arg(long)]
     no_subsumption: bool,
-    /// Keep whole states instead of their fingerprints, so that no two are ever taken for one. One thread searches each world.
+    /// Keep whole states instead of their fingerprints, so that no two are ever taken for one. One
+    /// thread searches each world.
     #[arg(long)]
     exact: bool,
-    /// The threads: they take a small world each, and a large one together [default: one for each core]
+    /// The threads: they take a small world each, and a large one together [default: one for each
+    /// core]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
     workers: Option<u16>,
-    /// Save the progress in this folder. After Ctrl-C or a crash, the same command resumes from there.
+    /// Save the progress in this folder. After Ctrl-C or a crash, the same command resumes from
+    /// there.
     #[arg(long, value_name = "DIR", conflicts_with = "exact")]
     checkpoint: Option<PathBuf>,
-    /// A file that lists the processes that search together, one host:port a line. Start all with the same arguments but
-    /// --process. Needs the cargo feature `cluster`. Nothing is authenticated: use it on a trusted network.
+    /// A file that lists the processes that search together, one host:port a line. Start all with
+    /// the same arguments but --process. Needs the cargo feature `cluster`. Nothing is
+    /// authenticated: use it on a trusted network.
     #[arg(long, requires_all = ["process", "workers"], conflicts_with = "exact")]
     hosts: Option<PathBuf>,
     /// The place of this process in the list; the first is 0.
     #[arg(long, requires = "hosts")]
     process: Option<usize>,
-    /// Stop after coming upon about this many states, including those that subsumption skips. The verdict is then BOUNDED.
+    /// Stop after coming upon about this many states, including those that subsumption skips. The
+    /// verdict is then BOUNDED.
     #[arg(long)]
     states: Option<usize>,
-    /// Megabytes for states that wait to be expanded; the others wait in TMPDIR. Visited states stay in memory [default: 256]
+    /// Megabytes for states that wait to be expanded; the others wait in TMPDIR. Visited states
+    /// stay in memory [default: 256]
     #[arg(long)]
     memory: Option<usize>,
     /// The search engine.
@@ -196,8 +205,9 @@ enum Format {
     Json,
 }
 
-/// Runs the command line on these protocols. Exit codes: 0 if every result is as expected, 1 if one is not, 2 for
-/// bad arguments, and for a mistake in a world or a protocol that leaves a check without a verdict.
+/// Runs the command line on these protocols. Exit codes: 0 if every result is as expected, 1 if one
+/// is not, 2 for bad arguments, and for a mistake in a world or a protocol that leaves a check
+/// without a verdict.
 pub fn main(registry: &[Suite]) -> ExitCode {
     execute(registry, &parser(registry).get_matches())
 }
@@ -240,7 +250,8 @@ pub type Atlas = fn(&[Suite], &Path) -> Result<(), ExportError>;
 
 /// Runs a command as [`execute`] does, with another way to write the atlas.
 pub fn execute_with(registry: &[Suite], matches: &ArgMatches, atlas: Atlas) -> ExitCode {
-    // `cargo model list | head` is no mistake: end quietly when nobody reads on, where Rust would panic.
+    // `cargo model list | head` is no mistake: end quietly when nobody reads on, where Rust would
+    // panic.
     let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
     let arguments = Arguments::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
     let check_all = || Command::Check(CheckArguments::parse_from([program()]));
@@ -532,7 +543,8 @@ impl Totals {
         println!();
         if is_stopped {
             println!(
-                "Interrupted: the totals are of the checks that ran. A run with --checkpoint DIR can be resumed."
+                "Interrupted: the totals are of the checks that ran. A run with --checkpoint DIR \
+                 can be resumed."
             );
         }
         let all = self.worlds + self.subsumed_worlds + self.mutants;
@@ -552,7 +564,8 @@ impl Totals {
         }
         if self.subsumed_worlds > 0 {
             println!(
-                "Worlds searched by subsumption: {}. Every property holds in their {} maximal states.",
+                "Worlds searched by subsumption: {}. Every property holds in their {} maximal \
+                 states.",
                 self.subsumed_worlds,
                 thousands(self.maximal_states)
             );
@@ -569,7 +582,8 @@ impl Totals {
         }
         if self.collision > 0.0 {
             println!(
-                "States are compared by hashes: the chance of a missed one is at most {:.1e} per world.",
+                "States are compared by hashes: the chance of a missed one is at most {:.1e} per \
+                 world.",
                 self.collision
             );
         }
@@ -587,7 +601,8 @@ fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, Str
     let stopped = stop_on_interrupt()?;
     let is_text = arguments.format == Format::Text;
     let (mut totals, mut reports) = (Totals::default(), Vec::new());
-    // Threads that share a world each compute its steps, so that pays only where they would be idle, or memory is short.
+    // Threads that share a world each compute its steps, so that pays only where they would be
+    // idle, or memory is short.
     let states = |(_, check): &Job<'_>| match check.expected {
         Expected::Holds(size) => size.states(),
         Expected::Unpinned | Expected::Violates { .. } => 0,
@@ -751,7 +766,8 @@ fn settings(arguments: &CheckArguments, pinned_worlds: usize) -> Result<Settings
         || options.memory.is_some();
     if arguments.engine == Engine::Stateright && is_ours_alone {
         return Err(
-            "stateright's engine takes none of --exact, --checkpoint, --hosts, --states and --memory"
+            "stateright's engine takes none of --exact, --checkpoint, --hosts, --states and \
+             --memory"
                 .into(),
         );
     }
@@ -817,7 +833,8 @@ fn unless(stopped: &AtomicBool) -> ControlFlow<()> {
     }
 }
 
-/// Becomes true when the user presses Ctrl-C: the search then ends with what it has. The second time ends the process.
+/// Becomes true when the user presses Ctrl-C: the search then ends with what it has. The second
+/// time ends the process.
 fn stop_on_interrupt() -> Result<Arc<AtomicBool>, String> {
     let stopped = Arc::new(AtomicBool::new(false));
     let listens = flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&stopped))
@@ -1033,7 +1050,8 @@ fn trace(
     Ok(ExitCode::SUCCESS)
 }
 
-/// The check of this name, or the first world. With one protocol, the check may be named in its place.
+/// The check of this name, or the first world. With one protocol, the check may be named in its
+/// place.
 ///
 /// # Errors
 ///

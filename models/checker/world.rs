@@ -555,8 +555,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Starts the search after a fixed prefix of actions, each identified by the start of its
-    /// [sentence](crate::world::action::Action::sentence). Use this for properties that hold only once
-    /// something has happened. Other orders of these actions are not checked. Traces print the
+    /// [sentence](crate::world::action::Action::sentence). Use this for properties that hold only
+    /// once something has happened. Other orders of these actions are not checked. Traces print the
     /// prefix.
     ///
     /// ```
@@ -1070,7 +1070,8 @@ impl AnyWorld {
     fn require_kept(&mut self, is_kept: bool, method: &str) {
         if !is_kept {
             self.mistakes.push(format!(
-                "a second `.{method}(..)` would replace the faults of the first: give all in one call"
+                "a second `.{method}(..)` would replace the faults of the first: give all in one \
+                 call"
             ));
         }
     }

@@ -52,7 +52,8 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Three or five members, each of either kind. The first of ours, if there is one, is the mutant.
+    /// Three or five members, each of either kind. The first of ours, if there is one, is the
+    /// mutant.
     pub fn of(seed: u64, mutant: Option<Mutant>) -> Self {
         let mut rng = Rng::with_seed(seed);
         let members = if rng.bool() { 3 } else { 5 };
@@ -82,8 +83,8 @@ impl Plan {
     }
 }
 
-/// Coverage, to show that runs are not vacuous. Arrays are indexed by [`Kind`]: the receiver first, then the
-/// sender.
+/// Coverage, to show that runs are not vacuous. Arrays are indexed by [`Kind`]: the receiver first,
+/// then the sender.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Clusters of one kind.
@@ -326,11 +327,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs without faults. Members campaign in turn, until all have committed every committed entry and a
-    /// new one.
+    /// Runs without faults. Members campaign in turn, until all have committed every committed
+    /// entry and a new one.
     ///
-    /// Two rounds are enough: in the first the member with the highest term campaigns, and all adopt its
-    /// term. In the second a member with the most up-to-date log wins.
+    /// Two rounds are enough: in the first the member with the highest term campaigns, and all
+    /// adopt its term. In the second a member with the most up-to-date log wins.
     fn recover(&mut self) -> Result<(), Violation> {
         self.lossy = false;
         self.deliver_all()?;

@@ -11,7 +11,8 @@ use quorate_protocols::consensus::raft::{Entry, Term};
 pub enum Property {
     /// Each term has at most one leader.
     ElectionSafety,
-    /// Two entries with one index and term are equal, and so are all before them, in any logs at any time.
+    /// Two entries with one index and term are equal, and so are all before them, in any logs at
+    /// any time.
     LogMatching,
     /// A committed entry is in the log of each leader of a later term.
     LeaderCompleteness,
@@ -107,8 +108,8 @@ impl History {
             let (known, known_after) = known.or_insert_with(|| (entry.clone(), after));
             if (&*known, *known_after) != (entry, after) {
                 let details = format!(
-                    "n{member} has {entry:?} at {index} after one of {after:?}, which was {known:?} after \
-                     one of {known_after:?}"
+                    "n{member} has {entry:?} at {index} after one of {after:?}, which was \
+                     {known:?} after one of {known_after:?}"
                 );
                 return Err(Violation::new(Property::LogMatching, details));
             }
@@ -174,8 +175,8 @@ impl History {
         self.is_complete(term)
     }
 
-    /// Checks Leader Completeness. Only commits of earlier terms count: a leader of a later term may commit
-    /// even before this one is elected.
+    /// Checks Leader Completeness. Only commits of earlier terms count: a leader of a later term
+    /// may commit even before this one is elected.
     fn is_complete(&self, term: Term) -> Result<(), Violation> {
         let election = &self.elections[&term];
         for (at, Committed { entry, by }) in self.committed.iter().enumerate() {

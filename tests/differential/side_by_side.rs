@@ -1,8 +1,8 @@
-//! One member of each kind gets the same state and the same message. Both must reach the same term, vote,
-//! log, commit index and role, and give the same answer.
+//! One member of each kind gets the same state and the same message. Both must reach the same term,
+//! vote, log, commit index and role, and give the same answer.
 //!
-//! The tests are exhaustive over small states and messages. Each intended difference is a [`Case`] of its
-//! own, which pins the behaviour of both.
+//! The tests are exhaustive over small states and messages. Each intended difference is a [`Case`]
+//! of its own, which pins the behaviour of both.
 
 use std::collections::BTreeMap;
 
@@ -40,8 +40,9 @@ enum Case {
     Votes,
     /// Neither votes. Theirs refuses; ours does not answer, as nobody acts on a refusal.
     Refuses,
-    /// The member follows the leader of this term, and has not voted in it. Theirs refuses, as there is a
-    /// leader; ours votes for an up-to-date log, which for the same reason elects nobody.
+    /// The member follows the leader of this term, and has not voted in it. Theirs refuses, as
+    /// there is a leader; ours votes for an up-to-date log, which for the same reason elects
+    /// nobody.
     Follows,
     /// The member leads this term, and another claims to: both ignore it.
     Leads,
@@ -52,23 +53,24 @@ enum Case {
     Appends,
     /// Both drop what conflicts, and append.
     Truncates,
-    /// The entries begin before the commit index. Theirs only reports its commit index; ours skips the
-    /// committed entries and appends the rest.
+    /// The entries begin before the commit index. Theirs only reports its commit index; ours skips
+    /// the committed entries and appends the rest.
     BeginsBefore,
     /// The entries end there too. Theirs reports its commit index; ours acknowledges them.
     EndsBefore,
-    /// The entries contradict committed ones, which no leader sends. Theirs reports its commit index; ours
-    /// does not answer, or reports a conflict.
+    /// The entries contradict committed ones, which no leader sends. Theirs reports its commit
+    /// index; ours does not answer, or reports a conflict.
     Contradicts,
-    /// An entry has a later term than its message, which no leader sends. Ours ignores the message; theirs
-    /// does not check.
+    /// An entry has a later term than its message, which no leader sends. Ours ignores the message;
+    /// theirs does not check.
     Malformed,
     /// A response of a future term, which nobody sends. Ours ignores it; theirs adopts the term.
     FromTheFuture,
     Commits,
     /// Both go back to the same index.
     GoesBack,
-    /// A pipelined message is missing. Ours goes back to the hint; theirs further, to its match index.
+    /// A pipelined message is missing. Ours goes back to the hint; theirs further, to its match
+    /// index.
     Gap,
     Elected,
     /// Both reach the same state, and no other case applies.
@@ -179,7 +181,8 @@ fn append(term: Term, (previous, entries): (Position, Vec<Entry>), commit: u64) 
     }
 }
 
-/// All logs of up to `ENTRIES` entries with terms up to `term`. Index and term determine the command.
+/// All logs of up to `ENTRIES` entries with terms up to `term`. Index and term determine the
+/// command.
 fn logs(term: u64) -> Vec<Vec<Entry>> {
     let mut all = vec![Vec::new()];
     let mut last: Vec<Vec<Entry>> = all.clone();

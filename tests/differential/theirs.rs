@@ -58,7 +58,8 @@ impl Member for Theirs {
         self.act(RawNode::ping)
     }
 
-    /// Proposes at a leader only: a follower would forward the command, and ours have no message for that.
+    /// Proposes at a leader only: a follower would forward the command, and ours have no message
+    /// for that.
     fn propose(&mut self, command: &Command) -> Effects {
         self.act(|node| {
             if node.raft.state == StateRole::Leader {

@@ -30,8 +30,8 @@ impl AnyMessage {
     }
 }
 
-/// True if translating a message there and back loses nothing but the sender's commit index, in vote requests
-/// and in responses.
+/// True if translating a message there and back loses nothing but the sender's commit index, in
+/// vote requests and in responses.
 pub fn round_trips(from: NodeId, to: NodeId, message: &AnyMessage) -> bool {
     match message {
         AnyMessage::Ours(message) => from_theirs(&to_theirs(from, to, message)) == *message,

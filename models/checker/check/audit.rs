@@ -72,8 +72,11 @@ pub(super) fn premises(
     unchecked(world.defers_timers(), "timers that fire only in recoveries");
     let delivers = |it: &Property| matches!(it.kind, Kind::Recovers { .. }) && it.plan.delivers;
     if subsumes && world.properties().iter().any(delivers) {
-        premises
-            .push("recoveries in which messages arrive are tried from all maximal states, not from all states".to_owned());
+        premises.push(
+            "recoveries in which messages arrive are tried from all maximal states, not from all \
+             states"
+                .to_owned(),
+        );
     }
     if world.bounds_timers {
         premises.push("the bound of `timers_fire_if`".to_owned());

@@ -142,7 +142,8 @@ fn disagreement(ours: &Verdict, report: &Report, theirs: &Found) -> Option<Strin
     };
     (!agrees).then(|| {
         format!(
-            "stateright finds {:?} in {} states and {} transitions, the engine {ours:?} in {} and {}",
+            "stateright finds {:?} in {} states and {} transitions, the engine {ours:?} in {} and \
+             {}",
             theirs.verdict, theirs.unique, theirs.generated, report.unique, report.generated
         )
     })

@@ -385,7 +385,13 @@ impl Checkpoint {
     }
 
     fn writing(&self, write: impl FnOnce() -> io::Result<()>) -> Result<(), String> {
-        write().map_err(|error| format!("cannot write to {}: {error}; make room, and the same command resumes from the last level", self.folder.display()))
+        write().map_err(|error| {
+            format!(
+                "cannot write to {}: {error}; make room, and the same command resumes from the \
+                 last level",
+                self.folder.display()
+            )
+        })
     }
 }
 

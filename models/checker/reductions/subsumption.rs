@@ -49,8 +49,8 @@
 //! - A property that does not read the messages is checked exactly, as is a boundary that does not.
 //! - So is [`always_one_value`](crate::world::World::always_one_value), which more messages can
 //!   only violate.
-//! - A [recovery](crate::world::recovery) in which the messages are lost depends on the core alone, and is
-//!   checked exactly. That includes every recovery with a further failure.
+//! - A [recovery](crate::world::recovery) in which the messages are lost depends on the core alone,
+//!   and is checked exactly. That includes every recovery with a further failure.
 //! - **A recovery in which the messages arrive is checked from fewer states**: from every maximal
 //!   state, and from the others that the search happens to expand. More messages may help a
 //!   recovery as well as harm it, so one that fails only if *some* of the messages arrive can be

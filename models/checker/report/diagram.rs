@@ -38,6 +38,7 @@ pub(crate) fn svg(world: &AnyWorld, steps: &Steps) -> String {
     }
     let width = right + 600;
     format!(
-        "<svg width='{width}' height='{y}' style='font:12px monospace;background:white'>{body}</svg>"
+        "<svg width='{width}' height='{y}' style='font:12px \
+         monospace;background:white'>{body}</svg>"
     )
 }

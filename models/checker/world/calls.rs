@@ -106,7 +106,8 @@ fn operation_id(id: CallId) -> OperationId {
 impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
     const HAS_REPLY: Option<fn(&Self, CallId) -> bool> = Some(|calls, id| {
         let mut events = calls.history.events().iter();
-        events.any(|event| matches!(event, Event::Returned(of, Answer::Reply(_)) if *of == operation_id(id)))
+        let id = operation_id(id);
+        events.any(|event| matches!(event, Event::Returned(of, Answer::Reply(_)) if *of == id))
     });
 
     fn is_refusal(answer: &Numbered<Answer<P::Reply>>) -> bool {

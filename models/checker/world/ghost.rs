@@ -37,8 +37,8 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// The id of the call that `event` answers, if it answers one.
     fn finished(event: &M::Event) -> Option<CallId>;
 
-    /// True if `event` refuses a call. In a [recovery](crate::world::recovery), the client then retries
-    /// the call.
+    /// True if `event` refuses a call. In a [recovery](crate::world::recovery), the client then
+    /// retries the call.
     fn is_refusal(event: &M::Event) -> bool {
         let _ = event;
         false

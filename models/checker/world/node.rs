@@ -318,8 +318,8 @@ impl AnyNode {
     }
 }
 
-/// Methods for the [inspector](crate::rules::inspector). A part that the node lacks, such as the memory of
-/// a crashed node, counts as empty.
+/// Methods for the [inspector](crate::rules::inspector). A part that the node lacks, such as the
+/// memory of a crashed node, counts as empty.
 impl AnyNode {
     pub(crate) fn is_same_allocation(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)

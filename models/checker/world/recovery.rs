@@ -4,8 +4,8 @@
 //! how soon? The schedule is this one:
 //!
 //! 1. The cut heals, and every node that is down restarts from its disk. Byzantine nodes fall
-//!    silent. [Bounds](crate::world::bounded) are lifted, so that a bound such as a highest term cannot
-//!    prevent progress.
+//!    silent. [Bounds](crate::world::bounded) are lifted, so that a bound such as a highest term
+//!    cannot prevent progress.
 //! 2. The messages in flight are either all lost or all delivered once more. Both cases are tried,
 //!    and both must reach the goal. From then on every message arrives once, in the order of
 //!    sending, before any timer fires.
@@ -14,17 +14,17 @@
 //!    lies *(i + 1) / (n + 1)* of the way through the range, which breaks ties as random delays
 //!    would.
 //! 4. Clients continue their scripts, and call their contacts in turn. A call that is
-//!    [refused](crate::world::ghost::Ghost::is_refusal) is retried at the next contact. Once all contacts
-//!    have refused, the client waits until a timer fires.
+//!    [refused](crate::world::ghost::Ghost::is_refusal) is retried at the next contact. Once all
+//!    contacts have refused, the client waits until a timer fires.
 //!
 //! [Ordered links](crate::Network::Ordered) lose nothing without a fault, and the search itself
 //! tries every fault. So there the messages in flight always arrive, except those of a node that
 //! the recovery crashes and those that a lasting cut blocks. Links have no capacity in a recovery.
 //!
-//! [`Recovery`](crate::world::property::Recovery) can require more: that the goal is reached while some
-//! nodes are permanently down, that the goal stays true, and that a new call is served afterwards.
-//! [`World::tolerates_cuts`](crate::world::World::tolerates_cuts) runs the same schedule while a
-//! cut lasts: the messages that the cut blocks are lost.
+//! [`Recovery`](crate::world::property::Recovery) can require more: that the goal is reached while
+//! some nodes are permanently down, that the goal stays true, and that a new call is served
+//! afterwards. [`World::tolerates_cuts`](crate::world::World::tolerates_cuts) runs the same
+//! schedule while a cut lasts: the messages that the cut blocks are lost.
 //!
 //! This is one fair schedule, not all of them. If it succeeds from every state, the goal is always
 //! reachable. If it fails, the cluster misses its goal although no fault remains. stateright's

@@ -245,9 +245,9 @@ fn validate_recoveries(property: &Property, swap: &Permutation) -> Result<(), St
         require(
             case.plan.when.is_none() || case.plan.cut == image.plan.cut,
             || {
-                "has `.when(..)` under a cut that tells them apart: remove the condition, or declare \
-             fewer nodes"
-                .into()
+                "has `.when(..)` under a cut that tells them apart: remove the condition, or \
+                 declare fewer nodes"
+                    .into()
             },
         )?;
     }

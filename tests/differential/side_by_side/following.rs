@@ -218,8 +218,8 @@ fn early(
     Ok(Case::BeginsBefore)
 }
 
-/// Our conflict hint: the entry before the conflicting term, as in §5.3, or the end of a log that is too
-/// short.
+/// Our conflict hint: the entry before the conflicting term, as in §5.3, or the end of a log that
+/// is too short.
 fn our_hint(log: &[Entry], at: Index) -> Position {
     let Some(conflicting) = position(log, at.0) else {
         return end(log);

@@ -86,7 +86,8 @@ pub(crate) fn conflicts(mutant: Option<Mutant>) -> Result<Cases, String> {
     Ok(cases)
 }
 
-/// Compares the reactions to a pipelined message that overtook another: the follower's log ends at the hint.
+/// Compares the reactions to a pipelined message that overtook another: the follower's log ends at
+/// the hint.
 pub(crate) fn gaps(mutant: Option<Mutant>) -> Result<Cases, String> {
     let mut cases = Cases::new();
     let (messages_max, round) = (3, 0);
@@ -130,7 +131,8 @@ pub(crate) fn gaps(mutant: Option<Mutant>) -> Result<Cases, String> {
     Ok(cases)
 }
 
-/// The previous position of each `AppendEntries`. The number of entries is up to each implementation.
+/// The previous position of each `AppendEntries`. The number of entries is up to each
+/// implementation.
 fn previous(sent: &[(NodeId, Message)]) -> Vec<(NodeId, Position)> {
     let appends = sent.iter().filter_map(|(to, message)| {
         if let Message::AppendEntries { previous, .. } = message {

@@ -1,0 +1,36 @@
+//! A protocol that is right only on a network that repeats no message.
+
+use quorate_checker::prelude::*;
+
+state! {
+    struct Counter;
+}
+
+impl Protocol for Counter {
+    type Call = ();
+    type Reply = ();
+    type Message = ();
+    type Timer = ();
+    type Disk = u8;
+    type Memory = ();
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        node.disk += 1;
+        node.send(NodeId(1), ());
+        node.reply(id, ());
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, _: NodeId, (): ()) {
+        node.disk += 1;
+    }
+}
+
+fn main() -> ExitCode {
+    World::of("counter", 2, Counter)
+        .network(Network::AtMostOnce)
+        .client_at(0..1, [(), ()])
+        .always_of_nodes("the copy is never ahead", |nodes| {
+            nodes[1].durable() <= nodes[0].durable()
+        })
+        .main()
+}
