@@ -168,8 +168,8 @@ struct CheckArguments {
     #[arg(long, value_name = "DIR", conflicts_with = "exact")]
     checkpoint: Option<PathBuf>,
     /// A file that lists the processes that search together, one host:port a line. Start all with
-    /// the same arguments but --process. Needs the cargo feature `cluster`. Nothing is
-    /// authenticated: use it on a trusted network.
+    /// the same arguments but --process. Needs --workers, and the cargo feature `cluster`. Nothing
+    /// is authenticated: use it on a trusted network.
     #[arg(long, requires_all = ["process", "workers"], conflicts_with = "exact")]
     hosts: Option<PathBuf>,
     /// The place of this process in the list; the first is 0.
@@ -598,7 +598,12 @@ fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, Str
     let recorder = record
         .map(|file| Recorder::open(file, settings.workers.threads))
         .transpose()?;
-    let stopped = stop_on_interrupt()?;
+    // One of several processes must not end a search on its own, since the others would go on to
+    // the next search without it. Ctrl-C simply ends it, and the others then report the loss.
+    let stopped = match arguments.hosts {
+        Some(_) => Arc::default(),
+        None => stop_on_interrupt()?,
+    };
     let is_text = arguments.format == Format::Text;
     let (mut totals, mut reports) = (Totals::default(), Vec::new());
     // Threads that share a world each compute its steps, so that pays only where they would be

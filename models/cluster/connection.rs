@@ -3,8 +3,9 @@
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::panic::resume_unwind;
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::ops::Range;
+use std::panic::{self, catch_unwind, resume_unwind};
+use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
@@ -22,6 +23,11 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// The connection to each process; none to this one.
 pub(crate) type Sockets = Vec<Option<TcpStream>>;
 
+/// A function of timely that opens the connections to the earlier processes, or to the later ones.
+type Connect = fn(Arc<Vec<String>>, usize, bool) -> io::Result<Sockets>;
+
+const CONNECTING_THREAD: &str = "connecting";
+
 pub(crate) fn setup_failed(hosts: &Hosts, reason: &dyn Display) -> NetworkError {
     NetworkError::Setup {
         process: hosts.name(hosts.process()),
@@ -36,26 +42,39 @@ pub(crate) fn open(hosts: &Hosts) -> Result<Sockets, NetworkError> {
     let _diversion = Diversion::begin();
     let deadline = Instant::now() + CONNECT_TIMEOUT;
     let me = hosts.process();
-    let begin = |connect: fn(Arc<Vec<String>>, usize, bool) -> io::Result<Sockets>| {
-        let (sender, receiver) = channel();
+    silence_connecting_threads();
+    let (sender, finished) = channel();
+    let begin = |connect: Connect, processes: Range<usize>| {
+        let sender = sender.clone();
         let addresses = Arc::new(hosts.addresses().to_vec());
-        thread::spawn(move || drop(sender.send(connect(addresses, me, false))));
-        receiver
+        let work = move || {
+            let sockets = catch_unwind(|| connect(addresses, me, false));
+            drop(sender.send((processes, sockets)));
+        };
+        let thread = thread::Builder::new().name(CONNECTING_THREAD.into());
+        thread
+            .spawn(work)
+            .map_err(|error| setup_failed(hosts, &error))
     };
-    let halves = [
-        (begin(await_connections), me + 1..hosts.addresses().len()),
-        (begin(start_connections), 0..me),
-    ];
+    let earlier = 0..me;
+    let later = me + 1..hosts.addresses().len();
+    begin(start_connections, earlier.clone())?;
+    begin(await_connections, later.clone())?;
+    // Earlier processes are blamed first, because a later one may be waiting for them too.
+    let mut missing = vec![earlier, later];
     let mut sockets: Sockets = hosts.addresses().iter().map(|_| None).collect();
-    for (receiver, processes) in halves {
-        match receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-            Ok(Ok(half)) => drop(sockets.splice(processes, half)),
-            Ok(Err(error)) => return Err(setup_failed(hosts, &error)),
-            Err(RecvTimeoutError::Disconnected) => {
+    while let Some(suspects) = missing.first() {
+        match finished.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+            Ok((processes, Ok(Ok(connected)))) => {
+                missing.retain(|others| *others != processes);
+                sockets.splice(processes, connected);
+            }
+            Ok((_, Ok(Err(error)))) => return Err(setup_failed(hosts, &error)),
+            Ok((_, Err(_))) => {
                 return Err(setup_failed(hosts, &"a caller is no process of the list"));
             }
-            Err(RecvTimeoutError::Timeout) => {
-                let names: Vec<_> = processes.map(|process| hosts.name(process)).collect();
+            Err(_) => {
+                let names: Vec<_> = suspects.clone().map(|it| hosts.name(it)).collect();
                 return Err(NetworkError::Absent {
                     missing: names.join(" or "),
                     waited: CONNECT_TIMEOUT,
@@ -64,6 +83,16 @@ pub(crate) fn open(hosts: &Hosts) -> Result<Sockets, NetworkError> {
         }
     }
     Ok(sockets)
+}
+
+/// Keeps the panics of timely's connecting threads off the terminal, since [`open`] reports them.
+fn silence_connecting_threads() {
+    let print = panic::take_hook();
+    panic::set_hook(Box::new(move |info| {
+        if thread::current().name() != Some(CONNECTING_THREAD) {
+            print(info);
+        }
+    }));
 }
 
 /// Sends standard output to standard error until it is dropped. timely prints each attempt to

@@ -197,6 +197,24 @@ fn a_damaged_or_foreign_checkpoint_is_refused_and_not_changed() {
     assert!(cluster.run(KEPT).iter().all(|it| it.status.success()));
 }
 
+/// A process with the keys of another would skip states, and could call a wrong world exhausted.
+#[test]
+fn the_part_of_another_process_is_refused() {
+    let cluster = Cluster::of(2);
+    cluster.run(&format!("{KEPT} --states 3000"));
+    let kept = cluster.folder.path().join("kept/small.clients-apart");
+    for (from, to) in [
+        ("process-0", "aside"),
+        ("process-1", "process-0"),
+        ("aside", "process-1"),
+    ] {
+        fs::rename(kept.join(from), kept.join(to)).unwrap();
+    }
+    let swapped = cluster.files();
+    assert_refused(&cluster.run(KEPT), "it holds the part of process");
+    assert_eq!(cluster.files(), swapped);
+}
+
 #[test]
 fn processes_that_disagree_say_on_what() {
     let cluster = Cluster::of(2);

@@ -45,6 +45,8 @@ struct Manifest {
     identity: u64,
     /// The addresses of the processes; none for a single process.
     hosts: Vec<String>,
+    /// The process that wrote this part. Any other process owns other keys.
+    process: usize,
     stamp: Stamp,
     /// The number of workers of each level; zero for a level that is not kept.
     workers: Vec<usize>,
@@ -194,6 +196,10 @@ impl Checkpoint {
         })
     }
 
+    fn process(&self) -> usize {
+        self.hosts.as_ref().map_or(0, Hosts::process)
+    }
+
     fn path(&self, level: usize, worker: usize, kind: &str) -> PathBuf {
         self.folder.join(format!("{level}-{worker}.{kind}"))
     }
@@ -232,6 +238,12 @@ impl Checkpoint {
                     stamp.depth
                 ))
             })?;
+            if manifest.process != self.process() {
+                return Err(io::Error::other(format!(
+                    "it holds the part of process {}",
+                    manifest.process
+                )));
+            }
             self.load(manifest, search).map(|()| is_prepared)
         })
     }
@@ -242,7 +254,7 @@ impl Checkpoint {
         search.tally.depth = tally.depth;
         // The manifest has the totals of all processes. Tallies are summed at each barrier, so only
         // one process may restore those totals.
-        if self.hosts.as_ref().is_none_or(|it| it.process() == 0) {
+        if self.process() == 0 {
             search.tally = tally;
             search.tally.is_halted = false;
         }
@@ -338,6 +350,7 @@ impl Checkpoint {
             let manifest = Manifest {
                 identity: self.identity,
                 hosts: hosts.unwrap_or_default(),
+                process: self.process(),
                 stamp: Stamp { depth, run },
                 workers,
                 tally: tally.clone(),
@@ -436,7 +449,8 @@ fn read_all<T: DeserializeOwned>(
     path: &Path,
     mut take: impl FnMut(T) -> Result<(), String>,
 ) -> io::Result<()> {
-    let mut file = BufReader::with_capacity(1 << 20, File::open(path)?);
+    let named = |error| io::Error::other(format!("{}: {error}", path.display()));
+    let mut file = BufReader::with_capacity(1 << 20, File::open(path).map_err(named)?);
     while !file.fill_buf()?.is_empty() {
         take(frame::read(&mut file)?).map_err(io::Error::other)?;
     }

@@ -17,7 +17,7 @@ pub struct Hosts {
 /// A mistake in a list of hosts.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HostsError {
-    /// This line has no port.
+    /// This line has no port, has port 0, or has a space.
     #[error("{0:?} is no host:port")]
     Malformed(String),
     /// This address is in the list twice.
@@ -51,7 +51,7 @@ impl Hosts {
                 continue;
             }
             let port = address.rsplit_once(':').map(|(_, it)| it.parse::<u16>());
-            if !matches!(port, Some(Ok(_))) {
+            if !matches!(port, Some(Ok(1..))) || address.contains(char::is_whitespace) {
                 return Err(HostsError::Malformed(address));
             }
             if addresses.contains(&address) {
