@@ -60,7 +60,7 @@ pub enum Size {
     States {
         /// Distinct states.
         unique: usize,
-        /// Transitions, and the initial state.
+        /// The number of transitions, plus one for the initial state.
         generated: usize,
     },
     /// The counts of a search by subsumption.

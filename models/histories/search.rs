@@ -720,7 +720,8 @@ impl Search {
         }
     }
 
-    /// The operations on the path, without pending ones that make no difference to the next.
+    /// Returns the operations on the current search path, in order. A pending operation is left out
+    /// if it comes last, or if the next operation reaches the same state without it.
     fn order(&self, object: &mut dyn Object) -> Vec<usize> {
         let mut order = Vec::with_capacity(self.path.len());
         let (mut node, mut next) = (&self.node, None);

@@ -105,8 +105,8 @@ pub struct Settings {
     pub members: Option<Vec<Member>>,
     /// The ids of members that do not belong to the initial membership and can join it later.
     pub spares: Option<Vec<u64>>,
-    /// The ids of members of Raft that were listed after the first start. Unlike `spares`, this may
-    /// change.
+    /// Raft only: the ids of nodes that were added to `members` after the cluster first started.
+    /// Unlike `spares`, this list may change.
     pub added: Option<Vec<u64>>,
     /// The number of members that a read needs.
     pub read_quorum: Option<usize>,

@@ -386,7 +386,8 @@ impl<'w> Recoveries<'w> {
         Some(hash)
     }
 
-    /// Runs the recoveries of the start that was prepared last.
+    /// Runs the recoveries from `start`, which must be the one last passed to [`Self::prepare`].
+    /// Returns true if all of them succeed.
     #[inline(never)]
     fn run(&mut self, recovering: &mut Recovering<'_>, start: &mut Start<'_, '_>) -> bool {
         let count = start.searched.node_count;

@@ -17,7 +17,7 @@ use super::observations::{Answers, Observations, Place, Question};
 use super::resolution::observe;
 use crate::limits::Limit;
 
-/// A question, and the number of its answers that have failed.
+/// A read with several possible writers, and how many of them have been tried without success.
 struct Attempt {
     question: Question,
     failures: usize,

@@ -138,7 +138,7 @@ impl Past {
         executed.max().unwrap_or_default()
     }
 
-    /// The latest state at a checkpoint that node 0 has.
+    /// The snapshot of node 0's latest checkpoint, or of the initial state if it has none.
     fn snapshot(&self, replica: &Replica) -> Snapshot {
         let last = self.disks.first().and_then(|disk| disk.snapshots.last());
         let service = last.map(|(_, snapshot)| snapshot.service.clone());
@@ -231,7 +231,8 @@ impl Scenario {
         }
     }
 
-    /// The nodes before the recovery: with their past, and within the phase of this scenario.
+    /// The nodes as the search runs them, before any recovery. Each starts with its disk from the
+    /// earlier run, and takes only the inputs of this scenario's phase.
     fn bounded(&self, byzantine: NodeSet) -> Vec<Variant<Replica>> {
         let bounded = |(index, node): (usize, _)| {
             self.audited(node).bounded(Phase {

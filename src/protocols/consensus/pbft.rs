@@ -751,7 +751,7 @@ impl<K: Keys> Pbft<K> {
     /// The time that a message would put into the log, if any. The machine reads no clock, so its
     /// host has to drop the messages that [are not admitted].
     ///
-    /// Only these two kinds of messages carry requests to the log. A new view names batches by
+    /// Only `PrePrepare` and `Request` carry requests to the log. A new view names batches by
     /// their digests, and only those that correct replicas have accepted before.
     ///
     /// [are not admitted]: crate::values::wall_clock::Comparison::admits

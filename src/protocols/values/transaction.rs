@@ -54,8 +54,9 @@ pub enum Action {
     TimeToLive,
     /// Returns the deadline, or -1 or -2 likewise.
     Deadline,
-    /// Returns a stamp that the key keeps until it is written or expires, or until
-    /// [very many](super::keyspace::Limits::watches_max) watches are newer than its latest one.
+    /// Returns the key's stamp, for a later [`Self::Unchanged`]. The key loses its stamp when it is
+    /// written or expires, or when [`watches_max`](super::keyspace::Limits::watches_max) watches of
+    /// other keys have followed its latest watch.
     Watch,
     /// Aborts the transaction unless the key has this stamp.
     Unchanged(i64),

@@ -1,4 +1,4 @@
-//! The fuzz targets. Two drivers share them: libFuzzer (`tests/fuzz/lib.rs`), and `cargo test`
+//! The fuzz targets. Two drivers share them: libFuzzer (`tests/fuzz/lib.rs`), and a test
 //! (`tests/runtime/fuzz.rs`).
 
 pub(crate) mod datagrams;
