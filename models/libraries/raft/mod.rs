@@ -57,8 +57,8 @@ fn reads_across_terms(name: &str, calls: &[Call]) -> LogWorld<Raft> {
         .except(SURVIVAL)
 }
 
-pub fn checks() -> Protocol {
-    let worlds = vec![
+fn worlds() -> Vec<Check> {
+    vec![
         holds(|| {
             one_write()
                 .log_world("crash", TIMEOUT)
@@ -103,8 +103,11 @@ pub fn checks() -> Protocol {
                 .describe("As `retried-read`, without the retry.")
         })
         .deep(),
-    ];
-    let violations = vec![
+    ]
+}
+
+fn violations() -> Vec<Check> {
+    vec![
         violates(ONE_LEADER, || {
             two_elections()
                 .bug_at_restart(|disk| disk.state.vote = 0)
@@ -134,6 +137,19 @@ pub fn checks() -> Protocol {
             reads_across_terms("retried-read", &[Read(1), Write(1), Read(2), Read(1)])
                 .describe("Found: a second election, a write, two reads and a retry, at any nodes.")
         }),
-    ];
-    protocol("raft", "The crate raft 0.7.0.", worlds, violations)
+        violates(LINEARIZABLE_READS, || {
+            // The nodes differ only in their ids, so n0 may as well be the first to time out.
+            reads_across_terms(
+                "retried-read-from-start",
+                &[Read(1), Write(1), Read(2), Read(1)],
+            )
+            .begins_after(&SETTLED_LEADER[..1])
+            .describe("Found: as `retried-read`, from the first election timeout on.")
+        })
+        .deep(),
+    ]
+}
+
+pub fn checks() -> Protocol {
+    protocol("raft", "The crate raft 0.7.0.", worlds(), violations())
 }
