@@ -13,7 +13,7 @@ use crate::engine::{
     Finding, Obstacle, Options, Outcome, SMALL, Stop, Subsumed, Subsumption, TransitionCount,
     Verdict, Watch, Workers, check_dropped, collision, ignore_progress, search, search_with,
 };
-use crate::error::{CheckError, KinderNetwork, ObligationError};
+use crate::error::{CheckError, ObligationError};
 use crate::oracles::brute_force;
 use crate::oracles::random_walk::{Walked, Walks, shrink, walk};
 use crate::reductions::fusion;
@@ -143,7 +143,7 @@ pub struct Report {
     pub expected: Expected,
     /// The search that gave the verdict.
     pub engine: Engine,
-    /// What the network may do to messages.
+    /// The network, which decides what may happen to messages.
     pub network: Network,
     /// The declared capacity of a link: in messages if the links are ordered, and in copies of one
     /// message if the network delivers at most once.
@@ -871,6 +871,19 @@ impl Obligation {
 fn proven(is_proven: bool, done: &dyn fmt::Debug) -> Result<(), ObligationError> {
     let vacuous = || ObligationError::Vacuous(format!("nothing was proven: {done:?}"));
     is_proven.then_some(()).ok_or_else(vacuous)
+}
+
+/// A protocol is checked only on kinder networks than the one that it would be served on.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{protocol} is checked on {checked}, but the runtime loses, repeats and reorders messages: \
+     remove `.network(..)`, or add a world without it, and run `check`"
+)]
+pub struct KinderNetwork {
+    /// The name of the protocol.
+    pub protocol: &'static str,
+    /// The network of the protocol's first world.
+    pub checked: Network,
 }
 
 /// The checks of one protocol: the worlds in which its properties hold, and the seeded bugs and

@@ -2,8 +2,6 @@
 
 use thiserror::Error;
 
-use crate::world::network::Network;
-
 /// The reason why a check has no verdict. Each message says what to change.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -36,18 +34,6 @@ pub enum CheckError {
     Search(String),
 }
 
-impl CheckError {
-    /// Ends the running check with this error. A machine that wraps other code calls this from a
-    /// handler when it finds a rule broken, since a panic there would count as a counterexample.
-    ///
-    /// # Panics
-    ///
-    /// If no check is running on this thread.
-    pub fn raise(self) -> ! {
-        crate::rules::guard::raise(self)
-    }
-}
-
 /// For programs whose errors are only ever printed.
 impl From<CheckError> for String {
     fn from(error: CheckError) -> Self {
@@ -71,19 +57,6 @@ impl From<ObligationError> for String {
     fn from(error: ObligationError) -> Self {
         error.to_string()
     }
-}
-
-/// A protocol is checked only on kinder networks than the one that it would be served on.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error(
-    "{protocol} is checked on {checked}, but the runtime loses, repeats and reorders messages: \
-     remove `.network(..)`, or add a world without it, and run `check`"
-)]
-pub struct KinderNetwork {
-    /// The name of the protocol.
-    pub protocol: &'static str,
-    /// The network of the protocol's first world.
-    pub checked: Network,
 }
 
 /// A rule that a verdict rests on, and that the checker tests while it searches.

@@ -32,7 +32,7 @@ pub struct Counterexample {
     command: Option<String>,
     /// A condition that all runs of the world meet.
     assumption: Option<String>,
-    /// What the network may do to messages.
+    /// The network, which decides what may happen to messages.
     network: Network,
     /// The declared capacity of a link: in messages if the links are ordered, and in copies of one
     /// message if the network delivers at most once.

@@ -72,7 +72,7 @@ struct ListedWorld {
     nodes: usize,
     /// The calls of each client, in order.
     clients: Vec<Vec<String>>,
-    /// What the network may do to messages.
+    /// The network, which decides what may happen to messages.
     network: Network,
     /// The declared capacity of a link: in messages if the links are ordered, and in copies of one
     /// message if the network delivers at most once.

@@ -93,3 +93,15 @@ fn message_of(payload: &(dyn Any + Send)) -> String {
     let message = message.or_else(|| payload.downcast_ref::<&str>().copied());
     message.unwrap_or("a panic without a message").to_owned()
 }
+
+impl CheckError {
+    /// Ends the running check with this error. A machine that wraps other code calls this from a
+    /// handler when it finds a rule broken, since a panic there would count as a counterexample.
+    ///
+    /// # Panics
+    ///
+    /// If no check is running on this thread.
+    pub fn raise(self) -> ! {
+        raise(self)
+    }
+}

@@ -22,7 +22,7 @@ use crate::world::input::NodeInput;
 use crate::world::state::{AnyEnvelope, AnyNode, Messages, WorldState};
 use crate::world::value::Shared;
 
-/// What the network of a world may do to messages. Every network may delay them for any time.
+/// The faults that a world's messages may suffer. Every network may delay them for any time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 #[serde(tag = "kind", rename_all = "snake_case")]
