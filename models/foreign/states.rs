@@ -19,10 +19,10 @@ use crate::replay::{Effect, Outcome, Replay, Step};
 
 /// The number of audited steps of a node after which the audit becomes cheaper.
 const THOROUGH_AUDITS: usize = 1_000;
-/// How many more inputs than the first list a second list may have. Detours are what reveals a
+/// The most inputs by which a second list may exceed the first. Detours are what reveals a
 /// hidden counter, but they slow every replay down.
 const DETOUR_MAX: usize = 6;
-/// How often a list is replayed to tell a nondeterministic core from an incomplete digest.
+/// The number of replays that tell a nondeterministic core from an incomplete digest.
 const REPEATS: usize = 20;
 
 /// Identifies a state of a core.
