@@ -2,7 +2,7 @@
 //!
 //! The state machine that deployed Raft and PBFT replicate: byte strings under keys, with
 //! transactions, watches and deadlines. It reads no clock. Time arrives in the log, with each
-//! [`Batch`], and a key has expired once a logged batch is later than its deadline. So replicas
+//! batch, and a key has expired once a logged batch is later than its deadline. So replicas
 //! agree, and a slow clock brings no key back. Expired keys vanish at once, but their memory is
 //! freed in slices: see [`Backlog`]. The [quota](Keyspace::quota) is set through the log too, so
 //! all replicas refuse the same writes.

@@ -10,7 +10,7 @@ states() { "$@" | tr -d , | grep -oE '[0-9]+ states' | sed -n 1p; }
 
 cd "$root"
 cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-    -pquorate{,-machine,-protocols,-runtime,-server,-checker,-histories,-check-history,-models,-simulator}
+    -pquorate{,-machine,-protocols,-runtime,-server,-checker,-cluster,-histories,-check-history,-models,-simulator}
 mkdir "$folder/ours"
 cd "$folder/ours"
 cp -r "$root"/models/examples/{Cargo.*,*.rs,tests} .
