@@ -10,6 +10,15 @@ pub(crate) struct Budget {
     pub(crate) times: u32,
 }
 
+impl Budget {
+    /// True if the timer begins with the prefix, and the prefix does not end inside a word.
+    fn covers(&self, timer: Opaque) -> bool {
+        let in_word = |letter: char| letter.is_alphanumeric() || letter == '_';
+        let rest = timer.text().strip_prefix(self.prefix);
+        rest.is_some_and(|rest| !(self.prefix.ends_with(in_word) && rest.starts_with(in_word)))
+    }
+}
+
 pub(crate) struct Bounds<L: Library> {
     pub(crate) budgets: Vec<Budget>,
     pub(crate) conditions: Vec<Box<dyn Fn(NodeId, &L::View, &L::Timer) -> bool + Send + Sync>>,
@@ -26,6 +35,6 @@ impl<L: Library> Bounds<L> {
 
     /// The indices of the budgets against which the timer counts.
     pub(crate) fn budgets_of(&self, timer: Opaque) -> impl Iterator<Item = usize> {
-        (0..self.budgets.len()).filter(move |at| timer.text().starts_with(self.budgets[*at].prefix))
+        (0..self.budgets.len()).filter(move |at| self.budgets[*at].covers(timer))
     }
 }

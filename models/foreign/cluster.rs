@@ -13,9 +13,9 @@ use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{CallId, NodeId, NodeSet};
 
 use crate::bounds::{Bounds, Budget};
-use crate::hosted::{DRAWS_MAX, Event};
+use crate::hosted::Event;
 use crate::replay::{Cause, Outcome, Replay, Seeded, Step};
-use crate::states::States;
+use crate::states::{DRAWS_MAX, States};
 use crate::{Hosted, Input, Library, Opaque};
 
 /// A world whose nodes run the library `L`, with the history variable `H`.
@@ -119,8 +119,9 @@ impl<L: Library> Cluster<L> {
     }
 
     /// Lets the timers whose `Debug` output begins with `prefix` fire at most so many `times` in a
-    /// run, over all nodes together. The limit is lifted when progress is checked. A budget that no
-    /// run uses up fails the check, since its prefix is probably misspelt.
+    /// run, over all nodes together. Only whole words match: `Ping` covers `Ping(3)`, but not
+    /// `PingTimeout`. The limit is lifted for `recovers`, but not for `eventually`. A budget that
+    /// no run uses up fails the check, since its prefix is probably misspelt.
     ///
     /// ```
     /// # use quorate_foreign::prelude::*;
@@ -134,7 +135,7 @@ impl<L: Library> Cluster<L> {
     }
 
     /// Lets a timer fire only if `may_fire` is true of its node, that node's view and the timer.
-    /// The limit is lifted when progress is checked.
+    /// The limit is lifted for `recovers`, but not for `eventually`.
     pub fn timers_fire_if(
         mut self,
         may_fire: impl Fn(NodeId, &L::View, &L::Timer) -> bool + Send + Sync + 'static,
@@ -167,9 +168,14 @@ impl<L: Library> Cluster<L> {
         let nodes = self.seeded.nodes;
         let library: Arc<dyn Replay> = Arc::new(self.seeded);
         let bounds = Arc::new(self.bounds);
+        let has_digest = has_digest(&*library);
         let host = |id| Hosted {
             id,
-            states: Arc::new(Mutex::new(States::new(Arc::clone(&library), id))),
+            states: Arc::new(Mutex::new(States::new(
+                Arc::clone(&library),
+                id,
+                has_digest,
+            ))),
             bounds: Some(Arc::clone(&bounds)),
         };
         let machines: Vec<_> = nodes.iter().map(host).collect();
@@ -202,7 +208,11 @@ impl<L: Library> Cluster<L> {
         if !bounds.conditions.is_empty() {
             world = world.rests_on("the bound of `timers_fire_if`");
         }
-        if has_digest(&*library) {
+        let types = std::any::type_name::<(L::Call, L::Message, L::Timer, L::Disk, L::View)>();
+        if types.contains("::ByDebug<") {
+            world = world.rests_on("complete `Debug` output inside `ByDebug` (not audited)");
+        }
+        if has_digest {
             world = world.rests_on("the glue's digest (audited from second lists of inputs)");
         }
         world

@@ -1,15 +1,18 @@
 //! Random draws whose outcomes the search chooses.
 
-use std::cell::RefCell;
-use std::panic::resume_unwind;
+use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 thread_local! {
     /// The outcomes that the running step has not drawn yet, or `None` outside a step. They are
     /// thread-local because a core usually owns its generator, which thus cannot borrow the `Io`.
     static OUTCOMES: RefCell<Option<std::vec::IntoIter<usize>>> = const { RefCell::new(None) };
+    /// The running step's first undecided draw, in case the core catches the unwinding.
+    static UNDECIDED: Cell<Option<Undecided>> = const { Cell::new(None) };
 }
 
 /// The payload with which a step unwinds at a draw whose outcome is not decided yet.
+#[derive(Clone, Copy)]
 pub(crate) struct Undecided {
     pub(crate) outcomes: usize,
 }
@@ -18,6 +21,7 @@ pub(crate) struct Undecided {
 ///
 /// Call this wherever the library needs randomness, also inside a generator that the core owns.
 /// A check of progress follows a single schedule, in which the outcomes are pseudo-random.
+/// More than 64 outcomes, or more than 16 draws in one step, end the check without a verdict.
 ///
 /// ```
 /// use quorate_foreign::prelude::*;
@@ -29,32 +33,28 @@ pub(crate) struct Undecided {
 ///
 /// # Panics
 ///
-/// If `outcomes` is not between 1 and 64, or if neither `start` nor `step` is running.
+/// If `outcomes` is 0, or if neither `start` nor `step` is running.
 pub fn choose(outcomes: usize) -> usize {
-    assert!(
-        (1..=64).contains(&outcomes),
-        "`choose` takes 1 to 64 outcomes, not {outcomes}"
-    );
+    assert!(outcomes > 0, "`choose` needs at least one outcome");
     if outcomes == 1 {
         return 0;
     }
     let next = OUTCOMES.with_borrow_mut(|left| left.as_mut().map(Iterator::next));
     let next = next.expect("`choose` may be called only during `start` and `step`");
-    next.unwrap_or_else(|| resume_unwind(Box::new(Undecided { outcomes })))
+    next.unwrap_or_else(|| {
+        let first = UNDECIDED.get().unwrap_or(Undecided { outcomes });
+        UNDECIDED.set(Some(first));
+        resume_unwind(Box::new(first))
+    })
 }
 
 /// Runs `step`, whose calls of [`choose`] return `outcomes` in order.
 pub(crate) fn with_outcomes<T>(outcomes: Vec<usize>, step: impl FnOnce() -> T) -> T {
-    /// Ends the step's draws even if the step unwinds.
-    struct Reset;
-
-    impl Drop for Reset {
-        fn drop(&mut self) {
-            OUTCOMES.set(None);
-        }
-    }
-
     OUTCOMES.set(Some(outcomes.into_iter()));
-    let _reset = Reset;
-    step()
+    let result = catch_unwind(AssertUnwindSafe(step));
+    OUTCOMES.set(None);
+    if let Some(undecided) = UNDECIDED.take() {
+        resume_unwind(Box::new(undecided));
+    }
+    result.unwrap_or_else(|payload| resume_unwind(payload))
 }

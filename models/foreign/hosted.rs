@@ -22,9 +22,6 @@ use crate::replay::{Cause, Effect, Outcome, Step};
 use crate::states::{Key, States, UNSTARTED, successor};
 use crate::{Library, Opaque};
 
-/// The most draws in one step. A loop that draws until it likes the outcome would never end.
-pub(crate) const DRAWS_MAX: usize = 16;
-
 /// A timer of the library, or one outcome of a random draw.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
@@ -118,6 +115,19 @@ impl<L: Library> Hosted<L> {
         );
     }
 
+    /// True if the cause is a timer that counts against a budget.
+    fn has_budget(&self, cause: Cause) -> bool {
+        let (Cause::Timer(timer), Some(bounds)) = (cause, &self.bounds) else {
+            return false;
+        };
+        bounds.budgets_of(timer).next().is_some()
+    }
+
+    fn suspend(state: &mut State<Self>, step: Step, outcomes: usize, out: &mut Outbox<Self>) {
+        (0..outcomes).for_each(|outcome| out.set_timer(Timer::Draw(outcome)));
+        state.volatile.suspended = Some((step, outcomes));
+    }
+
     fn resume(&self, state: &mut State<Self>, outcome: usize, out: &mut Outbox<Self>) {
         if let Some((mut step, outcomes)) = state.volatile.suspended.take() {
             (0..outcomes).for_each(|other| out.cancel_timer(Timer::Draw(other)));
@@ -135,10 +145,6 @@ impl<L: Library> Hosted<L> {
     }
 
     fn take(&self, state: &mut State<Self>, mut step: Step, out: &mut Outbox<Self>) {
-        assert!(
-            step.draws.len() <= DRAWS_MAX,
-            "a step calls `choose` over {DRAWS_MAX} times"
-        );
         let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
         let outcome = states.step(state.volatile.core, &step);
         drop(states);
@@ -148,13 +154,17 @@ impl<L: Library> Hosted<L> {
                 self.apply(state, step.cause, effect, out);
             }
             Outcome::Draws(outcomes) if self.bounds.is_some() => {
-                (0..outcomes).for_each(|outcome| out.set_timer(Timer::Draw(outcome)));
-                state.volatile.suspended = Some((step, outcomes));
+                Self::suspend(state, step, outcomes, out);
             }
             Outcome::Draws(outcomes) => {
                 step.draws
                     .push(self.generator(&mut state.volatile).usize(..outcomes));
                 self.take(state, step, out);
+            }
+            // Only the observer knows whether the budget allows this step, and a panic would
+            // preempt the observer. A draw with one outcome delays the panic by one action.
+            Outcome::Failed(_) if step.draws.is_empty() && self.has_budget(step.cause) => {
+                Self::suspend(state, step, 1, out);
             }
             Outcome::Failed(message) => resume_unwind(Box::new(message)),
         }

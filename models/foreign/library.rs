@@ -20,7 +20,8 @@ pub trait Plain: Clone + Debug + PartialEq + Send + Sync + 'static {}
 impl<T: Clone + Debug + PartialEq + Send + Sync + 'static> Plain for T {}
 
 /// Makes a type without `PartialEq` [`Plain`], by comparing its `Debug` output. Nothing can then
-/// test that the output shows every field, so use this only where `Debug` is derived.
+/// test that the output shows every field, so use this only where `Debug` is derived, in all
+/// nested types too. Values that print alike count as one, which hides states.
 #[derive(Clone)]
 pub struct ByDebug<T>(pub T);
 
@@ -88,7 +89,8 @@ pub trait Library: Sized + Send + Sync + 'static {
     ///
     /// A digest that omits something hides states. So the search takes each step from a second
     /// list of inputs with the same digest, and ends with an error if the results differ. This
-    /// audit is a test and no proof, and the verdict says that it rests on the digest.
+    /// audit is a test and no proof, and the verdict says that it rests on the digest. Return
+    /// `Some` from the start on, or never.
     fn digest(&self, _core: &Self::Core) -> Option<String> {
         None
     }

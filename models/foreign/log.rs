@@ -30,11 +30,16 @@ use crate::{Cluster, History, Hosted, Library, LibraryWorld, Opaque, views};
 pub const ONE_LEADER: &str = "one leader a term";
 /// No two nodes ever commit different entries at one index, even at different times.
 pub const AGREEMENT: &str = "committed logs agree";
+/// Every committed write is in the script of a client. A write may be committed more than once.
+pub const VALIDITY: &str = "only requested writes are committed";
+/// Fails the check if a client reads after a write, but only with ids that it has used before the
+/// write. Such reads are retries, which need not see the write.
+pub const FRESH_READS: &str = "a read after a write has a new id (a repeated id is a retry)";
 /// A read sees every write that any node had committed when the read was first requested.
 pub const LINEARIZABLE_READS: &str = "reads are linearizable";
 /// If all nodes restart from their disks, a leader commits again all that was ever committed.
 pub const SURVIVAL: &str = "committed entries survive";
-/// Once faults end, the cluster has a leader and commits a new write.
+/// Once faults end, the cluster has a leader, and at least one node commits a new write.
 pub const PROGRESS: &str = "a new write is committed";
 
 /// The value that [`PROGRESS`] writes. Clients should write other values.
@@ -48,7 +53,8 @@ pub type LogWorld<L> = LibraryWorld<L, LogHistory>;
 pub enum Call {
     /// Proposes an entry with this value, which should be below 255.
     Write(u8),
-    /// Requests a linearizable read with this id. A second call with the same id is a retry.
+    /// Requests a linearizable read of the whole log. The number identifies the request and is not
+    /// a key: a second call with the same id is a retry.
     Read(u8),
     /// Proposes to make this node a voter.
     Add(NodeId),
@@ -157,13 +163,27 @@ impl<L: Library<Call = Call, View = View>> History<L> for LogHistory {
     }
 }
 
+/// True if some write of the script is followed by reads, all of which retry earlier reads.
+fn only_retries_follow_a_write(script: &[Call]) -> bool {
+    (0..script.len()).any(|index| {
+        let (before, after) = script.split_at(index);
+        let mut reads = after
+            .iter()
+            .filter(|it| matches!(it, Call::Read(_)))
+            .peekable();
+        matches!(script[index], Call::Write(_))
+            && reads.peek().is_some()
+            && reads.all(|read| before.contains(read))
+    })
+}
+
 fn has_committed_probe<L: Library>(node: &Node<Hosted<L>>) -> bool {
     let view = node.up().and_then(|state| state.volatile.view);
     view.is_some_and(|view| view.get::<View>().committed.contains(&Entry::Write(PROBE)))
 }
 
 impl<L: Library<Call = Call, View = View>> Cluster<L> {
-    /// Builds a world with the five properties of [this module](self). So that they cannot hold
+    /// Builds a world with the properties of [this module](self). So that they cannot hold
     /// vacuously, each write and read of the clients must also succeed in some run, and so must a
     /// change of the membership if one is requested.
     ///
@@ -176,8 +196,22 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
                 !it.ghost.history.violations.of(property)
             });
         }
-        let calls = world.clients().flat_map(|(_, calls)| calls);
-        let mut calls: BTreeSet<Call> = calls.map(|call| *call.get()).collect();
+        // The next two properties read the scripts, since a record of calls would multiply states.
+        let scripts: Vec<Vec<Call>> = world
+            .clients()
+            .map(|(_, calls)| calls.iter().map(|call| *call.get()).collect())
+            .collect();
+        if scripts.iter().any(|it| only_retries_follow_a_write(it)) {
+            world = world.sometimes_observed(FRESH_READS, |_| false);
+        }
+        let mut calls: BTreeSet<Call> = scripts.into_iter().flatten().collect();
+        let requested = calls.clone();
+        world = world.always_observed(VALIDITY, move |it| {
+            it.ghost.history.committed.iter().all(|entry| match entry {
+                Entry::Write(value) => requested.contains(&Call::Write(*value)),
+                Entry::Membership | Entry::Internal(_) => true,
+            })
+        });
         calls.remove(&Call::Compact);
         for call in calls {
             let name = format!("{call:?} succeeds").leak();

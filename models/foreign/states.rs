@@ -7,15 +7,18 @@
 //! - A new step is also taken from the latest other list of its state.
 //! - A new list of a known state is given steps that were already taken from that state: all of
 //!   them early in the search, and later one, in rotation.
+//!
+//! Early in the search, the audit also replays each new step many times, repeats a step that
+//! returns to its own state, and follows other lists through further known steps.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use quorate_checker::error::{CheckError, Rule};
 use quorate_machine::NodeId;
 
 use crate::opaque::fingerprint;
-use crate::replay::{Effect, Outcome, Replay, Step};
+use crate::replay::{Cause, Effect, Outcome, Replay, Step};
 
 /// The number of audited steps of a node after which the audit becomes cheaper.
 const THOROUGH_AUDITS: usize = 1_000;
@@ -24,6 +27,22 @@ const THOROUGH_AUDITS: usize = 1_000;
 const DETOUR_MAX: usize = 6;
 /// The number of replays of a list that tell a nondeterministic core from an incomplete digest.
 const REPEATS: usize = 20;
+/// The number of a node's first steps that are replayed [`REPEATS`] times, and whose lists are
+/// followed. A single replay often meets the same order of a small hash map by chance.
+const EARLY_STEPS: usize = 64;
+/// The number of known steps through which the list of an early step is followed.
+const FOLLOWED_STEPS: usize = 16;
+/// The number of times that a loop, which is a step that returns to its own state, is repeated.
+const LAPS: usize = 32;
+/// The number of a node's loops that are repeated, for timers and for other inputs each. Timers
+/// count separately because ignored messages would use up a common allowance.
+const LOOPS: usize = 16;
+/// The longest list of inputs. The cost of reaching a list grows with the square of its length.
+const INPUTS_MAX: usize = 2_000;
+/// The most draws in one step. A loop that draws until it likes the outcome would never end.
+pub(crate) const DRAWS_MAX: usize = 16;
+/// The most outcomes of one draw.
+const OUTCOMES_MAX: usize = 64;
 
 /// Identifies a state of a core.
 pub(crate) type Key = u128;
@@ -70,20 +89,29 @@ pub(crate) struct States {
     library: Arc<dyn Replay>,
     id: NodeId,
     known: HashMap<Key, State>,
+    /// Whether the verdict says that it rests on a digest.
+    has_digest: bool,
     audits: usize,
+    steps: usize,
+    timer_loops: usize,
+    other_loops: usize,
     /// A failed audit. Copies of a world share this table, and a later search would otherwise take
     /// the recorded steps without noticing the failure.
     error: Option<CheckError>,
 }
 
 impl States {
-    pub(crate) fn new(library: Arc<dyn Replay>, id: NodeId) -> Self {
+    pub(crate) fn new(library: Arc<dyn Replay>, id: NodeId, has_digest: bool) -> Self {
         let known = HashMap::from([(UNSTARTED, State::default())]);
         Self {
             library,
             id,
             known,
+            has_digest,
             audits: 0,
+            steps: 0,
+            timer_loops: 0,
+            other_loops: 0,
             error: None,
         }
     }
@@ -113,11 +141,95 @@ impl States {
         let (outcome, _) = self.library.replay(self.id, &inputs.steps());
         let index = state.taken.len();
         state.taken.push((step.clone(), outcome.clone()));
-        if let Outcome::Finished(effect) = &outcome {
-            self.arrive(successor(from, step, effect), inputs)?;
-        }
+        self.check_limits(&inputs, step, &outcome)?;
+        let Outcome::Finished(effect) = &outcome else {
+            self.audit(from, &second, index)?;
+            return Ok(outcome);
+        };
+        let to = successor(from, step, effect);
+        self.arrive(to, inputs.clone())?;
         self.audit(from, &second, index)?;
+        self.steps += 1;
+        if self.steps <= EARLY_STEPS {
+            for _ in 0..REPEATS {
+                self.retake(from, &self.known[&from].first, index)?;
+            }
+            self.follow(to, second.then(step))?;
+        }
+        if to == from {
+            self.repeat_loop(from, inputs, index)?;
+        }
         Ok(outcome)
+    }
+
+    /// Refuses a step that the search cannot handle. The library is not at fault, so there must be
+    /// no counterexample.
+    fn check_limits(
+        &self,
+        inputs: &Inputs,
+        step: &Step,
+        outcome: &Outcome,
+    ) -> Result<(), CheckError> {
+        let problem = match outcome {
+            Outcome::Draws(outcomes) if *outcomes > OUTCOMES_MAX => {
+                format!("`choose` takes at most {OUTCOMES_MAX} outcomes, not {outcomes}")
+            }
+            Outcome::Draws(_) if step.draws.len() >= DRAWS_MAX => {
+                format!("a step may call `choose` at most {DRAWS_MAX} times")
+            }
+            Outcome::Finished(effect) if effect.digest.is_some() && !self.has_digest => {
+                "`digest` returns `Some`, so it must also do so when n0 first starts".to_owned()
+            }
+            Outcome::Finished(_) if inputs.steps().len() > INPUTS_MAX => format!(
+                "the core has taken over {INPUTS_MAX} inputs without repeating a state. Look for \
+                 a periodic timer that has no budget, or whose delay is zero or very short"
+            ),
+            Outcome::Finished(_) | Outcome::Draws(_) | Outcome::Failed(_) => return Ok(()),
+        };
+        let id = self.id;
+        Err(CheckError::InvalidWorld(format!(
+            "{step} at {id}: {problem}"
+        )))
+    }
+
+    /// Repeats the step with this `index`, which returns to the state `key`. The search never does
+    /// so, and would miss an omitted counter that acts only after several ticks.
+    fn repeat_loop(
+        &mut self,
+        key: Key,
+        mut inputs: Inputs,
+        index: usize,
+    ) -> Result<(), CheckError> {
+        let (step, _) = &self.known[&key].taken[index];
+        let loops = if matches!(step.cause, Cause::Timer(_)) {
+            &mut self.timer_loops
+        } else {
+            &mut self.other_loops
+        };
+        *loops += 1;
+        if *loops > LOOPS {
+            return Ok(());
+        }
+        for _ in 0..LAPS {
+            inputs = self.retake(key, &inputs, index)?;
+        }
+        self.follow(key, inputs)
+    }
+
+    /// Extends `inputs`, which lead to the state `key`, by steps already taken, breadth first.
+    fn follow(&self, key: Key, inputs: Inputs) -> Result<(), CheckError> {
+        let mut queue = VecDeque::from([(key, inputs)]);
+        let mut left = FOLLOWED_STEPS;
+        while let Some((key, inputs)) = queue.pop_front() {
+            for (index, (step, outcome)) in self.known[&key].taken.iter().enumerate().take(left) {
+                left -= 1;
+                let longer = self.retake(key, &inputs, index)?;
+                if let Outcome::Finished(effect) = outcome {
+                    queue.push_back((successor(key, step, effect), longer));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Records that `inputs` lead to the state `key`, and audits them if the state is known.
@@ -142,18 +254,25 @@ impl States {
     }
 
     /// Takes the step with this `index` of the state `key` again, after the inputs `other`.
-    fn audit(&mut self, key: Key, other: &Inputs, index: usize) -> Result<(), CheckError> {
-        self.audits += 1;
+    /// Returns the extended list if the outcome is the recorded one.
+    fn retake(&self, key: Key, other: &Inputs, index: usize) -> Result<Inputs, CheckError> {
         let state = &self.known[&key];
         let (step, expected) = &state.taken[index];
         let inputs = other.then(step);
-        let steps = inputs.steps();
-        let (found, _) = self.library.replay(self.id, &steps);
+        let (found, _) = self.library.replay(self.id, &inputs.steps());
         if found != *expected {
             return Err(self.explain([(&state.first.then(step), expected), (&inputs, &found)]));
         }
+        Ok(inputs)
+    }
+
+    /// As [`States::retake`], but keeps the extended list as the second list of its state.
+    fn audit(&mut self, key: Key, other: &Inputs, index: usize) -> Result<(), CheckError> {
+        self.audits += 1;
+        let inputs = self.retake(key, other, index)?;
+        let steps = inputs.steps();
         // What the digest omits may show only some steps later, so the list is carried forward.
-        if let Outcome::Finished(effect) = &found {
+        if let (step, Outcome::Finished(effect)) = &self.known[&key].taken[index] {
             let next = successor(key, step, effect);
             if let Some(next) = self.known.get_mut(&next) {
                 let first = next.first.steps();

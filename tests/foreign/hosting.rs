@@ -236,3 +236,141 @@ fn a_timer_that_is_set_again_fires_once_after_its_last_delay() {
         assert_eq!(check(world).unwrap().refuted, refuted);
     }
 }
+
+fn assert_refused(world: LibraryWorld<Scripted>, reason: &str) {
+    let error = check(world).unwrap_err().to_string();
+    assert!(error.contains(reason), "{error}");
+}
+
+#[test]
+fn a_digest_that_omits_a_count_of_thirty_ticks_is_refuted() {
+    let cluster = one_node(INCOMPLETE, |core, _, io| {
+        core.hidden += 1;
+        core.shown = 1 + core.hidden / 30;
+        io.set_timer(0, SECOND);
+        Ok(())
+    });
+    let (rule, _) = broken_rule(cluster.client([0]).world("test"));
+    assert_eq!(rule, Rule::CompleteDigest);
+}
+
+#[test]
+fn a_digest_that_omits_the_laps_of_a_longer_cycle_is_refuted() {
+    let cluster = one_node(INCOMPLETE, |core, _, io| {
+        core.hidden += 1;
+        core.shown = 1 + core.hidden % 2 + core.hidden / 10;
+        io.set_timer(0, SECOND);
+        Ok(())
+    });
+    let (rule, _) = broken_rule(cluster.client([0]).world("test"));
+    assert_eq!(rule, Rule::CompleteDigest);
+}
+
+#[test]
+fn a_core_that_differs_in_one_replay_of_ten_is_not_deterministic() {
+    static REPLAYS: AtomicUsize = AtomicUsize::new(0);
+    let cluster = one_node(ABSENT, |core, _, _| {
+        core.shown = usize::from(REPLAYS.fetch_add(1, Ordering::Relaxed) % 10 == 9);
+        Ok(())
+    });
+    let (rule, _) = broken_rule(cluster.client([0]).world("test"));
+    assert_eq!(rule, Rule::Deterministic);
+}
+
+#[test]
+fn a_digest_that_appears_after_the_start_is_refused() {
+    let late: Digest = |core| (core.hidden > 0).then(String::new);
+    assert_refused(counter(late), "when n0 first starts");
+}
+
+#[test]
+fn a_periodic_timer_without_a_delay_ends_the_check() {
+    let cluster = one_node(ABSENT, |_, _, io| {
+        io.set_timer(0, Duration::ZERO);
+        Ok(())
+    });
+    let world = cluster.client([0]).timer_budget("0", 0).world("test");
+    assert_refused(
+        world.recovers("never", SECOND, |_| false),
+        "over 2000 inputs",
+    );
+}
+
+#[test]
+fn a_budget_matches_whole_words() {
+    let cluster = one_node(COMPLETE, |core, input, io| {
+        if let Input::Timer(timer) = input {
+            core.shown = timer.into();
+        } else {
+            io.set_timer(1, SECOND);
+            io.set_timer(12, SECOND);
+        }
+        Ok(())
+    });
+    let world = shows_exactly(cluster.client([0]).timer_budget("1", 0), &[0, 12]);
+    assert_eq!(check(world).unwrap().mismatch, None);
+}
+
+#[test]
+fn the_panic_of_a_timer_counts_only_within_its_budget() {
+    for (budget, refuted) in [(1, None), (2, Some(NO_PANIC))] {
+        let cluster = one_node(COMPLETE, |core, _, io| {
+            core.hidden += 1;
+            assert!(core.hidden < 3, "the second timer");
+            io.set_timer(0, SECOND);
+            Ok(())
+        });
+        let world = shows_exactly(cluster.client([0]).timer_budget("0", budget), &[0]);
+        assert_eq!(check(world).unwrap().refuted, refuted);
+    }
+}
+
+#[test]
+fn a_core_that_catches_panics_draws_every_outcome() {
+    let cluster = one_node(ABSENT, |core, _, _| {
+        core.shown = std::panic::catch_unwind(|| 1 + choose(2)).unwrap_or(9);
+        Ok(())
+    });
+    let world = shows_exactly(cluster.client([0]), &[0, 1, 2]);
+    assert_eq!(check(world).unwrap().mismatch, None);
+}
+
+#[test]
+fn the_limits_of_draws_give_no_verdict() {
+    let wide: Handler = |_, _, _| {
+        choose(65);
+        Ok(())
+    };
+    let endless: Handler = |_, _, _| {
+        while choose(2) == 0 {}
+        Ok(())
+    };
+    for (handler, reason) in [(wide, "64 outcomes"), (endless, "16 times")] {
+        assert_refused(one_node(ABSENT, handler).client([0]).world("test"), reason);
+    }
+}
+
+#[test]
+fn the_verdict_names_a_comparison_by_debug() {
+    struct Wrapped;
+
+    impl Library for Wrapped {
+        type Core = ();
+        type Call = ();
+        type Message = ByDebug<Packet>;
+        type Timer = ();
+        type Disk = ();
+        type View = ();
+
+        fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible {
+            Ok(())
+        }
+
+        fn step(&self, (): &mut (), _: Input<Self>, _: &mut Io<Self>) -> Fallible {
+            Ok(())
+        }
+    }
+
+    let report = check(Cluster::new(1, Wrapped).client([()]).world("test")).unwrap();
+    assert!(report.premises.iter().any(|it| it.contains("ByDebug")));
+}

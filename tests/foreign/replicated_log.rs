@@ -130,3 +130,22 @@ fn a_limit_on_the_size_of_messages_ends_progress() {
     });
     assert_violates(cluster, log::PROGRESS);
 }
+
+#[test]
+fn a_write_that_no_client_requests_is_invalid() {
+    let cluster = pair().bug_before_step(|_, input| {
+        if let Input::Call(Call::Write(value)) = input {
+            *value = 77;
+        }
+    });
+    assert_violates(cluster, log::VALIDITY);
+}
+
+#[test]
+fn a_read_id_that_is_taken_for_a_key_fails_the_check() {
+    for (id, unreached) in [(1, vec![log::FRESH_READS]), (2, vec![])] {
+        let script = [Call::Read(1), Call::Write(1), Call::Read(id), Call::Read(1)];
+        let report = check(world(Cluster::new(2, Pair).client(script))).unwrap();
+        assert_eq!(report.unreached, unreached);
+    }
+}
