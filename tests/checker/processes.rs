@@ -66,7 +66,7 @@ impl Link for Memory {
 
 /// The outcome of each of `count` processes.
 fn together(world: &AnyWorld, options: Options, count: usize, threads: usize) -> Vec<Outcome> {
-    let list: String = (0..count).map(|at| format!("host:{at}\n")).collect();
+    let list: String = (1..=count).map(|at| format!("host:{at}\n")).collect();
     let network = Memory::default();
     let connect = |process| Workers {
         threads,
