@@ -44,11 +44,14 @@ fn write_and_read() -> Cluster<Raft> {
     led_by_n0(THREE, &[Write(1)]).client([Read(1)])
 }
 
-/// A settled cluster in which any follower may campaign, while a client calls any members. Progress
+/// A settled cluster in which any follower may campaign, while clients call any members. Progress
 /// is left to the smaller worlds: on ordered links it costs a recovery from every state.
-fn reads_across_terms(name: &str, calls: &[Call]) -> LogWorld<Raft> {
-    two_elections()
-        .client(calls.iter().copied())
+fn reads_across_terms(name: &str, scripts: &[&[Call]]) -> LogWorld<Raft> {
+    let mut cluster = two_elections();
+    for calls in scripts {
+        cluster = cluster.client(calls.iter().copied());
+    }
+    cluster
         .log_world(name, TIMEOUT)
         .ordered(0)
         .begins_after(SETTLED_LEADER)
@@ -99,7 +102,7 @@ fn worlds() -> Vec<Check> {
         })
         .deep(),
         holds(|| {
-            reads_across_terms("reads-across-terms", &[Read(1), Write(1), Read(2)])
+            reads_across_terms("reads-across-terms", &[&[Read(1), Write(1), Read(2)]])
                 .describe("As `retried-read`, without the retry.")
         })
         .deep(),
@@ -134,17 +137,23 @@ fn violations() -> Vec<Check> {
                 .describe("Seeded into `read`: a node reads at its own commit index.")
         }),
         violates(LINEARIZABLE_READS, || {
-            reads_across_terms("retried-read", &[Read(1), Write(1), Read(2), Read(1)])
+            reads_across_terms("retried-read", &[&[Read(1), Write(1), Read(2), Read(1)]])
                 .describe("Found: a second election, a write, two reads and a retry, at any nodes.")
         }),
         violates(LINEARIZABLE_READS, || {
             // The nodes differ only in their ids, so n0 may as well be the first to time out.
             reads_across_terms(
                 "retried-read-from-start",
-                &[Read(1), Write(1), Read(2), Read(1)],
+                &[&[Read(1), Write(1), Read(2), Read(1)]],
             )
             .begins_after(&SETTLED_LEADER[..1])
             .describe("Found: as `retried-read`, from the first election timeout on.")
+        })
+        .deep(),
+        violates(LINEARIZABLE_READS, || {
+            let scripts: [&[Call]; 3] = [&[Write(1)], &[Read(1), Read(1)], &[Read(2), Read(2)]];
+            reads_across_terms("retried-read-any-order", &scripts)
+                .describe("Found: a second election, a writer, and two readers that may retry.")
         })
         .deep(),
     ]
