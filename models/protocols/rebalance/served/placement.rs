@@ -32,8 +32,7 @@ fn owners(members: NodeSet) -> BTreeMap<Token, NodeId> {
     members.iter().flat_map(tokens).collect()
 }
 
-/// True if the number of ranges that contain the token is one if `is_wanted` is set, and zero
-/// otherwise.
+/// True if a wanted token lies in exactly one of the ranges, or an unwanted token lies in none.
 fn is_covered(ranges: &[TokenRange], token: Token, is_wanted: bool) -> bool {
     ranges.iter().filter(|range| range.contains(token)).count() == usize::from(is_wanted)
 }

@@ -30,13 +30,17 @@ pub(super) fn is_match(
         if pattern == b"*" {
             return Ok(true);
         } else if let [b'*', rest @ ..] = pattern {
-            (pattern, star) = (rest, Some((rest, key)));
+            pattern = rest;
+            star = Some((rest, key));
         } else if key.is_empty() {
             return Ok(pattern.is_empty());
         } else if let Some(rest) = after_byte(pattern, key[0]) {
-            (pattern, key) = (rest, &key[1..]);
+            pattern = rest;
+            key = &key[1..];
         } else if let Some((rest, [_, later @ ..])) = star {
-            (pattern, key, star) = (rest, later, Some((rest, later)));
+            pattern = rest;
+            key = later;
+            star = Some((rest, later));
         } else {
             return Ok(false);
         }
