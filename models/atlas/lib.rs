@@ -71,7 +71,7 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
         for (place, (entry, trace)) in items(&protocol["traces"]).iter().zip(traces).enumerate() {
             let id = text(&entry["id"]);
             let run = steps::run(&trace, items(&notes["traces"][id]["steps"]))?;
-            let code = sources.mutant(text(&entry["name"]));
+            let code = sources.seeded_bug(text(&entry["name"]));
             let context = context! {
                 protocol => shared.clone(),
                 place,
@@ -119,7 +119,7 @@ fn check_citations(notes: &Value, bugs: &Value, ids: &[String]) -> Result<()> {
         .flat_map(|symptom| items(&symptom["traces"]));
     let mut cited = items(bugs)
         .iter()
-        .map(|bug| &bug["mutant"])
+        .map(|bug| &bug["seeded_bug"])
         .chain(tagged)
         .map(text)
         .chain(noted);
@@ -145,7 +145,7 @@ fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)>
     let folder = file_name(listed)?;
     for world in items(&listed["worlds"])
         .iter()
-        .chain(items(&listed["mutants"]))
+        .chain(items(&listed["bugs"]))
     {
         let id = format!("{folder}/{}", file_name(world)?);
         let file = out.join(format!("{id}.json"));
@@ -153,7 +153,7 @@ fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)>
             let trace = read(&file)?;
             let bugs: Vec<_> = items(bugs)
                 .iter()
-                .filter(|bug| bug["mutant"] == id)
+                .filter(|bug| bug["seeded_bug"] == id)
                 .collect();
             entries.push(json!({
                 "id": id, "name": world["name"], "world": world, "bugs": bugs,

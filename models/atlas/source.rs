@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use crate::data::Result;
 use crate::outline::{Definition, Lines, Name, Outline, Qualifier};
 
-/// The enums whose variants are seeded bugs, besides all those of a `mutants.rs`.
-const ENUMS: [&str; 5] = ["Mutant", "Bug", "Rule", "Early", "Encoding"];
+/// The enums whose variants are seeded bugs, besides all those of a `bugs.rs`.
+const ENUMS: [&str; 4] = ["Bug", "Rule", "Early", "Encoding"];
 
 /// The file with the bugs that can be seeded into any machine.
 const SHARED_BUGS: &str = "models/protocols/trials.rs";
@@ -141,7 +141,7 @@ impl Sources {
 
     /// The check that declares a seeded bug, and the functions in which it differs from the correct
     /// machine.
-    pub(crate) fn mutant(&self, name: &str) -> Option<Value> {
+    pub(crate) fn seeded_bug(&self, name: &str) -> Option<Value> {
         let (home, check) = self.check(name)?;
         let all: Vec<&str> = self.0.iter().flat_map(|file| file.bugs()).collect();
         let bugs_in = |lines: &Lines| {
@@ -230,7 +230,7 @@ impl File {
         let variants = outline
             .enums
             .iter()
-            .filter(|it| self.path.ends_with("mutants.rs") || ENUMS.contains(&it.name.as_str()))
+            .filter(|it| self.path.ends_with("bugs.rs") || ENUMS.contains(&it.name.as_str()))
             .flat_map(|it| &it.variants);
         let types = outline
             .impls

@@ -1,4 +1,5 @@
-//! Checks: a world or a mutant, what is expected of it, and everything that can be asked about it.
+//! Checks: a world or a seeded bug, what is expected of it, and everything that can be asked about
+//! it.
 
 mod audit;
 mod second_opinion;
@@ -304,7 +305,7 @@ impl Check {
         }
     }
 
-    /// The world. Of a mutant, with the violated property alone.
+    /// The world. Of a seeded bug, with the violated property alone.
     pub fn world(&self) -> AnyWorld {
         let world = (self.make)();
         match self.expected {
@@ -896,7 +897,7 @@ pub struct Suite {
     /// Worlds in which every property holds.
     pub worlds: Vec<Check>,
     /// Seeded bugs, and worlds that take away something that the protocol assumes.
-    pub mutants: Vec<Check>,
+    pub bugs: Vec<Check>,
     /// The obligations of the reductions that the worlds use.
     pub obligations: Vec<Obligation>,
 }
@@ -908,13 +909,13 @@ impl Suite {
         let all = [Check::unpinned(move || first.clone())]
             .into_iter()
             .chain(others);
-        let (mutants, worlds) =
+        let (bugs, worlds) =
             all.partition(|check| matches!(check.expected, Expected::Violates { .. }));
         Self {
             name,
             summary,
             worlds,
-            mutants,
+            bugs,
             obligations: Vec::new(),
         }
     }
@@ -940,10 +941,10 @@ impl Suite {
 
     /// All checks, worlds first.
     pub fn checks(&self) -> impl Iterator<Item = &Check> {
-        self.worlds.iter().chain(&self.mutants)
+        self.worlds.iter().chain(&self.bugs)
     }
 
-    /// The world or the mutant of this name.
+    /// The world or the seeded bug of this name.
     pub fn check(&self, name: &str) -> Option<&Check> {
         self.checks().find(|check| check.name() == name)
     }

@@ -79,11 +79,11 @@ enum Command {
         /// The protocol.
         protocol: String,
         /// The world [default: the first]
-        #[arg(long, conflicts_with = "mutant")]
+        #[arg(long, conflicts_with = "bug")]
         world: Option<String>,
         /// The seeded bug.
         #[arg(long)]
-        mutant: Option<String>,
+        bug: Option<String>,
         /// The address to listen at.
         #[arg(long, default_value = "127.0.0.1:3000")]
         address: SocketAddr,
@@ -93,11 +93,11 @@ enum Command {
         /// The protocol.
         protocol: String,
         /// The world [default: the first]
-        #[arg(long, conflicts_with = "mutant")]
+        #[arg(long, conflicts_with = "bug")]
         world: Option<String>,
         /// The seeded bug.
         #[arg(long)]
-        mutant: Option<String>,
+        bug: Option<String>,
         /// The seed: two runs with one seed are the same.
         #[arg(long, default_value_t = 1)]
         seed: u64,
@@ -143,7 +143,7 @@ struct CheckArguments {
     /// The protocols [default: all]
     protocols: Vec<String>,
     /// Check this world or seeded bug only.
-    #[arg(long, visible_alias = "mutant")]
+    #[arg(long, visible_alias = "bug")]
     world: Option<String>,
     /// Check the deep worlds too, which take minutes each.
     #[arg(long)]
@@ -283,12 +283,12 @@ fn with_examples(parser: clap::Command, program: &str, registry: &[Suite]) -> cl
     let Some(first) = registry.first() else {
         return parser;
     };
-    let check = first.mutants.first().or(first.worlds.first());
+    let check = first.bugs.first().or(first.worlds.first());
     let check = quoted(&check.map(Check::name).unwrap_or_default());
-    let flag = if first.mutants.is_empty() {
+    let flag = if first.bugs.is_empty() {
         "--world"
     } else {
-        "--mutant"
+        "--bug"
     };
     parser.mut_subcommands(|command| {
         let (name, protocol) = (command.get_name().to_owned(), quoted(first.name));
@@ -337,24 +337,20 @@ fn run(registry: &[Suite], command: Command, atlas: Atlas) -> Result<ExitCode, S
         Command::Explore {
             protocol,
             world,
-            mutant,
+            bug,
             address,
-        } => explore(select(registry, &protocol, world.or(mutant))?, address),
+        } => explore(select(registry, &protocol, world.or(bug))?, address),
         Command::RandomWalk {
             protocol,
             world,
-            mutant,
+            bug,
             seed,
             walks,
             steps,
             format,
         } => {
             let walks = Walks { seed, walks, steps };
-            walk(
-                select(registry, &protocol, world.or(mutant))?,
-                walks,
-                format,
-            )
+            walk(select(registry, &protocol, world.or(bug))?, walks, format)
         }
         Command::Reductions {
             protocols,
@@ -471,7 +467,7 @@ fn list(registry: &[Suite], protocol: Option<&str>) -> Result<ExitCode, String> 
     println!("{}: {}", protocol.name, protocol.summary);
     let blocks = [
         ("Worlds", &protocol.worlds),
-        ("Seeded bugs", &protocol.mutants),
+        ("Seeded bugs", &protocol.bugs),
     ];
     for (title, checks) in blocks {
         println!("\n{title}");
@@ -515,7 +511,7 @@ struct Totals {
     /// The worlds that were searched by subsumption, and their maximal states.
     subsumed_worlds: usize,
     maximal_states: usize,
-    mutants: usize,
+    bugs: usize,
     mismatches: usize,
     by_stateright: usize,
     collision: f64,
@@ -532,7 +528,7 @@ impl Totals {
                 self.worlds += 1;
                 self.states += report.unique;
             }
-            Expected::Violates { .. } => self.mutants += 1,
+            Expected::Violates { .. } => self.bugs += 1,
         }
         self.by_stateright += usize::from(report.engine == Engine::Stateright);
         self.mismatches += usize::from(report.mismatch.is_some());
@@ -547,7 +543,7 @@ impl Totals {
                  can be resumed."
             );
         }
-        let all = self.worlds + self.subsumed_worlds + self.mutants;
+        let all = self.worlds + self.subsumed_worlds + self.bugs;
         if self.mismatches > 0 {
             println!(
                 "Checks that FAILED: {} of {all}. See MISMATCH above.",
@@ -570,8 +566,8 @@ impl Totals {
                 thousands(self.maximal_states)
             );
         }
-        if self.mutants > 0 {
-            println!("Seeded bugs: {}. Every one is caught.", self.mutants);
+        if self.bugs > 0 {
+            println!("Seeded bugs: {}. Every one is caught.", self.bugs);
         }
         if self.by_stateright > 0 {
             println!(

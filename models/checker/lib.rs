@@ -25,12 +25,12 @@
 //!     type Reply = u8;
 //!     type Message = ();
 //!     type Timer = ();
-//!     type Disk = ();
-//!     type Memory = u8;
+//!     type Durable = ();
+//!     type Volatile = u8;
 //!
 //!     fn on_call(&self, node: &mut Node<Self>, id: CallId, _: Increment) {
-//!         node.memory += 1;
-//!         node.reply(id, node.memory);
+//!         node.volatile += 1;
+//!         node.reply(id, node.volatile);
 //!     }
 //!
 //!     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
@@ -75,5 +75,5 @@ pub use report::{counterexample, growth, replay, trace};
 pub use report::{export, record};
 pub use world::network::Network;
 pub use world::{
-    action, bounded, calls, causality, ghost, mutant, property, recovery, state, timed, value,
+    action, bounded, calls, causality, ghost, property, recovery, state, timed, value, variant,
 };

@@ -28,7 +28,6 @@ pub(crate) mod encoding;
 pub mod ghost;
 pub(crate) mod input;
 pub(crate) mod memo;
-pub mod mutant;
 pub(crate) mod network;
 pub(crate) mod node;
 pub mod property;
@@ -38,6 +37,7 @@ pub mod timed;
 pub(crate) mod transitions;
 mod validation;
 pub mod value;
+pub mod variant;
 
 use std::any::Any;
 use std::fmt;
@@ -53,15 +53,16 @@ use crate::world::action::Cut;
 use crate::world::bounded::{TimerBound, Unbounded};
 use crate::world::ghost::{AnyGhost, Ghost};
 use crate::world::memo::Memo;
-use crate::world::mutant::{Mutation, Variant};
 use crate::world::network::Network;
 pub use crate::world::node::Disk;
-use crate::world::node::{AnyMachine, AnyNode, Node};
+use crate::world::node::{AnyMachine, AnyNode, NodeState};
 use crate::world::property::{Condition, Kind, Pairs, Plan, Property, Recovery, Within};
 use crate::world::state::{
-    AnyEnvelope, Bug, Client, Envelope, Observed, Parts, Snapshot, WithoutMessages, WorldState,
+    AnyEnvelope, Client, Envelope, FailureKind, Observed, Parts, Snapshot, WithoutMessages,
+    WorldState,
 };
 use crate::world::value::{AnyValue, Shared};
+use crate::world::variant::{Mutation, Variant};
 
 /// A function that takes a cut, the default plan of a recovery under it, and the world's list of
 /// probe calls. It returns the goal, the completed plan and the updated list.
@@ -614,8 +615,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     #[must_use]
     pub fn drop_obsolete(
         self,
-        sender: impl Fn(&Envelope<'_, M::Message>, &Node<M>) -> bool + Send + Sync + 'static,
-        receiver: impl Fn(&Envelope<'_, M::Message>, &Node<M>) -> bool + Send + Sync + 'static,
+        sender: impl Fn(&Envelope<'_, M::Message>, &NodeState<M>) -> bool + Send + Sync + 'static,
+        receiver: impl Fn(&Envelope<'_, M::Message>, &NodeState<M>) -> bool + Send + Sync + 'static,
     ) -> Self {
         self.with(|world| {
             world.obsolete = Some(Obsolete {
@@ -674,7 +675,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol<Disk = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
     /// world.always("agreement", |state| {
     ///     let decisions: BTreeSet<u8> = state.disks().filter_map(|(_, disk)| *disk).collect();
     ///     decisions.len() <= 1
@@ -706,7 +707,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     pub fn always_of_nodes(
         self,
         name: &'static str,
-        condition: impl Fn(&[&Node<M>]) -> bool + Send + Sync + 'static,
+        condition: impl Fn(&[&NodeState<M>]) -> bool + Send + Sync + 'static,
     ) -> Self {
         self.property(name, Kind::Always, Condition::nodes(condition))
     }
@@ -753,7 +754,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol<Disk = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
     /// world.sometimes("a node decides", |state| state.disks().any(|(_, disk)| disk.is_some()))
     /// # }
     /// ```
@@ -800,7 +801,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol<Disk = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
     /// world.recovers("all nodes decide", Duration::from_secs(5), |state| {
     ///     state.disks().all(|(_, disk)| disk.is_some())
     /// })
@@ -964,7 +965,7 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol<Disk = u64>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// # fn example<P: Protocol<Durable = u64>>(world: WorldOf<P>) -> WorldOf<P> {
     /// // The disk holds the term, which each election timeout raises.
     /// world.timers_fire_if(|state, _timer| state.durable < 3)
     /// # }
@@ -1045,16 +1046,16 @@ impl AnyWorld {
             recovering: OnceLock::new(),
             memo: Memo::default(),
         };
-        let without = |is_it: fn(&Bug) -> bool| {
+        let without = |is_it: fn(&FailureKind) -> bool| {
             let condition = move |parts: &Parts<'_>| {
                 let failure = parts.environment.failure.as_ref();
                 failure.is_none_or(|failure| !is_it(&failure.bug))
             };
             Condition::Of(property::Scope::Observed, Arc::new(condition))
         };
-        let panics = without(|bug| matches!(bug, Bug::Panic(_)));
+        let panics = without(|bug| matches!(bug, FailureKind::Panic(_)));
         world.add_property(NO_PANIC, Kind::Always, panics);
-        let breaks = without(|bug| *bug == Bug::Invariant);
+        let breaks = without(|bug| *bug == FailureKind::Invariant);
         world.add_property(INVARIANTS, Kind::Always, breaks);
         world
     }

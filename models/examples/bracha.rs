@@ -13,7 +13,7 @@ state! {
     struct Bracha { forgets: bool }
     enum Message { Initial(bool), Echo(bool), Ready(bool) }
     #[derive(Default)]
-    struct Memory {
+    struct Volatile {
         echo: Option<bool>,
         ready: Option<bool>,
         delivered: Option<bool>,
@@ -28,32 +28,32 @@ impl Protocol for Bracha {
     type Reply = Option<bool>;
     type Message = Message;
     type Timer = ();
-    type Disk = ();
-    type Memory = Memory;
+    type Durable = ();
+    type Volatile = Volatile;
 
     fn on_start(&self, node: &mut Node<Self>) {
         if node.id == SENDER {
-            node.memory.echo = Some(true);
+            node.volatile.echo = Some(true);
             self.advance(node);
         }
         self.on_timer(node, ());
     }
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
-        node.reply(id, node.memory.delivered);
+        node.reply(id, node.volatile.delivered);
     }
 
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
-        let memory = &mut node.memory;
-        let votes_before = (memory.echo, memory.ready);
+        let votes = &mut node.volatile;
+        let votes_before = (votes.echo, votes.ready);
         match message {
-            Message::Initial(bit) if from == SENDER => _ = memory.echo.get_or_insert(bit),
+            Message::Initial(bit) if from == SENDER => _ = votes.echo.get_or_insert(bit),
             Message::Initial(_) => {}
-            Message::Echo(bit) => _ = memory.echoes.entry(from).or_insert(bit),
-            Message::Ready(bit) => _ = memory.readies.entry(from).or_insert(bit),
+            Message::Echo(bit) => _ = votes.echoes.entry(from).or_insert(bit),
+            Message::Ready(bit) => _ = votes.readies.entry(from).or_insert(bit),
         }
         self.advance(node);
-        if (node.memory.echo, node.memory.ready) != votes_before {
+        if (node.volatile.echo, node.volatile.ready) != votes_before {
             send_votes(node);
         }
     }
@@ -69,7 +69,7 @@ impl Bracha {
     /// Takes each step of the protocol for which the node has enough votes. Its own votes count.
     fn advance(&self, node: &mut Node<Self>) {
         let quorum = node.members.len() - F;
-        let memory = &mut node.memory;
+        let votes = &mut node.volatile;
         let count = |votes: &BTreeMap<NodeId, bool>, own: Option<bool>, bit| {
             votes
                 .values()
@@ -79,32 +79,32 @@ impl Bracha {
         };
         for bit in [false, true] {
             // More than F votes include one of a correct node, so that node has seen a quorum.
-            if count(&memory.echoes, memory.echo, bit) >= quorum
-                || count(&memory.readies, None, bit) > F
+            if count(&votes.echoes, votes.echo, bit) >= quorum
+                || count(&votes.readies, None, bit) > F
             {
-                memory.ready.get_or_insert(bit);
+                votes.ready.get_or_insert(bit);
             }
-            if count(&memory.readies, memory.ready, bit) >= quorum {
-                memory.delivered.get_or_insert(bit);
+            if count(&votes.readies, votes.ready, bit) >= quorum {
+                votes.delivered.get_or_insert(bit);
             }
         }
-        if self.forgets && memory.ready.is_some() {
-            memory.echoes.clear();
+        if self.forgets && votes.ready.is_some() {
+            votes.echoes.clear();
         }
-        if self.forgets && memory.delivered.is_some() {
-            memory.readies.clear();
+        if self.forgets && votes.delivered.is_some() {
+            votes.readies.clear();
         }
     }
 }
 
 fn send_votes(node: &mut Node<Bracha>) {
-    if let Some(bit) = node.memory.echo {
+    if let Some(bit) = node.volatile.echo {
         if node.id == SENDER {
             node.broadcast(Message::Initial(bit));
         }
         node.broadcast(Message::Echo(bit));
     }
-    if let Some(bit) = node.memory.ready {
+    if let Some(bit) = node.volatile.ready {
         node.broadcast(Message::Ready(bit));
     }
 }

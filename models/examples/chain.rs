@@ -7,8 +7,8 @@ state! {
     struct Chain;
     enum Call { Put(String), Get }
     enum Reply { Done, Value(Option<String>) }
-    enum Message { Write(Disk), Stored { version: u64 } }
-    #[derive(Default)] struct Disk { version: u64, value: Option<String> }
+    enum Message { Write(Durable), Stored { version: u64 } }
+    #[derive(Default)] struct Durable { version: u64, value: Option<String> }
 }
 
 const HEAD: NodeId = NodeId(0);
@@ -18,18 +18,19 @@ impl Protocol for Chain {
     type Reply = Reply;
     type Message = Message;
     type Timer = ();
-    type Disk = Disk;
-    type Memory = BTreeMap<u64, CallId>; // The puts that wait for the tail, by version.
+    type Durable = Durable;
+    type Volatile = BTreeMap<u64, CallId>; // The puts that wait for the tail, by version.
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, call: Call) {
         let is_tail = !node.members.contains(NodeId(node.id.0 + 1));
         match call {
             Call::Put(value) if node.id == HEAD => {
-                (node.disk.version, node.disk.value) = (node.disk.version + 1, Some(value));
-                node.memory.insert(node.disk.version, id);
+                (node.durable.version, node.durable.value) =
+                    (node.durable.version + 1, Some(value));
+                node.volatile.insert(node.durable.version, id);
                 self.on_timer(node, ());
             }
-            Call::Get if is_tail => node.reply(id, Reply::Value(node.disk.value.clone())),
+            Call::Get if is_tail => node.reply(id, Reply::Value(node.durable.value.clone())),
             Call::Put(_) | Call::Get => node.refuse(id),
         }
     }
@@ -37,24 +38,24 @@ impl Protocol for Chain {
     fn on_message(&self, node: &mut Node<Self>, _: NodeId, message: Message) {
         let next = NodeId(node.id.0 + 1);
         match message {
-            Message::Write(disk @ Disk { version, .. }) => {
-                node.disk = disk.max(node.disk.clone()); // It may be an old one.
+            Message::Write(written @ Durable { version, .. }) => {
+                node.durable = written.max(node.durable.clone()); // It may be an old one.
                 if node.members.contains(next) {
-                    return node.send(next, Message::Write(node.disk.clone()));
+                    return node.send(next, Message::Write(node.durable.clone()));
                 }
                 node.send(HEAD, Message::Stored { version });
             }
             Message::Stored { version } => {
-                let later = node.memory.split_off(&(version + 1));
-                let done = std::mem::replace(&mut node.memory, later);
+                let later = node.volatile.split_off(&(version + 1));
+                let done = std::mem::replace(&mut node.volatile, later);
                 done.values().for_each(|id| node.reply(*id, Reply::Done));
             }
         }
     }
 
     fn on_timer(&self, node: &mut Node<Self>, (): ()) {
-        if !node.memory.is_empty() {
-            node.send(NodeId(1), Message::Write(node.disk.clone()));
+        if !node.volatile.is_empty() {
+            node.send(NodeId(1), Message::Write(node.durable.clone()));
             node.set_timer(()); // It may get lost.
         }
     }

@@ -8,7 +8,7 @@ state! {
     enum Message { Acquire(CallId), Granted(CallId, usize) }
     enum Timer { Retry(CallId), Expire }
     // A token is a position in `granted`.
-    #[derive(Default)] struct Disk { granted: Vec<CallId>, is_held: bool }
+    #[derive(Default)] struct Durable { granted: Vec<CallId>, is_held: bool }
 }
 
 impl Protocol for Lock {
@@ -16,45 +16,45 @@ impl Protocol for Lock {
     type Reply = usize;
     type Message = Message;
     type Timer = Timer;
-    type Disk = Disk;
-    type Memory = BTreeSet<CallId>; // The calls that wait.
+    type Durable = Durable;
+    type Volatile = BTreeSet<CallId>; // The calls that wait.
 
     fn on_start(&self, node: &mut Node<Self>) {
-        if node.disk.is_held && self.expires {
+        if node.durable.is_held && self.expires {
             node.set_timer(Timer::Expire);
         }
     }
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, _: Call) {
-        node.memory.insert(id);
+        node.volatile.insert(id);
         self.on_timer(node, Timer::Retry(id));
     }
 
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
         match message {
             Message::Acquire(id) => {
-                if !node.disk.is_held && !node.disk.granted.contains(&id) {
-                    node.disk.granted.push(id);
-                    node.disk.is_held = true;
+                if !node.durable.is_held && !node.durable.granted.contains(&id) {
+                    node.durable.granted.push(id);
+                    node.durable.is_held = true;
                     self.on_start(node);
                 }
-                if let Some(token) = node.disk.granted.iter().position(|other| *other == id) {
+                if let Some(token) = node.durable.granted.iter().position(|other| *other == id) {
                     node.send(from, Message::Granted(id, token));
                 }
             }
-            Message::Granted(id, token) if node.memory.remove(&id) => node.reply(id, token),
+            Message::Granted(id, token) if node.volatile.remove(&id) => node.reply(id, token),
             Message::Granted(..) => {}
         }
     }
 
     fn on_timer(&self, node: &mut Node<Self>, timer: Timer) {
         match timer {
-            Timer::Retry(id) if node.memory.contains(&id) => {
+            Timer::Retry(id) if node.volatile.contains(&id) => {
                 node.send(NodeId(0), Message::Acquire(id));
                 node.set_timer(timer);
             }
             Timer::Retry(_) => {}
-            Timer::Expire => node.disk.is_held = false,
+            Timer::Expire => node.durable.is_held = false,
         }
     }
 

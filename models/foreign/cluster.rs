@@ -145,7 +145,7 @@ impl<L: Library> Cluster<L> {
     }
 
     /// Seeds a bug that changes the disk from which a node restarts, such as a forgotten vote.
-    pub fn bug_at_restart(mut self, bug: fn(&mut L::Disk)) -> Self {
+    pub fn bug_at_restart(mut self, bug: fn(&mut L::Durable)) -> Self {
         self.seeded.at_restart = bug;
         self
     }
@@ -208,7 +208,7 @@ impl<L: Library> Cluster<L> {
         if !bounds.conditions.is_empty() {
             world = world.rests_on("the bound of `timers_fire_if`");
         }
-        let types = std::any::type_name::<(L::Call, L::Message, L::Timer, L::Disk, L::View)>();
+        let types = std::any::type_name::<(L::Call, L::Message, L::Timer, L::Durable, L::View)>();
         if types.contains("::ByDebug<") {
             world = world.rests_on("complete `Debug` output inside `ByDebug` (not audited)");
         }

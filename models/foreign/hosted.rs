@@ -61,7 +61,7 @@ impl fmt::Debug for Event {
 
 /// The volatile state of a node. The core itself is represented by its key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Memory {
+pub struct Volatile {
     core: Key,
     /// `None` until the start has finished.
     pub(crate) view: Option<Opaque>,
@@ -73,7 +73,7 @@ pub struct Memory {
     recovery_draws: u8,
 }
 
-impl fmt::Debug for Memory {
+impl fmt::Debug for Volatile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(view) = self.view {
             view.fmt(f)?;
@@ -138,7 +138,7 @@ impl<L: Library> Hosted<L> {
 
     /// The generator for the next draw of a recovery. A constant outcome would be unfair, say to
     /// all peers but the first.
-    fn generator(&self, memory: &mut Memory) -> fastrand::Rng {
+    fn generator(&self, memory: &mut Volatile) -> fastrand::Rng {
         memory.recovery_draws = memory.recovery_draws.wrapping_add(1);
         let seed = self.id.0 << 8 | u64::from(memory.recovery_draws);
         fastrand::Rng::with_seed(seed)
@@ -171,7 +171,7 @@ impl<L: Library> Hosted<L> {
     }
 
     /// Chooses the delay of a timer that is set in a step with this `cause`.
-    fn pick_delay(&self, memory: &mut Memory, cause: Cause, delays: Range<Duration>) -> Duration {
+    fn pick_delay(&self, memory: &mut Volatile, cause: Cause, delays: Range<Duration>) -> Duration {
         // Outside a recovery, delays have no effect, and different ones would only split states.
         if self.bounds.is_some() || delays.is_empty() {
             return delays.start;
@@ -220,10 +220,10 @@ impl<L: Library> Machine for Hosted<L> {
     type Timer = Timer;
     type Event = Event;
     type Durable = Option<Opaque>;
-    type Volatile = Memory;
+    type Volatile = Volatile;
 
-    fn boot(&self, disk: &mut Option<Opaque>, out: &mut Outbox<Self>) -> Memory {
-        let volatile = Memory {
+    fn boot(&self, disk: &mut Option<Opaque>, out: &mut Outbox<Self>) -> Volatile {
+        let volatile = Volatile {
             core: UNSTARTED,
             view: None,
             timers: BTreeMap::new(),

@@ -19,7 +19,7 @@
 //!     type Call = u8;
 //!     type Message = u8;
 //!     type Timer = ();
-//!     type Disk = ();
+//!     type Durable = ();
 //!     type View = u8;
 //!
 //!     fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<u8> {

@@ -51,17 +51,17 @@ pub trait Library: Sized + Send + Sync + 'static {
     /// Identifies a timer.
     type Timer: Plain;
     /// The data that survives a crash.
-    type Disk: Plain;
+    type Durable: Plain;
     /// The part of a core that properties read and traces show.
     type View: Plain + Default;
 
     /// Builds a core. `disk` is `None` at the first start; after a crash it is the last result of
-    /// [`Library::disk`].
+    /// [`Library::durable`].
     ///
     /// # Errors
     ///
     /// If the library refuses its settings or its disk.
-    fn start(&self, disk: Option<Self::Disk>, io: &mut Io<Self>) -> Fallible<Self::Core>;
+    fn start(&self, disk: Option<Self::Durable>, io: &mut Io<Self>) -> Fallible<Self::Core>;
 
     /// Gives one input to the core, and carries out everything that the core asks for in return.
     ///
@@ -72,7 +72,7 @@ pub trait Library: Sized + Send + Sync + 'static {
 
     /// Returns what the core has persisted. Nodes crash only between steps, so a step's writes
     /// count as atomic, and as durable before its messages leave. By default nothing survives.
-    fn disk(&self, _core: &Self::Core) -> Option<Self::Disk> {
+    fn durable(&self, _core: &Self::Core) -> Option<Self::Durable> {
         None
     }
 

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_checker::ghost::Violations;
-use quorate_checker::state::Node;
+use quorate_checker::state::NodeState;
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::{Cluster, History, Hosted, Library, LibraryWorld, Opaque, views};
@@ -177,7 +177,7 @@ fn only_retries_follow_a_write(script: &[Call]) -> bool {
     })
 }
 
-fn has_committed_probe<L: Library>(node: &Node<Hosted<L>>) -> bool {
+fn has_committed_probe<L: Library>(node: &NodeState<Hosted<L>>) -> bool {
     let view = node.up().and_then(|state| state.volatile.view);
     view.is_some_and(|view| view.get::<View>().committed.contains(&Entry::Write(PROBE)))
 }

@@ -69,7 +69,7 @@ pub(crate) trait Replay: Send + Sync {
 pub(crate) struct Seeded<L: Library> {
     pub(crate) library: L,
     pub(crate) nodes: NodeSet,
-    pub(crate) at_restart: fn(&mut L::Disk),
+    pub(crate) at_restart: fn(&mut L::Durable),
     pub(crate) before_step: fn(&mut L::Core, &mut Input<L>),
 }
 
@@ -77,7 +77,7 @@ impl<L: Library> Seeded<L> {
     fn take(&self, cause: Cause, core: Option<L::Core>, io: &mut Io<L>) -> Fallible<L::Core> {
         let mut input = match cause {
             Cause::Start(disk) => {
-                let mut disk = disk.map(|disk| disk.get::<L::Disk>().clone());
+                let mut disk = disk.map(|disk| disk.get::<L::Durable>().clone());
                 if let Some(disk) = &mut disk {
                     (self.at_restart)(disk);
                 }
@@ -116,7 +116,7 @@ impl<L: Library> Seeded<L> {
         let effect = Effect {
             outputs: io.outputs.into_iter().map(|it| self.erase(it)).collect(),
             view: Opaque::new(self.library.view(&core)),
-            disk: self.library.disk(&core).map(Opaque::new),
+            disk: self.library.durable(&core).map(Opaque::new),
             digest: digest.as_ref().map(fingerprint),
         };
         Ok((effect, digest))

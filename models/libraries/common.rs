@@ -43,13 +43,13 @@ pub fn protocol(
     name: &'static str,
     summary: &'static str,
     worlds: Vec<Check>,
-    mutants: Vec<Check>,
+    bugs: Vec<Check>,
 ) -> Suite {
     Suite {
         name,
         summary,
         worlds,
-        mutants,
+        bugs,
         obligations: Vec::new(),
     }
 }
@@ -113,7 +113,7 @@ impl<L: Library<Call = Call, View = View>> Scenario for LogWorld<L> {
 /// Requires a run in which n2 has a snapshot. Only n0 compacts, so n2 must have received it.
 pub fn with_snapshot_at_n2<L: Library<Call = Call, View = View>>(
     world: LogWorld<L>,
-    has_snapshot: fn(&L::Disk) -> bool,
+    has_snapshot: fn(&L::Durable) -> bool,
 ) -> LogWorld<L> {
     world.sometimes_without_messages("n2 installs a snapshot", move |state| {
         state

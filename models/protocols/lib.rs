@@ -6,7 +6,7 @@
 //! List the seeded bugs of one protocol:
 //!
 //! ```
-//! for check in quorate_models::register::protocol().mutants {
+//! for check in quorate_models::register::protocol().bugs {
 //!     println!("{}: {}", check.name(), check.summary());
 //! }
 //! ```

@@ -8,8 +8,8 @@ pub(crate) use std::time::Duration;
 pub(crate) use quorate_checker::action::Cut;
 pub(crate) use quorate_checker::check::{Check, Obligation, Suite};
 pub(crate) use quorate_checker::ghost::{Ghost, Violations};
-pub(crate) use quorate_checker::mutant::{Make, Mutation, Variant};
-pub(crate) use quorate_checker::state::{Envelope, Node, Snapshot, nobody_waits};
+pub(crate) use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
+pub(crate) use quorate_checker::variant::{Make, Mutation, Variant};
 pub(crate) use quorate_checker::world::{Disk, World};
 pub(crate) use quorate_machine::{
     CallId, Input, Machine, Map, NodeId, NodeSet, Outbox, Output, State,
@@ -18,7 +18,7 @@ pub(crate) use serde::{Deserialize, Serialize};
 
 /// Returns a [`Make`] that seeds the bug into every node.
 pub(crate) fn with<M: Machine>(bug: impl Mutation<M> + Copy) -> impl Fn(M) -> Variant<M> + Sync {
-    move |correct| Variant::mutant(correct, bug)
+    move |correct| Variant::buggy(correct, bug)
 }
 
 /// The nodes other than `server` that reach it in both directions while a cut lasts.

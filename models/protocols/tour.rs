@@ -22,6 +22,6 @@ fn main() -> ExitCode {
         println!();
     }
     println!("The correct register holds in every world above. The trace shows a seeded bug.");
-    println!("To step through it: cargo model explore register --mutant no-write-back");
+    println!("To step through it: cargo model explore register --bug no-write-back");
     ExitCode::SUCCESS
 }

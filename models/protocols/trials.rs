@@ -224,9 +224,9 @@ impl<M: Machine> Trial<M> {
 pub(crate) fn of_each_node<M: Machine>(
     nodes: usize,
     rule: impl Fn(usize, &State<M>, &[M::Timer]) -> bool + Send + Sync + 'static,
-) -> impl Fn(&[&Node<M>]) -> bool + Send + Sync + 'static {
+) -> impl Fn(&[&NodeState<M>]) -> bool + Send + Sync + 'static {
     // One state of a node is part of many states of the world, so its verdict is cached.
-    let verdicts: Vec<RwLock<HashMap<Node<M>, bool>>> =
+    let verdicts: Vec<RwLock<HashMap<NodeState<M>, bool>>> =
         (0..nodes).map(|_| RwLock::default()).collect();
     move |nodes| {
         nodes.iter().enumerate().all(|(index, node)| {

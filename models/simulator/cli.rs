@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::cluster::{self, Mutant};
+use crate::cluster::{self, Bug};
 use crate::trace_replay::{self, NodeArguments};
 use crate::{nemesis, recordings};
 use clap::{Args, Subcommand};
@@ -24,7 +24,7 @@ pub enum Command {
         after_help = "Examples:\n  cargo simulator simulate-cluster raft --seeds 10000\n  \
                       cargo simulator simulate-cluster raft --seeds 1 --from 7 --log\n  \
                       cargo simulator simulate-cluster gossip --members 1000\n  \
-                      cargo simulator simulate-cluster log --mutant no-flush"
+                      cargo simulator simulate-cluster log --bug no-flush"
     )]
     SimulateCluster(SimulateArguments),
     /// Simulate scripted faults that stalled clusters in earlier versions.
@@ -85,7 +85,7 @@ pub enum Command {
     #[command(hide = true)]
     RunNode {
         protocol: String,
-        mutant: String,
+        bug: String,
         node: usize,
         controller: SocketAddr,
         data: PathBuf,
@@ -107,11 +107,11 @@ pub struct SimulateArguments {
     #[arg(long)]
     log: bool,
     /// Seed a bug into the runtime.
-    #[arg(long, value_enum, conflicts_with = "mutants")]
-    mutant: Option<Mutant>,
+    #[arg(long, value_enum, conflicts_with = "bugs")]
+    bug: Option<Bug>,
     /// Print how many seeds catch each seeded bug, by protocol.
     #[arg(long)]
-    mutants: bool,
+    bugs: bool,
     #[cfg(feature = "built-in")]
     #[command(flatten)]
     many: crate::many::Arguments,
@@ -240,12 +240,12 @@ fn run(command: Command, registry: &[check::Suite]) -> Result<ExitCode, String> 
         }
         Command::RunNode {
             protocol,
-            mutant,
+            bug,
             node,
             controller,
             data,
         } => {
-            let (_, check) = select(registry, &protocol, Some(mutant))?;
+            let (_, check) = select(registry, &protocol, Some(bug))?;
             let machine = check
                 .world()
                 .encoded_machine(node)
@@ -277,8 +277,8 @@ fn simulate(arguments: SimulateArguments) -> ExitCode {
         seeds,
         from,
         log,
-        mutant,
-        mutants,
+        bug,
+        bugs,
         ..
     } = arguments;
     let seeds = from..from.saturating_add(seeds.unwrap_or(1_000));
@@ -289,13 +289,13 @@ fn simulate(arguments: SimulateArguments) -> ExitCode {
     if protocols.is_empty() {
         protocols.extend(ServedProtocol::ALL);
     }
-    if mutants {
-        print!("{}", cluster::mutant_table(&protocols, &seeds));
+    if bugs {
+        print!("{}", cluster::bug_table(&protocols, &seeds));
         return ExitCode::SUCCESS;
     }
     let mut status = ExitCode::SUCCESS;
     for protocol in protocols {
-        let report = cluster::run_seeds(protocol, seeds.clone(), mutant);
+        let report = cluster::run_seeds(protocol, seeds.clone(), bug);
         let (name, violations) = (protocol.name(), report.violations.len());
         println!(
             "{name}: {} runs, {violations} with a violation",
@@ -314,7 +314,7 @@ fn simulate(arguments: SimulateArguments) -> ExitCode {
             let outcome = cluster::run(cluster::Plan {
                 protocol,
                 seed: seeds.start,
-                mutant,
+                bug,
                 log,
             });
             println!("{}", outcome.log.join("\n"));
@@ -446,11 +446,11 @@ fn run_nemesis(arguments: NemesisArguments) -> Result<ExitCode, String> {
 
 /// Replays the trace of this path, whose last two parts are the protocol and the seeded bug.
 fn replay_trace(registry: &[check::Suite], trace: &Path) -> Result<(), String> {
-    let mutant = trace.file_stem().unwrap_or_default().to_string_lossy();
+    let bug = trace.file_stem().unwrap_or_default().to_string_lossy();
     let folder = trace.parent().and_then(Path::file_name);
-    let protocol = folder.map_or(mutant.clone(), |folder| folder.to_string_lossy());
-    let (protocol, check) = select(registry, &protocol, Some(mutant.to_string()))?;
-    let none = || format!("{mutant} violates nothing, so it has no trace");
+    let protocol = folder.map_or(bug.clone(), |folder| folder.to_string_lossy());
+    let (protocol, check) = select(registry, &protocol, Some(bug.to_string()))?;
+    let none = || format!("{bug} violates nothing, so it has no trace");
     let property = match check.expected {
         check::Expected::Holds { .. } => return Err(none()),
         check::Expected::Unpinned => "the property".into(),
@@ -461,13 +461,13 @@ fn replay_trace(registry: &[check::Suite], trace: &Path) -> Result<(), String> {
     let command = |arguments: &NodeArguments| {
         let mut command = std::process::Command::new(&program);
         command
-            .args(["run-node", protocol.name, &mutant])
+            .args(["run-node", protocol.name, &bug])
             .arg(arguments.node.to_string())
             .arg(arguments.controller.to_string())
             .arg(&arguments.data);
         command
     };
-    println!("{mutant}: {}", check.summary());
+    println!("{bug}: {}", check.summary());
     let count = trace_replay::replay(&script, &command, &mut |step| println!("{step}"))
         .map_err(|error| error.to_string())?;
     println!("{count} processes did the same, byte by byte: {property} is violated here, too");

@@ -17,7 +17,7 @@
 //!
 //! This tests the code between a machine and its environment: no message leaves before the state it
 //! depends on is durable, a restart finds that state again, a reply reaches the client that asked.
-//! The protocols themselves are checked exhaustively elsewhere. [`Mutant`] lists seeded bugs of the
+//! The protocols themselves are checked exhaustively elsewhere. [`Bug`] lists seeded bugs of the
 //! runtime; each is caught.
 
 use std::cmp::Reverse;
@@ -38,6 +38,7 @@ use quorate_server::member::Member;
 use quorate_server::requests::{self, Request};
 use quorate_server::served::{Command, Served, ServedVisitor};
 
+mod bug;
 mod clients;
 mod disk;
 mod endings;
@@ -45,15 +46,14 @@ mod faults;
 mod flush;
 #[cfg(feature = "built-in")]
 mod keys;
-mod mutant;
 mod network;
 mod nodes;
 mod report;
 #[cfg(feature = "built-in")]
 mod scenarios;
 
-pub use mutant::Mutant;
-pub use report::{Report, mutant_table, run_seeds};
+pub use bug::Bug;
+pub use report::{Report, bug_table, run_seeds};
 #[cfg(feature = "built-in")]
 pub use scenarios::Scenario;
 
@@ -91,7 +91,7 @@ pub struct Plan {
     /// The seed of every choice.
     pub seed: u64,
     /// A bug to seed into the runtime.
-    pub mutant: Option<Mutant>,
+    pub bug: Option<Bug>,
     /// Keep a log, and the recordings of all members.
     pub log: bool,
 }
@@ -380,7 +380,7 @@ impl<M: Served> Simulation<M> {
             rates.weights[Fault::BitFlip as usize] = 0;
         }
         let node = |_| Node {
-            disk: SimulatedDisk::new(plan.mutant),
+            disk: SimulatedDisk::new(plan.bug),
             running: None,
             boots: 0,
             paused: false,

@@ -20,7 +20,7 @@ pub use network::{Plan, percentile};
 pub(crate) struct Arguments {
     /// Measure gossip or membership with this many members: the machines alone, without the
     /// runtime.
-    #[arg(long, conflicts_with_all = ["log", "mutant", "mutants"],
+    #[arg(long, conflicts_with_all = ["log", "bug", "bugs"],
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(2..=MEMBERS_MAX))]
     pub(crate) members: Option<usize>,
     /// The percentages of lost datagrams.

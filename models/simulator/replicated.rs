@@ -1,8 +1,8 @@
 //! The world of a state machine that Raft replicates.
 
 use quorate_checker::calls::WorldOf;
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::Node;
+use quorate_checker::state::NodeState;
+use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
 use quorate_machine::protocol::Member;
 use quorate_machine::{NodeId, NodeSet};
@@ -57,14 +57,14 @@ pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> WorldOf<Replicated
         })
         .sometimes(TRANSFERS, |world| {
             world.messages().any(|sent| {
-                let to = world.node(sent.to).and_then(Node::durable);
+                let to = world.node(sent.to).and_then(NodeState::durable);
                 matches!((sent.message, to), (Message::InstallSnapshot { term, chunk }, Some(disk))
                     if term.0 == 1 && disk.term <= *term && disk.log.last() < chunk.position)
             })
         })
 }
 
-fn view<S: StateMachine>(node: &Node<Variant<Member<Replicated<S>>>>) -> View<'_, Whole<S>> {
+fn view<S: StateMachine>(node: &NodeState<Variant<Member<Replicated<S>>>>) -> View<'_, Whole<S>> {
     (
         node.durable(),
         node.up().and_then(|state| state.volatile.raft.as_ref()),

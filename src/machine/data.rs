@@ -58,7 +58,7 @@ impl<T: Data + Default> Durable for T {
 /// ```
 /// quorate_machine::state! {
 ///     enum Message { Write(u64), Stored }
-///     #[derive(Default)] struct Disk { log: Vec<u64> }
+///     #[derive(Default)] struct Durable { log: Vec<u64> }
 /// }
 /// ```
 ///

@@ -27,11 +27,11 @@ pub trait Protocol: Data {
     type Timer: Data;
     /// The state that survives a crash. Use any [`Data`] type with a default, which is rewritten
     /// whole at each change, or implement [`Durable`] to write only the changes.
-    type Disk: Durable;
+    type Durable: Durable;
     /// The state that a crash resets to its default.
-    type Memory: Data + Default;
+    type Volatile: Data + Default;
 
-    /// The version of the formats of `Message` and `Disk`. Raise it when either type changes, so
+    /// The version of the formats of `Message` and `Durable`. Raise it when either type changes, so
     /// that deployed members refuse older datagrams and journals instead of misreading them.
     const VERSION: u32 = 1;
 
@@ -80,9 +80,9 @@ pub struct Node<P: Protocol> {
     /// All nodes, numbered from 0.
     pub members: NodeSet,
     /// The state that survives a crash.
-    pub disk: P::Disk,
+    pub durable: P::Durable,
     /// The state that a crash resets.
-    pub memory: P::Memory,
+    pub volatile: P::Volatile,
     out: Outbox<Member<P>>,
 }
 
@@ -174,8 +174,8 @@ pub struct Member<P> {
 impl<P: Protocol> Member<P> {
     fn run(
         &self,
-        disk: &mut P::Disk,
-        memory: &mut P::Memory,
+        durable: &mut P::Durable,
+        volatile: &mut P::Volatile,
         out: &mut Outbox<Self>,
         handler: impl FnOnce(&mut Node<P>),
     ) {
@@ -184,12 +184,12 @@ impl<P: Protocol> Member<P> {
         let mut node = Node {
             id: self.id,
             members: self.members,
-            disk: take(disk),
-            memory: take(memory),
+            durable: take(durable),
+            volatile: take(volatile),
             out: take(out),
         };
         handler(&mut node);
-        (*disk, *memory, *out) = (node.disk, node.memory, node.out);
+        (*durable, *volatile, *out) = (node.durable, node.volatile, node.out);
     }
 }
 
@@ -198,13 +198,15 @@ impl<P: Protocol> Machine for Member<P> {
     type Message = P::Message;
     type Timer = P::Timer;
     type Event = Numbered<Answer<P::Reply>>;
-    type Durable = P::Disk;
-    type Volatile = P::Memory;
+    type Durable = P::Durable;
+    type Volatile = P::Volatile;
 
-    fn boot(&self, disk: &mut P::Disk, out: &mut Outbox<Self>) -> P::Memory {
-        let mut memory = P::Memory::default();
-        self.run(disk, &mut memory, out, |node| self.protocol.on_start(node));
-        memory
+    fn boot(&self, durable: &mut P::Durable, out: &mut Outbox<Self>) -> P::Volatile {
+        let mut volatile = P::Volatile::default();
+        self.run(durable, &mut volatile, out, |node| {
+            self.protocol.on_start(node);
+        });
+        volatile
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Self::Call, out: &mut Outbox<Self>) {

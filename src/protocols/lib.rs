@@ -23,7 +23,7 @@
 //! - A *world* is one finite model: a few nodes, scripted clients, a budget of faults, and the
 //!   properties to check. Worlds have names such as `commit/coordinator-stays-down`.
 //! - Under **Guarantees**, each phrase in italics is the name of a property that worlds check.
-//! - A *mutant* is a machine with one seeded bug, which some property must catch.
+//! - A *seeded bug* is a deliberate mistake in a machine, which some property must catch.
 //! - An *incarnation* is one run of a node, from a boot to the next crash.
 //! - The *journal* is a node's write-ahead log, which holds the changes of its durable state.
 //! - A *cut* is a network partition, possibly of a single link or in a single direction. A *deaf*

@@ -34,14 +34,14 @@ impl Protocol for Scripted {
     type Reply = u64;
     type Message = ();
     type Timer = ();
-    type Disk = u64;
-    type Memory = ();
+    type Durable = u64;
+    type Volatile = ();
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, call: Script) {
         match call {
             Script::Add(amount) => {
-                node.disk += amount;
-                node.reply(id, node.disk);
+                node.durable += amount;
+                node.reply(id, node.durable);
             }
             Script::Refuse => node.refuse(id),
             Script::GiveUp => node.give_up(id),
@@ -350,25 +350,25 @@ impl Protocol for Gated {
     type Reply = u64;
     type Message = u64;
     type Timer = ();
-    type Disk = GatedDisk;
-    type Memory = Heard;
+    type Durable = GatedDisk;
+    type Volatile = Heard;
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, call: Demand) {
         match call {
             Demand::Write { gate } => {
-                node.disk.writes += 1;
-                node.disk.gate = Some(gate);
+                node.durable.writes += 1;
+                node.durable.gate = Some(gate);
             }
             Demand::Hang { gate } => drop(GATES[gate].lock()),
             Demand::Beat(number) => node.broadcast(number),
             Demand::CountRepeats => {}
         }
-        node.reply(id, node.memory.repeats);
+        node.reply(id, node.volatile.repeats);
     }
 
     fn on_message(&self, node: &mut Node<Self>, _: NodeId, number: u64) {
-        node.memory.repeats += u64::from(number == node.memory.last);
-        node.memory.last = number;
+        node.volatile.repeats += u64::from(number == node.volatile.last);
+        node.volatile.last = number;
     }
 }
 

@@ -17,9 +17,9 @@ impl Drop for Running {
 }
 
 /// The address that `explore` prints for a seeded bug, and the page that a browser shows there.
-fn explore(protocol: &str, mutant: &str) -> (String, String) {
+fn explore(protocol: &str, bug: &str) -> (String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
-    command.args(["explore", protocol, "--mutant", mutant]);
+    command.args(["explore", protocol, "--bug", bug]);
     command.args(["--address", "127.0.0.1:0"]);
     let mut explorer = Running(command.stdout(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(explorer.0.stdout.as_mut().unwrap()).lines();
@@ -32,7 +32,7 @@ fn explore(protocol: &str, mutant: &str) -> (String, String) {
 #[test]
 #[ignore = "needs Chromium"]
 fn the_explorer_names_the_world_and_links_to_its_violation_in_a_browser() {
-    for (protocol, mutant, property, last_step) in [
+    for (protocol, bug, property, last_step) in [
         (
             "raft",
             "figure-8-counted",
@@ -41,8 +41,8 @@ fn the_explorer_names_the_world_and_links_to_its_violation_in_a_browser() {
         ),
         ("backoff", "fair-but-not-random", "Eventually ", "n0"),
     ] {
-        let (address, page) = explore(protocol, mutant);
-        assert!(page.contains(&format!(">{protocol}/{mutant}: ")), "{page}");
+        let (address, page) = explore(protocol, bug);
+        assert!(page.contains(&format!(">{protocol}/{bug}: ")), "{page}");
         assert!(
             !page.contains("Searching") && !page.contains("Reference"),
             "{page}"

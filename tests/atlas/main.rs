@@ -20,7 +20,7 @@ static SITE: LazyLock<PathBuf> = LazyLock::new(|| {
     let all: Vec<_> = registry().into_iter().chain([matrix::protocol()]).collect();
     quorate_models::export(&all, &out).unwrap();
     let traces = quorate_atlas::render(&out, Some(Path::new(ROOT))).unwrap();
-    assert_eq!(traces, all.iter().flat_map(|it| &it.mutants).count());
+    assert_eq!(traces, all.iter().flat_map(|it| &it.bugs).count());
     out.canonicalize().unwrap()
 });
 
@@ -166,7 +166,7 @@ fn the_site_is_small_and_every_link_leads_somewhere() {
         let has_code = !html.contains("class=\"deviation\"") || html.contains("The marked lines");
         assert!(
             has_code,
-            "{path:?}: the check should name its variant of `Mutant`"
+            "{path:?}: the check should name its variant of `Bug`"
         );
     }
     // A cell without a trace is shown as one that holds.
@@ -174,7 +174,7 @@ fn the_site_is_small_and_every_link_leads_somewhere() {
     assert_eq!(refuted.count(), matrix::REFUTED.len());
 }
 
-/// Rendering fails if a bug names no mutant.
+/// Rendering fails if a bug names no seeded bug.
 #[test]
 fn real_bugs_are_distinct_and_have_a_source_a_nearness_and_a_sentence() {
     let html = fs::read_to_string(SITE.join("bugs.html")).unwrap();

@@ -18,7 +18,7 @@ onload = () => {
   expect(!texts(trace, ".node").includes("snapshot"), "constant fields are hidden");
   trace.querySelector("#all").click();
   expect(texts(trace, ".node").includes("snapshot"), "until they are asked for");
-  expect(texts(trace, ".own").includes("CountsOlderTerms") && !texts(trace, "#code").includes("HalfElects"), "the code is this mutant's");
+  expect(texts(trace, ".own").includes("CountsOlderTerms") && !texts(trace, "#code").includes("HalfElects"), "the code is this bug's");
 
   const search = words => {
     Object.assign(start.querySelector("#query"), { value: words }).dispatchEvent(new Event("input"));

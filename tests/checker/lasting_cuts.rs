@@ -15,7 +15,7 @@ state! {
     struct Poll { quorum: usize, is_restless: bool }
     enum Message { Ask(CallId), Echo(CallId), Heartbeat }
     #[derive(Default)]
-    struct Memory {
+    struct Volatile {
         call: Option<CallId>,
         echoes: NodeSet,
         heard: NodeSet,
@@ -29,16 +29,16 @@ impl Protocol for Poll {
     type Reply = ();
     type Message = Message;
     type Timer = ();
-    type Disk = ();
-    type Memory = Memory;
+    type Durable = ();
+    type Volatile = Volatile;
 
     fn on_start(&self, node: &mut Node<Self>) {
         node.set_timer(());
     }
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
-        node.memory.call = Some(id);
-        node.memory.echoes = NodeSet::EMPTY;
+        node.volatile.call = Some(id);
+        node.volatile.echoes = NodeSet::EMPTY;
         for member in node.members {
             node.send(member, Message::Ask(id));
         }
@@ -47,32 +47,32 @@ impl Protocol for Poll {
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
         match message {
             Message::Ask(id) => node.send(from, Message::Echo(id)),
-            Message::Echo(id) if node.memory.call == Some(id) => {
-                node.memory.echoes.insert(from);
-                if node.memory.echoes.len() >= self.quorum {
-                    node.memory.call = None;
+            Message::Echo(id) if node.volatile.call == Some(id) => {
+                node.volatile.echoes.insert(from);
+                if node.volatile.echoes.len() >= self.quorum {
+                    node.volatile.call = None;
                     node.reply(id, ());
                 }
             }
             Message::Echo(_) => {}
             Message::Heartbeat => {
-                node.memory.heard.insert(from);
+                node.volatile.heard.insert(from);
             }
         }
     }
 
     fn on_timer(&self, node: &mut Node<Self>, (): ()) {
-        let heard = std::mem::take(&mut node.memory.heard);
+        let heard = std::mem::take(&mut node.volatile.heard);
         if self.is_restless && heard != node.members {
-            node.memory.epoch = (node.memory.epoch + 1) % 3;
+            node.volatile.epoch = (node.volatile.epoch + 1) % 3;
         }
         for member in node.members {
             node.send(member, Message::Heartbeat);
-            if let Some(id) = node.memory.call {
+            if let Some(id) = node.volatile.call {
                 node.send(member, Message::Ask(id));
             }
         }
-        node.memory.has_ticked = true;
+        node.volatile.has_ticked = true;
         node.set_timer(());
     }
 

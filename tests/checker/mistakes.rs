@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use quorate_checker::check::{Report, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::error::{CheckError, Rule};
-use quorate_checker::mutant::{Mutation, Variant};
 use quorate_checker::prelude::*;
 use quorate_checker::state::Envelope;
+use quorate_checker::variant::{Mutation, Variant};
 use quorate_checker::world::{AnyWorld, Byzantine, INVARIANTS};
 use quorate_machine::protocol::Member;
 use quorate_machine::{Durable, Input, Output};
@@ -72,17 +72,17 @@ impl<D: Durable + Sample, M: Data + Sample, V: Data + Sample> Protocol for Copie
     type Reply = ();
     type Message = M;
     type Timer = ();
-    type Disk = D;
-    type Memory = V;
+    type Durable = D;
+    type Volatile = V;
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, number: u8) {
-        node.disk = D::of(number);
+        node.durable = D::of(number);
         node.broadcast(M::of(number));
         node.reply(id, ());
     }
 
     fn on_message(&self, node: &mut Node<Self>, _: NodeId, _: M) {
-        node.memory = V::of(1);
+        node.volatile = V::of(1);
     }
 }
 
@@ -313,8 +313,8 @@ impl Protocol for Mistake {
     type Reply = u8;
     type Message = u8;
     type Timer = ();
-    type Disk = ();
-    type Memory = bool;
+    type Durable = ();
+    type Volatile = bool;
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
         static COUNTER: AtomicU8 = AtomicU8::new(0);
@@ -343,7 +343,7 @@ impl Protocol for Mistake {
                 node.send(from, message);
             }
         }
-        node.memory = !(*self == Self::OnlyAtN0 && node.id == NodeId(0));
+        node.volatile = !(*self == Self::OnlyAtN0 && node.id == NodeId(0));
         std::hint::black_box(node);
     }
 
@@ -480,8 +480,8 @@ impl Protocol for LateRandom {
     type Reply = ();
     type Message = ();
     type Timer = ();
-    type Disk = u8;
-    type Memory = u16;
+    type Durable = u8;
+    type Volatile = u16;
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
         node.reply(id, ());
@@ -491,11 +491,11 @@ impl Protocol for LateRandom {
     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
 
     fn on_timer(&self, node: &mut Node<Self>, (): ()) {
-        node.memory += 1;
-        if node.memory > 5_200 {
-            node.disk = HashSet::from([1, 2]).into_iter().next().unwrap();
+        node.volatile += 1;
+        if node.volatile > 5_200 {
+            node.durable = HashSet::from([1, 2]).into_iter().next().unwrap();
         }
-        if node.memory < 5_300 {
+        if node.volatile < 5_300 {
             node.set_timer(());
         }
     }

@@ -22,7 +22,7 @@ state! {
         KeepsRequests,
     }
     #[derive(Default)]
-    struct Memory { is_ready: bool, waiting: Option<CallId>, retries: u64, requests: Vec<CallId> }
+    struct Volatile { is_ready: bool, waiting: Option<CallId>, retries: u64, requests: Vec<CallId> }
     enum Timer { Ready, Retry }
 }
 
@@ -31,8 +31,8 @@ impl Protocol for Echo {
     type Reply = u8;
     type Message = CallId;
     type Timer = Timer;
-    type Disk = ();
-    type Memory = Memory;
+    type Durable = ();
+    type Volatile = Volatile;
 
     fn on_start(&self, node: &mut Node<Self>) {
         node.set_timer(Timer::Ready);
@@ -40,7 +40,7 @@ impl Protocol for Echo {
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
         if matches!(
-            (self, node.id.0, node.memory.is_ready),
+            (self, node.id.0, node.volatile.is_ready),
             (Self::Refuses, ..) | (Self::RefusesAtN1, 1, _) | (Self::RefusesAtFirst, _, false)
         ) {
             return node.refuse(id);
@@ -48,13 +48,13 @@ impl Protocol for Echo {
         if node.id == NodeId(0) {
             return node.reply(id, 0);
         }
-        node.memory.waiting = Some(id);
+        node.volatile.waiting = Some(id);
         self.on_timer(node, Timer::Retry);
     }
 
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, id: CallId) {
         let is_awaited = node
-            .memory
+            .volatile
             .waiting
             .take_if(|waiting| *waiting == id)
             .is_some();
@@ -66,8 +66,8 @@ impl Protocol for Echo {
         {
             node.reply(id, 0);
         }
-        if node.id == NodeId(0) && node.memory.is_ready {
-            node.memory
+        if node.id == NodeId(0) && node.volatile.is_ready {
+            node.volatile
                 .requests
                 .extend((*self == Self::KeepsRequests).then_some(id));
             node.send(from, id);
@@ -75,10 +75,10 @@ impl Protocol for Echo {
     }
 
     fn on_timer(&self, node: &mut Node<Self>, timer: Timer) {
-        node.memory.is_ready |= timer == Timer::Ready;
+        node.volatile.is_ready |= timer == Timer::Ready;
         if timer == Timer::Retry {
-            node.memory.retries += u64::from(*self == Self::CountsRetries);
-            if let Some(id) = node.memory.waiting {
+            node.volatile.retries += u64::from(*self == Self::CountsRetries);
+            if let Some(id) = node.volatile.waiting {
                 node.send(NodeId(0), id);
             }
             if *self != Self::AsksOnce {
@@ -373,28 +373,28 @@ impl Protocol for Forwarder {
     type Reply = usize;
     type Message = Forwarded;
     type Timer = CallId;
-    type Disk = Vec<CallId>;
-    type Memory = BTreeSet<CallId>;
+    type Durable = Vec<CallId>;
+    type Volatile = BTreeSet<CallId>;
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
-        node.memory.insert(id);
+        node.volatile.insert(id);
         node.send(NodeId(0), Forwarded::Increment(id));
         node.set_timer(id);
     }
 
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Forwarded) {
         match message {
-            Forwarded::Increment(id) if !node.disk.contains(&id) => {
-                node.disk.push(id);
-                node.send(from, Forwarded::Count(id, node.disk.len()));
+            Forwarded::Increment(id) if !node.durable.contains(&id) => {
+                node.durable.push(id);
+                node.send(from, Forwarded::Count(id, node.durable.len()));
             }
-            Forwarded::Count(id, count) if node.memory.remove(&id) => node.reply(id, count),
+            Forwarded::Count(id, count) if node.volatile.remove(&id) => node.reply(id, count),
             Forwarded::Increment(_) | Forwarded::Count(..) => {}
         }
     }
 
     fn on_timer(&self, node: &mut Node<Self>, id: CallId) {
-        match (node.memory.remove(&id), self.gives_up) {
+        match (node.volatile.remove(&id), self.gives_up) {
             (true, true) => node.give_up(id),
             (true, false) => node.refuse(id),
             (false, _) => {}

@@ -8,7 +8,7 @@ use quorate_checker::trace::replay;
 use quorate_models::reference_models::{Stage, two_phase};
 use quorate_models::register;
 
-/// Walks through a world or a mutant of the register. Returns the trace of a violation, too.
+/// Walks through a world or a seeded bug of the register. Returns the trace of a violation, too.
 fn walk_register(name: &str, seed: u64) -> (Walked, Option<String>) {
     let protocol = register::protocol();
     let check = protocol.check(name).expect("a check of the register");
@@ -21,8 +21,8 @@ fn walk_register(name: &str, seed: u64) -> (Walked, Option<String>) {
 }
 
 #[test]
-fn every_mutant_of_the_register_is_caught() {
-    for check in &register::protocol().mutants {
+fn every_bug_of_the_register_is_caught() {
+    for check in &register::protocol().bugs {
         // A walk is finite, and refutes no property of infinite runs.
         if check.world().properties()[0].kind == Kind::Eventually {
             continue;

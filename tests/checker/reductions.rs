@@ -323,8 +323,8 @@ fn every_reduction_keeps_the_shortest_counterexample() {
         let correct = search_all(&world(Proposers::Correct));
         assert_eq!(decided(&correct)[2..], [(AGREEMENT, false), (CHOSEN, true)]);
         // A proposer that ignores values accepted in earlier rounds.
-        let mutant = search_all(&world(Proposers::Mutant));
-        assert_eq!(decided(&mutant)[2..], [(AGREEMENT, true), (CHOSEN, true)]);
-        assert_eq!(mutant.trace.map(|trace| trace.len()), Some(16));
+        let bug = search_all(&world(Proposers::Bug));
+        assert_eq!(decided(&bug)[2..], [(AGREEMENT, true), (CHOSEN, true)]);
+        assert_eq!(bug.trace.map(|trace| trace.len()), Some(16));
     }
 }

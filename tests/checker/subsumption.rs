@@ -231,7 +231,7 @@ fn a_violation_that_is_too_deep_for_a_shortest_trace_has_a_longer_one() {
 
 #[test]
 fn a_violation_is_reported_even_if_the_search_for_its_trace_is_stopped() {
-    let check = Check::unpinned(|| paxos(2, 3, Proposers::Mutant));
+    let check = Check::unpinned(|| paxos(2, 3, Proposers::Bug));
     let settings = Settings {
         options: subsuming(),
         ..Settings::default()
@@ -287,7 +287,7 @@ fn run(check: &Check, options: Options) -> Report {
 #[test]
 fn a_longer_trace_has_no_needless_step_and_says_that_it_may_not_be_shortest() {
     let acceptors = NodeSet::first(5).difference(NodeSet::first(2));
-    let world = move || paxos(2, 3, Proposers::Mutant).symmetric(acceptors);
+    let world = move || paxos(2, 3, Proposers::Bug).symmetric(acceptors);
     let check = Check::violates(AGREEMENT, None, world);
     let stop = Stop::AtViolation;
     let quickly = Options {

@@ -9,7 +9,7 @@ use quorate_checker::brute_force::{Counts, count};
 use quorate_checker::engine::{Options, example, ignore_progress, search};
 use quorate_checker::ghost::{Ghost, NoGhost};
 use quorate_checker::property::Kind;
-use quorate_checker::state::Node;
+use quorate_checker::state::NodeState;
 use quorate_checker::symmetry::{Permutation, obligations};
 use quorate_checker::trace::replay;
 use quorate_checker::value::fingerprint;
@@ -232,7 +232,7 @@ impl Plan {
     }
 }
 
-fn favourite(node: &Node<Unbiased>) -> Option<NodeId> {
+fn favourite(node: &NodeState<Unbiased>) -> Option<NodeId> {
     node.up().and_then(|state| state.volatile.favourite)
 }
 

@@ -10,7 +10,7 @@ use quorate_checker::brute_force::count;
 use quorate_checker::engine::{Options, Outcome, Stop, Verdict, ignore_progress, search};
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::reference::Reference;
-use quorate_checker::state::{Bug, Envelope, WorldState};
+use quorate_checker::state::{Envelope, FailureKind, WorldState};
 use quorate_checker::trace::{Source, page, replay};
 use quorate_checker::value::{AnyValue, fingerprint};
 use quorate_checker::world::{AnyWorld, Byzantine, Disk, NO_PANIC, World};
@@ -207,7 +207,9 @@ fn a_panic_is_a_violation_with_a_trace() {
     assert!(page.contains("n1 panics: assertion"), "{page}");
     let (end, _) = replay(&world, path).pop().expect("a path has an end");
     let failure = end.environment.failure.expect("the panic is in the state");
-    assert!(matches!(&failure.bug, Bug::Panic(words) if words.contains("a forbidden count")));
+    assert!(
+        matches!(&failure.bug, FailureKind::Panic(words) if words.contains("a forbidden count"))
+    );
 }
 
 /// Whether node 0 may have sent a count that its disk has lost.

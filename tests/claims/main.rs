@@ -1,9 +1,9 @@
 //! Every claim of the registry as a test of its own: `cargo test raft`, `cargo test raft::crash`.
 //!
 //! - A world must be exhausted with every property kept, in exactly the expected number of states.
-//! - A mutant must violate its property in exactly the expected number of steps, and the trace must
-//!   be the file in `traces/`. With `BLESS=1` in the environment the file is written instead; read
-//!   it before you commit it.
+//! - A seeded bug must violate its property in exactly the expected number of steps, and the trace
+//!   must be the file in `traces/`. With `BLESS=1` in the environment the file is written instead;
+//!   read it before you commit it.
 //! - The reductions that the worlds use must discharge their obligations, and pass an audit in each
 //!   world. Small worlds are counted again by brute force.
 //! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
@@ -141,9 +141,9 @@ fn run(protocol: &Suite, place: usize) -> Result<(), Failed> {
     }
 }
 
-fn trace_of(protocol: &Suite, mutant: &str) -> PathBuf {
+fn trace_of(protocol: &Suite, bug: &str) -> PathBuf {
     let folder = root().join("tests/traces").join(protocol.name);
-    folder.join(format!("{mutant}.txt"))
+    folder.join(format!("{bug}.txt"))
 }
 
 /// The tests of what is written of the registry.
@@ -151,8 +151,8 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let mut trials = Vec::new();
     let shared = Arc::clone(registry);
     trials.push(Trial::test(
-        "documents::every trace has a mutant",
-        move || every_trace_has_a_mutant(&shared),
+        "documents::every trace has a seeded bug",
+        move || every_trace_has_a_bug(&shared),
     ));
     let shared = Arc::clone(registry);
     trials.push(Trial::test(
@@ -186,11 +186,11 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     trials
 }
 
-fn every_trace_has_a_mutant(registry: &[Suite]) -> Result<(), Failed> {
+fn every_trace_has_a_bug(registry: &[Suite]) -> Result<(), Failed> {
     let mut expected = BTreeSet::new();
     for protocol in registry {
-        let mutants = protocol.mutants.iter();
-        expected.extend(mutants.map(|mutant| trace_of(protocol, &mutant.name())));
+        let bugs = protocol.bugs.iter();
+        expected.extend(bugs.map(|bug| trace_of(protocol, &bug.name())));
     }
     for folder in fs::read_dir(root().join("tests/traces"))? {
         let folder = folder?.path();
@@ -200,7 +200,7 @@ fn every_trace_has_a_mutant(registry: &[Suite]) -> Result<(), Failed> {
         for file in fs::read_dir(&folder)? {
             let file = file?.path();
             if file.extension().is_some_and(|kind| kind == "txt") && !expected.contains(&file) {
-                return Err(format!("{} is of no mutant: remove it", file.display()).into());
+                return Err(format!("{} is of no seeded bug: remove it", file.display()).into());
             }
         }
     }

@@ -99,7 +99,7 @@ fn covers_everything(registry: &[Suite]) -> Result<(), Failed> {
             require(faults.iter().any(|it| it.byzantine > 0), "a Byzantine node");
         }
         if protocol.name == "raft" {
-            let mut confirmed = protocol.mutants.iter().filter(|it| violates_safety(it));
+            let mut confirmed = protocol.bugs.iter().filter(|it| violates_safety(it));
             let has_byzantine = confirmed.any(|it| it.world().fault_budget().byzantine > 0);
             require(has_byzantine, "a seeded bug with a Byzantine node");
         }

@@ -136,7 +136,7 @@ pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
 
 const DEEP: &str = "[deep](../../deep/README.md)";
 
-/// The worlds and the mutants of a protocol.
+/// The worlds and the seeded bugs of a protocol.
 pub(super) fn page(protocol: &Suite) -> String {
     let mut text = format!("# {}\n\n{}.\n", protocol.name, protocol.summary);
     if !protocol.worlds.is_empty() {
@@ -145,19 +145,15 @@ pub(super) fn page(protocol: &Suite) -> String {
     text += "\n## Seeded bugs\n\nEach violates a property; the trace is a shortest one. \
         `cargo test stateright` confirms those that violate a safety property.\n\n\
         | bug | | violates | steps | stateright |\n|---|---|---|---:|---|\n";
-    for mutant in &protocol.mutants {
-        if let Expected::Violates { property, steps } = mutant.expected {
-            let (name, summary) = (mutant.name(), mutant.summary());
-            let deep = match mutant.depth {
+    for bug in &protocol.bugs {
+        if let Expected::Violates { property, steps } = bug.expected {
+            let (name, summary) = (bug.name(), bug.summary());
+            let deep = match bug.depth {
                 Depth::Default => String::new(),
                 Depth::Deep => format!(" ({DEEP})"),
             };
             let steps = steps.map(|steps| steps.to_string()).unwrap_or_default();
-            let mark = if violates_safety(mutant) {
-                "confirms"
-            } else {
-                ""
-            };
+            let mark = if violates_safety(bug) { "confirms" } else { "" };
             let _ = writeln!(
                 text,
                 "| [`{name}`]({name}.txt){deep} | {summary} | *{property}* | {steps} | {mark} |"

@@ -17,7 +17,7 @@ fn small() -> Suite {
     protocol.worlds.retain(|check| {
         ["clients-apart", "two-replicas", "five", "read-one"].contains(&check.name().as_str())
     });
-    protocol.mutants.retain(|check| {
+    protocol.bugs.retain(|check| {
         ["no-retries", "no-write-back", "disjoint-quorums"].contains(&check.name().as_str())
     });
     protocol
@@ -31,7 +31,7 @@ fn large() -> Suite {
         name: "large",
         summary: "two-phase commit with ten resource managers",
         worlds: vec![Check::holds(61_515_776, 512_802_818, || two_phase(10))],
-        mutants: Vec::new(),
+        bugs: Vec::new(),
         obligations: Vec::new(),
     }
 }

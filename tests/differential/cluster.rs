@@ -8,7 +8,7 @@ use quorate_protocols::consensus::raft::{Flow, Message};
 
 use crate::history::{History, Property, Violation};
 use crate::member::{Effects, Kind, Member, MemberState, Settings, command};
-use crate::ours::{Mutant, Ours};
+use crate::ours::{Bug, Ours};
 use crate::theirs::Theirs;
 use crate::translation::{AnyMessage, HEARTBEAT, round_trips};
 
@@ -20,16 +20,16 @@ const IN_FLIGHT_MAX: usize = 40;
 const RECOVERY_DELIVERIES_MAX: usize = 10_000;
 
 impl Kind {
-    /// A follower in this state, as it is after a restart. The mutant applies only to ours.
+    /// A follower in this state, as it is after a restart. The seeded bug applies only to ours.
     pub fn member(
         self,
         me: NodeId,
         settings: Settings,
-        mutant: Option<Mutant>,
+        bug: Option<Bug>,
         seen: &MemberState,
     ) -> Box<dyn Member> {
         match self {
-            Self::Ours => Box::new(Ours::at(me, settings, mutant, seen)),
+            Self::Ours => Box::new(Ours::at(me, settings, bug, seen)),
             Self::Theirs => Box::new(Theirs::at(me, settings, seen)),
         }
     }
@@ -48,13 +48,13 @@ pub struct Plan {
     /// The percentage of deliveries that record the oldest message, not a random one.
     in_order: u32,
     /// The seeded bug, and the member that has it.
-    pub mutant: Option<(Mutant, usize)>,
+    pub bug: Option<(Bug, usize)>,
 }
 
 impl Plan {
     /// Three or five members, each of either kind. The first of ours, if there is one, is the
-    /// mutant.
-    pub fn of(seed: u64, mutant: Option<Mutant>) -> Self {
+    /// seeded bug.
+    pub fn of(seed: u64, bug: Option<Bug>) -> Self {
         let mut rng = Rng::with_seed(seed);
         let members = if rng.bool() { 3 } else { 5 };
         let flow = match rng.u32(..3) {
@@ -77,7 +77,7 @@ impl Plan {
             campaigns: rng.u32(2..=8),
             crashes: rng.u32(1..=4),
             in_order: rng.u32(..90),
-            mutant: mutant.zip(first),
+            bug: bug.zip(first),
             kinds,
         }
     }
@@ -184,14 +184,9 @@ pub fn run(plan: &Plan) -> Result<Counts, Violation> {
 impl Cluster {
     fn new(plan: &Plan) -> Self {
         let member = |(place, kind): (usize, &Kind)| {
-            let mutant = plan.mutant.filter(|(_, who)| *who == place);
-            let mutant = mutant.map(|(mutant, _)| mutant);
-            kind.member(
-                node_id(place),
-                plan.settings,
-                mutant,
-                &MemberState::default(),
-            )
+            let bug = plan.bug.filter(|(_, who)| *who == place);
+            let bug = bug.map(|(bug, _)| bug);
+            kind.member(node_id(place), plan.settings, bug, &MemberState::default())
         };
         Self {
             members: plan.kinds.iter().enumerate().map(member).collect(),

@@ -57,6 +57,6 @@ pub mod translation;
 pub use cluster::{Counts, Plan, run};
 pub use history::{Property, Violation};
 pub use member::{Effects, Kind, Member, MemberState, Settings};
-pub use ours::{Mutant, Ours};
+pub use ours::{Bug, Ours};
 pub use theirs::Theirs;
 pub use tikv::Tikv;

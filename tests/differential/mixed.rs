@@ -1,7 +1,7 @@
 //! Members of both kinds in one cluster agree on what is committed.
 
 use quorate_differential::translation::{AnyMessage, round_trips, their_id};
-use quorate_differential::{Counts, Mutant, Plan, Property, run};
+use quorate_differential::{Bug, Counts, Plan, Property, run};
 use quorate_machine::NodeId;
 use raft::eraftpb::{self, MessageType};
 
@@ -47,69 +47,66 @@ fn members_of_both_kinds_agree_on_what_is_committed() {
     );
 }
 
-/// Asserts that the mutant violates the property within 500 seeds.
+/// Asserts that the seeded bug violates the property within 500 seeds.
 #[track_caller]
-fn violates(property: Property, mutant: Mutant) {
+fn violates(property: Property, bug: Bug) {
     let violates = |seed: &u64| {
-        run(&Plan::of(*seed, Some(mutant))).is_err_and(|violation| violation.property == property)
+        run(&Plan::of(*seed, Some(bug))).is_err_and(|violation| violation.property == property)
     };
-    assert!((0..500).any(|seed| violates(&seed)), "{mutant:?}");
+    assert!((0..500).any(|seed| violates(&seed)), "{bug:?}");
 }
 
 #[test]
 fn election_safety_is_violated_if_a_member_votes_twice() {
-    violates(Property::ElectionSafety, Mutant::VotesTwice);
+    violates(Property::ElectionSafety, Bug::VotesTwice);
 }
 
 #[test]
 fn election_safety_is_violated_if_a_member_counts_late_votes() {
-    violates(Property::ElectionSafety, Mutant::CountsLateVotes);
+    violates(Property::ElectionSafety, Bug::CountsLateVotes);
 }
 
 #[test]
 fn log_matching_is_violated_if_a_member_appends_blindly() {
-    violates(Property::LogMatching, Mutant::NoConsistencyCheck);
+    violates(Property::LogMatching, Bug::NoConsistencyCheck);
 }
 
 #[test]
 fn leader_completeness_is_violated_if_a_member_votes_for_any_log() {
-    violates(Property::LeaderCompleteness, Mutant::VotesForAnyLog);
+    violates(Property::LeaderCompleteness, Bug::VotesForAnyLog);
 }
 
 #[test]
 fn state_machine_safety_is_violated_if_a_member_commits_its_tail() {
-    violates(Property::StateMachineSafety, Mutant::CommitsItsTail);
+    violates(Property::StateMachineSafety, Bug::CommitsItsTail);
 }
 
 #[test]
 fn committed_entries_survive_is_violated_if_a_member_acknowledges_without_appending() {
     violates(
         Property::CommittedEntriesSurvive,
-        Mutant::AcknowledgesWithoutAppending,
+        Bug::AcknowledgesWithoutAppending,
     );
 }
 
 #[test]
 fn committed_entries_survive_is_violated_if_a_member_overestimates_a_match_index() {
-    violates(
-        Property::CommittedEntriesSurvive,
-        Mutant::MatchIndexOffByOne,
-    );
+    violates(Property::CommittedEntriesSurvive, Bug::MatchIndexOffByOne);
 }
 
 #[test]
 fn committed_entries_survive_is_violated_if_a_member_forgets() {
-    violates(Property::CommittedEntriesSurvive, Mutant::NothingPersisted);
+    violates(Property::CommittedEntriesSurvive, Bug::NothingPersisted);
 }
 
 #[test]
 fn a_leader_commits_is_violated_if_a_member_never_acknowledges() {
-    violates(Property::ALeaderCommits, Mutant::NeverAcknowledges);
+    violates(Property::ALeaderCommits, Bug::NeverAcknowledges);
 }
 
 #[test]
 fn a_panic_is_caught() {
-    violates(Property::NoPanic, Mutant::Panics);
+    violates(Property::NoPanic, Bug::Panics);
 }
 
 #[test]

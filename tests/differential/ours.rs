@@ -1,4 +1,4 @@
-//! A member that runs our Raft, and its mutants.
+//! A member that runs our Raft, and its seeded bugs.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -16,7 +16,7 @@ use crate::translation::AnyMessage;
 
 /// A seeded bug. Each changes the inputs, the outputs or the disk of the correct machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutant {
+pub enum Bug {
     VotesTwice,
     VotesForAnyLog,
     /// Appends entries wherever its log ends, and acknowledges them at the intended index.
@@ -41,7 +41,7 @@ pub struct Ours {
     /// The result of all persisted changes.
     disk: Durable,
     timers: BTreeSet<Timer>,
-    mutant: Option<Mutant>,
+    bug: Option<Bug>,
 }
 
 /// Our machine, with only the features whose messages can be translated.
@@ -75,9 +75,9 @@ impl Member for Ours {
 
     fn receive(&mut self, from: NodeId, message: AnyMessage) -> Effects {
         let message = message.into_ours();
-        match self.mutant {
+        match self.bug {
             None => self.step(Input::Message { from, message }),
-            Some(mutant) => self.mutate_input(mutant, from, message),
+            Some(bug) => self.mutate_input(bug, from, message),
         }
     }
 
@@ -105,7 +105,7 @@ impl Member for Ours {
     }
 
     fn restart(&mut self) -> Effects {
-        if self.mutant == Some(Mutant::NothingPersisted) {
+        if self.bug == Some(Bug::NothingPersisted) {
             self.disk = Durable::default();
         }
         let Step { state, sealed } = quorate_machine::boot(&self.machine, self.disk.clone());
@@ -128,7 +128,7 @@ impl Member for Ours {
 
 impl Ours {
     /// A follower in this state.
-    pub fn at(me: NodeId, settings: Settings, mutant: Option<Mutant>, seen: &MemberState) -> Self {
+    pub fn at(me: NodeId, settings: Settings, bug: Option<Bug>, seen: &MemberState) -> Self {
         let machine = machine(me, settings);
         let mut log = Log::default();
         for entry in &seen.log {
@@ -146,7 +146,7 @@ impl Ours {
             state,
             disk,
             timers: BTreeSet::new(),
-            mutant,
+            bug,
         };
         ours.persist(sealed);
         ours.commit(seen.commit);
@@ -164,7 +164,7 @@ impl Ours {
     fn step(&mut self, input: Input<Raft>) -> Effects {
         let Step { state, sealed } =
             quorate_machine::step(&self.machine, self.state.clone(), input);
-        let holds = self.mutant.is_some() || self.machine.holds(&state);
+        let holds = self.bug.is_some() || self.machine.holds(&state);
         assert!(holds, "{state:?}");
         self.state = state;
         self.persist(sealed)
@@ -216,26 +216,26 @@ impl Ours {
         self.state.durable.log.last()
     }
 
-    fn mutate_input(&mut self, mutant: Mutant, from: NodeId, mut message: Message) -> Effects {
-        match (mutant, &mut message) {
-            (Mutant::VotesTwice, Message::RequestVote { .. }) => self.state.durable.vote = None,
-            (Mutant::Panics, Message::RequestVote { .. }) => panic!("the seeded bug"),
-            (Mutant::VotesForAnyLog, Message::RequestVote { last, .. }) => {
+    fn mutate_input(&mut self, bug: Bug, from: NodeId, mut message: Message) -> Effects {
+        match (bug, &mut message) {
+            (Bug::VotesTwice, Message::RequestVote { .. }) => self.state.durable.vote = None,
+            (Bug::Panics, Message::RequestVote { .. }) => panic!("the seeded bug"),
+            (Bug::VotesForAnyLog, Message::RequestVote { last, .. }) => {
                 *last = self.last().max(*last);
             }
-            (Mutant::CountsLateVotes, Message::Vote { term }) => *term = self.state.durable.term,
-            (Mutant::MatchIndexOffByOne, Message::Appended { matching, .. }) => {
+            (Bug::CountsLateVotes, Message::Vote { term }) => *term = self.state.durable.term,
+            (Bug::MatchIndexOffByOne, Message::Appended { matching, .. }) => {
                 *matching = matching.next().min(self.last().index);
             }
-            (Mutant::GoesBackTooFar, Message::Conflict { hint, .. }) => {
+            (Bug::GoesBackTooFar, Message::Conflict { hint, .. }) => {
                 *hint = Position::default();
             }
-            (Mutant::IgnoresLaterTerm, Message::Stale { .. }) => return Effects::default(),
+            (Bug::IgnoresLaterTerm, Message::Stale { .. }) => return Effects::default(),
             (
-                Mutant::NoConsistencyCheck
-                | Mutant::AcknowledgesWithoutAppending
-                | Mutant::CommitsItsTail
-                | Mutant::NeverAcknowledges,
+                Bug::NoConsistencyCheck
+                | Bug::AcknowledgesWithoutAppending
+                | Bug::CommitsItsTail
+                | Bug::NeverAcknowledges,
                 Message::AppendEntries {
                     previous,
                     entries,
@@ -244,14 +244,14 @@ impl Ours {
                 },
             ) => {
                 let (matched, until) = (previous.index.0 + entries.len() as u64, *commit);
-                if mutant == Mutant::NoConsistencyCheck && !entries.is_empty() {
+                if bug == Bug::NoConsistencyCheck && !entries.is_empty() {
                     *previous = self.last();
                 }
-                if mutant == Mutant::AcknowledgesWithoutAppending {
+                if bug == Bug::AcknowledgesWithoutAppending {
                     entries.clear();
                 }
                 let effects = self.step(Input::Message { from, message });
-                return self.mutate_output(mutant, effects, matched, until);
+                return self.mutate_output(bug, effects, matched, until);
             }
             _ => {}
         }
@@ -261,32 +261,32 @@ impl Ours {
     /// Changes the effects of an `AppendEntries` that ends at `matched`.
     fn mutate_output(
         &mut self,
-        mutant: Mutant,
+        bug: Bug,
         mut effects: Effects,
         matched: u64,
         commit: Index,
     ) -> Effects {
-        match mutant {
-            Mutant::NoConsistencyCheck | Mutant::AcknowledgesWithoutAppending => {
+        match bug {
+            Bug::NoConsistencyCheck | Bug::AcknowledgesWithoutAppending => {
                 for (_, message) in &mut effects.sent {
                     if let AnyMessage::Ours(Message::Appended { matching, .. }) = message {
                         *matching = Index(matched);
                     }
                 }
             }
-            Mutant::CommitsItsTail => {
+            Bug::CommitsItsTail => {
                 let more: Vec<(u64, Entry)> = self.commit(commit.0).committed;
                 effects.committed.extend(more);
             }
-            Mutant::NeverAcknowledges => effects.sent.clear(),
-            Mutant::VotesTwice
-            | Mutant::VotesForAnyLog
-            | Mutant::NothingPersisted
-            | Mutant::Panics
-            | Mutant::CountsLateVotes
-            | Mutant::MatchIndexOffByOne
-            | Mutant::GoesBackTooFar
-            | Mutant::IgnoresLaterTerm => {}
+            Bug::NeverAcknowledges => effects.sent.clear(),
+            Bug::VotesTwice
+            | Bug::VotesForAnyLog
+            | Bug::NothingPersisted
+            | Bug::Panics
+            | Bug::CountsLateVotes
+            | Bug::MatchIndexOffByOne
+            | Bug::GoesBackTooFar
+            | Bug::IgnoresLaterTerm => {}
         }
         effects
     }

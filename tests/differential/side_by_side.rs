@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use quorate_differential::member::command;
 use quorate_differential::translation::AnyMessage;
-use quorate_differential::{Kind, Member, MemberState, Mutant, Settings};
+use quorate_differential::{Bug, Kind, Member, MemberState, Settings};
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::{Entry, Flow, Index, Message, Position, Term};
 
@@ -107,14 +107,14 @@ struct Pair {
 }
 
 impl Pair {
-    fn at(settings: Settings, seen: &MemberState, mutant: Option<Mutant>) -> Self {
+    fn at(settings: Settings, seen: &MemberState, bug: Option<Bug>) -> Self {
         let members = [Kind::Ours, Kind::Theirs];
-        let members = members.map(|kind| kind.member(ME, settings, mutant, seen));
+        let members = members.map(|kind| kind.member(ME, settings, bug, seen));
         Self { members }
     }
 
-    fn with_role(role: Role, seen: &MemberState, mutant: Option<Mutant>) -> Self {
-        let mut pair = Self::at(THREE, seen, mutant);
+    fn with_role(role: Role, seen: &MemberState, bug: Option<Bug>) -> Self {
+        let mut pair = Self::at(THREE, seen, bug);
         match role {
             Role::Follower => {}
             Role::Following => {
@@ -309,22 +309,22 @@ fn both_know_which_answers_are_theirs() {
 }
 
 #[test]
-fn every_mutant_differs() {
-    type Compare = fn(Option<Mutant>) -> Result<Cases, String>;
-    let mutant: [(Mutant, Compare); 11] = [
-        (Mutant::VotesTwice, candidates),
-        (Mutant::VotesForAnyLog, candidates),
-        (Mutant::NoConsistencyCheck, leaders),
-        (Mutant::AcknowledgesWithoutAppending, leaders),
-        (Mutant::CommitsItsTail, leaders),
-        (Mutant::NeverAcknowledges, leaders),
-        (Mutant::MatchIndexOffByOne, acknowledgements),
-        (Mutant::GoesBackTooFar, conflicts),
-        (Mutant::GoesBackTooFar, gaps),
-        (Mutant::CountsLateVotes, votes),
-        (Mutant::IgnoresLaterTerm, answers),
+fn every_bug_differs() {
+    type Compare = fn(Option<Bug>) -> Result<Cases, String>;
+    let bug: [(Bug, Compare); 11] = [
+        (Bug::VotesTwice, candidates),
+        (Bug::VotesForAnyLog, candidates),
+        (Bug::NoConsistencyCheck, leaders),
+        (Bug::AcknowledgesWithoutAppending, leaders),
+        (Bug::CommitsItsTail, leaders),
+        (Bug::NeverAcknowledges, leaders),
+        (Bug::MatchIndexOffByOne, acknowledgements),
+        (Bug::GoesBackTooFar, conflicts),
+        (Bug::GoesBackTooFar, gaps),
+        (Bug::CountsLateVotes, votes),
+        (Bug::IgnoresLaterTerm, answers),
     ];
-    for (mutant, compare) in mutant {
-        assert!(compare(Some(mutant)).is_err(), "{mutant:?}");
+    for (bug, compare) in bug {
+        assert!(compare(Some(bug)).is_err(), "{bug:?}");
     }
 }

@@ -6,7 +6,7 @@ use raft::eraftpb;
 use raft::storage::MemStorage;
 use raft::{Config, RawNode, StateRole};
 
-use crate::application::{Disk, Host};
+use crate::application::{Durable, Host};
 use crate::member::{Effects, Kind, Member, MemberState, Settings};
 use crate::translation::{
     AnyMessage, add_commit_term, encoded, node, our_entry, their_entry, their_id,
@@ -18,7 +18,7 @@ pub struct Theirs {
     host: Host,
 }
 
-fn boot(me: NodeId, settings: Settings, disk: Disk) -> Host {
+fn boot(me: NodeId, settings: Settings, disk: Durable) -> Host {
     let inflight = match settings.flow {
         Flow::StopAndWait => 1,
         Flow::Pipelined { messages_max } => messages_max as usize,
@@ -70,7 +70,7 @@ impl Member for Theirs {
     }
 
     fn restart(&mut self) -> Effects {
-        let mut disk = self.host.disk();
+        let mut disk = self.host.durable();
         // Here the state machine is in memory, so the committed entries are applied again.
         disk.applied.clear();
         self.host = boot(self.me, self.settings, disk);
@@ -92,7 +92,7 @@ impl Member for Theirs {
 impl Theirs {
     pub fn at(me: NodeId, settings: Settings, seen: &MemberState) -> Self {
         let ids = NodeSet::first(settings.members).iter().map(their_id);
-        let mut disk = Disk::new(ids);
+        let mut disk = Durable::new(ids);
         let entries = (1..).zip(&seen.log);
         let entries = entries.map(|(index, entry)| their_entry(index, entry));
         disk.log = entries.collect();

@@ -6,7 +6,7 @@ use quorate_raft_kit::{
 use raft::eraftpb::{ConfChangeTransition, ConfChangeType, Entry, EntryType, Message, MessageType};
 use raft::{Config, ReadOnlyOption, StateRole};
 
-use crate::application::{Disk, Host, number};
+use crate::application::{Durable, Host, number};
 
 /// An election timeout that ticks never reach: the schedule says who campaigns, and when.
 const NEVER: usize = 1000;
@@ -40,7 +40,7 @@ impl Host {
         use ConfChangeType::{AddLearnerNode, RemoveNode};
         let node = &mut self.node;
         match input {
-            Input::Boot => *self = Self::start(settings(node.raft.id, config), self.disk())?,
+            Input::Boot => *self = Self::start(settings(node.raft.id, config), self.durable())?,
             Input::Message { body, .. } => node.step(body)?,
             Input::Timeout {
                 timer: Timer::Heartbeat,
@@ -71,11 +71,11 @@ impl Host {
 
     fn state(&self, config: &kit::Config) -> State {
         let raft = &self.node.raft;
-        let Disk {
+        let Durable {
             compacted: (base, base_term),
             log,
             ..
-        } = self.disk();
+        } = self.durable();
         let members = raft.prs().conf().to_conf_state();
         let ids = |ids: &[u64]| ids.iter().map(|id| *id as Id - 1).collect();
         let matched = |id| raft.prs().get(id).map_or(0, |it| it.matched as usize);
@@ -150,7 +150,7 @@ impl Driver for Tikv {
     }
 
     fn create(&self, id: Id, config: &kit::Config) -> Self::Node {
-        let disk = Disk::new(config.voters.iter().copied().map(their_id));
+        let disk = Durable::new(config.voters.iter().copied().map(their_id));
         let host = Host::start(settings(their_id(id), config), disk);
         (host.expect("the configuration is sound"), config.clone())
     }

@@ -44,7 +44,7 @@ impl Library for Scripted {
     type Call = usize;
     type Message = Packet;
     type Timer = u8;
-    type Disk = ();
+    type Durable = ();
     type View = usize;
 
     fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Core> {
@@ -359,7 +359,7 @@ fn the_verdict_names_a_comparison_by_debug() {
         type Call = ();
         type Message = ByDebug<Packet>;
         type Timer = ();
-        type Disk = ();
+        type Durable = ();
         type View = ();
 
         fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible {

@@ -18,7 +18,7 @@ impl Library for Pair {
     type Call = Call;
     type Message = Vec<Entry>;
     type Timer = ();
-    type Disk = Vec<Entry>;
+    type Durable = Vec<Entry>;
     type View = View;
 
     fn start(&self, disk: Option<Vec<Entry>>, io: &mut Io<Self>) -> Fallible<Replica> {
@@ -55,7 +55,7 @@ impl Library for Pair {
         Ok(())
     }
 
-    fn disk(&self, replica: &Replica) -> Option<Vec<Entry>> {
+    fn durable(&self, replica: &Replica) -> Option<Vec<Entry>> {
         Some(replica.log.clone())
     }
 

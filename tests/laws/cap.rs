@@ -13,12 +13,12 @@ use quorate_protocols::values::kv::Records;
 use super::kv::strategies::{self, records, request_id};
 use crate::prelude::*;
 
-struct Node {
+struct Simulated {
     machine: Cap,
     state: State<Cap>,
 }
 
-impl Node {
+impl Simulated {
     fn new(me: u64, members: usize, setting: Setting) -> Self {
         let machine = Cap {
             me: NodeId(me),
@@ -56,7 +56,7 @@ fn get(call_id: CallId, key: &str) -> Input<Cap> {
 
 #[test]
 fn ap_answers_in_the_same_step_and_sends_nothing() {
-    let mut node = Node::new(0, 3, Setting::AP);
+    let mut node = Simulated::new(0, 3, Setting::AP);
     let (call_id, key) = (2, "x".to_owned());
     let steps = [
         (put(0, "x", "A"), None),
@@ -85,7 +85,7 @@ fn ap_answers_in_the_same_step_and_sends_nothing() {
 /// A put that no member was sent never takes effect; one that some member was sent may.
 #[test]
 fn a_refusal_says_whether_the_put_may_still_take_effect() {
-    let mut node = Node::new(0, 3, Setting::CP);
+    let mut node = Simulated::new(0, 3, Setting::CP);
     let effect = |events: &[Event]| match events {
         [
             Event::Refused {
@@ -114,7 +114,7 @@ fn a_refusal_says_whether_the_put_may_still_take_effect() {
 
 #[test]
 fn a_cluster_of_one_leads_itself() {
-    let mut node = Node::new(0, 1, Setting::CP);
+    let mut node = Simulated::new(0, 1, Setting::CP);
     assert!(matches!(
         node.events(put(0, "x", "A"))[..],
         [Event::Elected { .. }, Event::Done { call_id: 0, .. }]
@@ -131,7 +131,7 @@ fn a_cluster_of_one_leads_itself() {
 
 #[test]
 fn calls_beyond_the_limits_are_refused_at_once() {
-    let mut node = Node::new(0, 3, Setting::CP);
+    let mut node = Simulated::new(0, 3, Setting::CP);
     let mut refusal = |input| match node.events(input)[..] {
         [
             Event::Refused {
@@ -155,7 +155,10 @@ fn calls_beyond_the_limits_are_refused_at_once() {
 
 #[test]
 fn anti_entropy_sends_everything_in_batches_that_fit_a_datagram() {
-    let (mut one, mut other) = (Node::new(0, 3, Setting::AP), Node::new(1, 3, Setting::AP));
+    let (mut one, mut other) = (
+        Simulated::new(0, 3, Setting::AP),
+        Simulated::new(1, 3, Setting::AP),
+    );
     for call_id in 0..30 {
         one.give(put(call_id, &(call_id + 10).to_string(), &"v".repeat(200)));
     }

@@ -1,5 +1,5 @@
 //! Convergent values: the laws of their joins, and all short runs of two replicas against an
-//! oracle. Mutants violate each.
+//! oracle. Seeded bugs violate each.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -170,7 +170,7 @@ impl Type for MvRegister<i128> {
     }
 }
 
-/// A mutant: a counter whose merge is a sum.
+/// A seeded bug: a counter whose merge is a sum.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Summed(i128);
 
@@ -190,7 +190,7 @@ impl Type for Summed {
     }
 }
 
-/// A mutant: a counter that is one number, whose merge is the maximum.
+/// A seeded bug: a counter that is one number, whose merge is the maximum.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct LargerSum(i128);
 
@@ -210,7 +210,7 @@ impl Type for LargerSum {
     }
 }
 
-/// A mutant: a set whose removes cover all adds, and not only those that they had seen.
+/// A seeded bug: a set whose removes cover all adds, and not only those that they had seen.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct NoDots {
     added: bool,
@@ -241,7 +241,7 @@ impl Type for NoDots {
     }
 }
 
-/// A mutant: a register in which the last value to arrive wins.
+/// A seeded bug: a register in which the last value to arrive wins.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct ReceiveTime(Option<i128>);
 
@@ -263,7 +263,7 @@ impl Type for ReceiveTime {
     }
 }
 
-/// A mutant: a register whose merge keeps the values of both replicas.
+/// A seeded bug: a register whose merge keeps the values of both replicas.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct NothingOverwritten(BTreeSet<i128>);
 
@@ -511,7 +511,7 @@ fn add_many_is_repeated_add_or_refused_as_a_whole() {
 }
 
 #[test]
-fn mutants_violate_the_laws_of_semilattices() {
+fn bugs_violate_the_laws_of_semilattices() {
     let concurrent = [UP(0), UP(1)];
     assert_eq!(violated::<Summed>(&concurrent), Some("inflation"));
     assert_eq!(violated::<ReceiveTime>(&concurrent), Some("commutativity"));

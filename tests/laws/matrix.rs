@@ -30,10 +30,10 @@ fn the_matrix_is_as_expected() {
 }
 
 #[test]
-fn every_refuted_property_is_a_mutant_with_as_many_steps() {
+fn every_refuted_property_is_a_bug_with_as_many_steps() {
     let found = MATRIX.refuted();
     assert_eq!(found, REFUTED, "{found:#?}");
-    assert_eq!(protocol().mutants.len(), REFUTED.len());
+    assert_eq!(protocol().bugs.len(), REFUTED.len());
 }
 
 /// Gilbert and Lynch: no store is linearizable and available while a node is isolated.

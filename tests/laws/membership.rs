@@ -50,7 +50,7 @@ fn machine(me: u64) -> Membership {
 }
 
 /// One node, and the outputs of its last step.
-struct Node {
+struct Simulated {
     machine: Membership,
     state: State<Membership>,
     outputs: Vec<Output<Membership>>,
@@ -64,7 +64,7 @@ fn disk<T>(_: &[T]) -> Result<(), ()> {
     Ok(())
 }
 
-impl Node {
+impl Simulated {
     fn new(me: u64) -> Self {
         let machine = machine(me);
         let Step { state, sealed } = boot(&machine, Durable::default());
@@ -109,7 +109,7 @@ impl Node {
 
 #[test]
 fn the_service_sees_the_members_that_swim_believes_alive() {
-    let mut node = Node::new(1);
+    let mut node = Simulated::new(1);
     assert_eq!(node.seen(), NodeSet::first(3), "at boot");
     node.learn(0, Status::Suspect, 0);
     assert_eq!(node.seen(), NodeSet::first(3), "a suspect still counts");
@@ -123,7 +123,7 @@ fn the_service_sees_the_members_that_swim_believes_alive() {
 
 #[test]
 fn the_lowest_member_runs_once_the_view_is_stable() {
-    let mut node = Node::new(1);
+    let mut node = Simulated::new(1);
     node.fire(singleton::Timer::Settle);
     assert_eq!(node.role(), Role::Aside);
     node.learn(0, Status::Dead, 0);
@@ -142,7 +142,7 @@ fn the_lowest_member_runs_once_the_view_is_stable() {
 /// A view that has not changed does not have to settle again.
 #[test]
 fn an_unchanged_view_is_not_reported_again() {
-    let mut node = Node::new(1);
+    let mut node = Simulated::new(1);
     let settle = Output::SetTimer(Timer::Singleton(singleton::Timer::Settle));
     assert!(node.outputs.contains(&settle));
     node.learn(0, Status::Suspect, 0);
@@ -156,7 +156,7 @@ fn an_unchanged_view_is_not_reported_again() {
 #[test]
 fn the_authority_and_the_resource_take_no_part_in_swim() {
     for me in [AUTHORITY, RESOURCE] {
-        let mut node = Node::new(me.0);
+        let mut node = Simulated::new(me.0);
         let is_set = |output: &Output<_>| matches!(output, Output::SetTimer(Timer::Swim(_)));
         assert!(!node.outputs.iter().any(is_set));
         let before = node.state.clone();
@@ -168,7 +168,7 @@ fn the_authority_and_the_resource_take_no_part_in_swim() {
 
 #[test]
 fn a_write_is_refused_at_a_node_that_does_not_run() {
-    let mut node = Node::new(1);
+    let mut node = Simulated::new(1);
     let (call_id, value) = (7, "x".to_owned());
     node.handle(Input::Call(Call::Write { call_id, value }));
     let outcome = Outcome::NotHolding;
@@ -178,7 +178,7 @@ fn a_write_is_refused_at_a_node_that_does_not_run() {
 
 #[test]
 fn a_restart_begins_a_new_incarnation_and_a_new_run_of_the_lease() {
-    let node = Node::new(0);
+    let node = Simulated::new(0);
     let Durable { swim, lease } = node.state.durable;
     assert_eq!((swim.next, lease.incarnation), (1, 1));
     let again = boot(&machine(0), Durable { swim, lease }).state.durable;

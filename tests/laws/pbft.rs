@@ -329,8 +329,8 @@ fn view_change(by: u64, view: u64, prepared: &[(u64, Digest)]) -> (NodeId, Signe
     (NodeId(by), signed(by, change))
 }
 
-// The next two tests are about mutants that only three views refute: `oldest-certificate-wins` and
-// `one-view-carried`.
+// The next two tests are about seeded bugs that only three views refute: `oldest-certificate-wins`
+// and `one-view-carried`.
 
 #[test]
 fn of_two_certificates_the_one_of_the_later_view_wins() {

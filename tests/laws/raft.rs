@@ -338,7 +338,7 @@ const NONE: [u64; 0] = [];
 const LEASE: Reads = Reads::Lease { drift_ms: 30 };
 
 /// Node 0 of three.
-struct Node {
+struct Simulated {
     machine: Raft,
     state: State<Raft>,
 }
@@ -379,7 +379,7 @@ impl Outputs {
     }
 }
 
-impl Node {
+impl Simulated {
     fn new(reads: Reads) -> Self {
         let machine = Raft {
             me: NodeId(0),
@@ -463,7 +463,7 @@ impl Node {
 /// If each read began a round of its own, every answer would be to a round that is over.
 #[test]
 fn later_reads_do_not_delay_those_that_wait() {
-    let mut node = Node::leader(Reads::ReadIndex);
+    let mut node = Simulated::leader(Reads::ReadIndex);
     assert_eq!(node.read(7).rounds(), [1]);
     assert_eq!(node.read(8).rounds(), NONE);
     assert_eq!(node.read(9).rounds(), NONE);
@@ -487,7 +487,7 @@ fn later_reads_do_not_delay_those_that_wait() {
 
 #[test]
 fn a_leader_with_a_lease_reads_without_a_round() {
-    let mut node = Node::leader(LEASE);
+    let mut node = Simulated::leader(LEASE);
     let outputs = node.read(7);
     assert_eq!((outputs.answered(), outputs.rounds()), (vec![], vec![1]));
     assert_eq!(node.receive_answer(1).answered(), [7]);
@@ -502,7 +502,7 @@ fn a_leader_with_a_lease_reads_without_a_round() {
 
 #[test]
 fn a_heartbeat_renews_the_lease_before_it_ends() {
-    let mut node = Node::leader(LEASE);
+    let mut node = Simulated::leader(LEASE);
     let outputs = node.fire(Timer::Heartbeat);
     assert!(outputs.has(&Output::SetTimer(Timer::Lease(1))));
     assert!(!node.has_lease());
@@ -528,7 +528,7 @@ fn a_heartbeat_renews_the_lease_before_it_ends() {
 
 #[test]
 fn a_leader_that_transfers_its_leadership_has_no_more_leases() {
-    let mut node = Node::leader(LEASE);
+    let mut node = Simulated::leader(LEASE);
     node.fire(Timer::Heartbeat);
     node.receive_answer(1);
     let to = NodeId(1);
@@ -549,19 +549,19 @@ fn a_leader_that_transfers_its_leadership_has_no_more_leases() {
 fn with_leases_a_follower_votes_only_for_a_transferee_until_its_election_timer_fires() {
     let (term, last) = (Term(2), Position::default());
     let request = || Message::RequestVote { term, last };
-    let mut node = Node::new(LEASE);
+    let mut node = Simulated::new(LEASE);
     assert!(!node.votes_for(request()), "it may have promised that");
     node.fire(Timer::Election);
     assert!(node.votes_for(request()));
-    let mut node = Node::new(LEASE);
+    let mut node = Simulated::new(LEASE);
     assert!(node.votes_for(Message::RequestVoteAsTransferee { term, last }));
-    let mut node = Node::new(Reads::ReadIndex);
+    let mut node = Simulated::new(Reads::ReadIndex);
     assert!(node.votes_for(request()));
 }
 
 #[test]
 fn a_lease_is_shorter_than_the_shortest_timeout_by_the_drift() {
-    let node = Node::new(LEASE);
+    let node = Simulated::new(LEASE);
     let election = node.machine.delay(&Timer::Election);
     let lease = node.machine.delay(&Timer::Lease(1));
     let shortest = Duration::from_millis(ELECTION_MIN_MS.into());
@@ -592,7 +592,7 @@ fn a_snapshot_at_the_last_index_is_ignored() {
         message,
     };
     assert_eq!(
-        crate::harness::outputs_of(&Node::new(Reads::Log).machine, [input]),
+        crate::harness::outputs_of(&Simulated::new(Reads::Log).machine, [input]),
         []
     );
 }

@@ -67,7 +67,7 @@ struct Due {
 }
 
 #[derive(Default)]
-struct Node {
+struct Simulated {
     state: Option<State<Server>>,
     timers: BTreeMap<Timer, Due>,
     /// The start and the end of the latest flush.
@@ -84,7 +84,7 @@ struct Node {
 
 struct Cluster {
     servers: Vec<Server>,
-    nodes: [Node; 3],
+    nodes: [Simulated; 3],
     conditions: Conditions,
     schedule: BTreeMap<Due, Action>,
     now: Duration,

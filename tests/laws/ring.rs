@@ -1,6 +1,6 @@
 //! Placement on the ring, against a specification that is written in another way: in every small
-//! ring, and in random large ones. Each property is violated by a mutant of the specification, and
-//! the smallest counterexample is pinned.
+//! ring, and in random large ones. Each property is violated by a seeded bug of the specification,
+//! and the smallest counterexample is pinned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -69,7 +69,7 @@ fn name(token: i64) -> String {
 
 /// A seeded bug of the placement.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Mutant {
+enum Bug {
     /// The walk ends at the largest token.
     NoWrap,
     /// Virtual nodes are counted instead of nodes.
@@ -90,29 +90,29 @@ enum Mutant {
     StrictlyAfter,
 }
 
-/// The specification, or a mutant of it: the replicas of the keys with these tokens.
-fn specified(layout: &Layout, mutant: Option<Mutant>, tokens: &[i64]) -> Vec<Vec<NodeId>> {
-    let (owners, racks) = (owners(layout, mutant), layout.racks().len());
-    let replicas = |token: &i64| match mutant {
-        Some(Mutant::HashModN) => {
+/// The specification, or a seeded bug of it: the replicas of the keys with these tokens.
+fn specified(layout: &Layout, bug: Option<Bug>, tokens: &[i64]) -> Vec<Vec<NodeId>> {
+    let (owners, racks) = (owners(layout, bug), layout.racks().len());
+    let replicas = |token: &i64| match bug {
+        Some(Bug::HashModN) => {
             let hash = SPACE.iter().position(|other| other == token);
             let nodes = layout.members.iter().map(|(node, _)| *node);
             let walk = nodes.cycle().skip(hash.expect("a token of the space"));
             walk.take(layout.members.len().min(layout.factor as usize))
                 .collect()
         }
-        _ => choose(layout, mutant, racks, walk(&owners, mutant, *token)),
+        _ => choose(layout, bug, racks, walk(&owners, bug, *token)),
     };
     tokens.iter().map(replicas).collect()
 }
 
 /// The owner of each token.
-fn owners(layout: &Layout, mutant: Option<Mutant>) -> BTreeMap<i64, NodeId> {
+fn owners(layout: &Layout, bug: Option<Bug>) -> BTreeMap<i64, NodeId> {
     let mut owners: BTreeMap<i64, NodeId> = BTreeMap::new();
     for (node, member) in &layout.members {
         for Token(wanted) in &member.tokens {
-            let owned = match mutant {
-                Some(Mutant::Probed) => {
+            let owned = match bug {
+                Some(Bug::Probed) => {
                     let mut places = SPACE.iter().cycle().skip_while(|place| *place < wanted);
                     places.find(|place| !owners.contains_key(place))
                 }
@@ -125,23 +125,18 @@ fn owners(layout: &Layout, mutant: Option<Mutant>) -> BTreeMap<i64, NodeId> {
 }
 
 /// The owners of all tokens, once around the ring from this one.
-fn walk(owners: &BTreeMap<i64, NodeId>, mutant: Option<Mutant>, token: i64) -> Vec<NodeId> {
-    let (before, after): (Vec<_>, Vec<_>) = owners.iter().partition(|(owned, _)| match mutant {
-        Some(Mutant::StrictlyAfter) => **owned <= token,
+fn walk(owners: &BTreeMap<i64, NodeId>, bug: Option<Bug>, token: i64) -> Vec<NodeId> {
+    let (before, after): (Vec<_>, Vec<_>) = owners.iter().partition(|(owned, _)| match bug {
+        Some(Bug::StrictlyAfter) => **owned <= token,
         _ => **owned < token,
     });
-    let before = before.iter().filter(|_| mutant != Some(Mutant::NoWrap));
+    let before = before.iter().filter(|_| bug != Some(Bug::NoWrap));
     after.iter().chain(before).map(|(_, node)| **node).collect()
 }
 
 /// The replicas of a walk: the first node of each rack, and as many others as are needed, in the
 /// order of the walk.
-fn choose(
-    layout: &Layout,
-    mutant: Option<Mutant>,
-    racks: usize,
-    mut walk: Vec<NodeId>,
-) -> Vec<NodeId> {
+fn choose(layout: &Layout, bug: Option<Bug>, racks: usize, mut walk: Vec<NodeId>) -> Vec<NodeId> {
     let factor = layout.factor as usize;
     let mut nodes: Vec<NodeId> = Vec::new();
     for node in &walk {
@@ -149,20 +144,20 @@ fn choose(
             nodes.push(*node);
         }
     }
-    match mutant {
-        Some(Mutant::NotDeduplicated) => {
+    match bug {
+        Some(Bug::NotDeduplicated) => {
             walk.truncate(factor);
             return walk;
         }
-        Some(Mutant::Everybody) => return nodes,
-        Some(Mutant::RacksIgnored) => {
+        Some(Bug::Everybody) => return nodes,
+        Some(Bug::RacksIgnored) => {
             nodes.truncate(factor);
             return nodes;
         }
         _ => {}
     }
-    let mut others = match mutant {
-        Some(Mutant::RacksInsistedOn) => 0,
+    let mut others = match bug {
+        Some(Bug::RacksInsistedOn) => 0,
         _ => factor.saturating_sub(racks),
     };
     let (mut replicas, mut seen) = (Vec::new(), Vec::new());
@@ -393,82 +388,82 @@ fn every_small_ring_places_as_specified() {
     }
 }
 
-/// Asserts the smallest ring in which the mutant violates the property.
-fn is_violated(property: Property, mutant: Mutant, layouts: &[Layout], expected: &str) {
-    let placement = move |layout: &Layout| specified(layout, Some(mutant), &SPACE);
+/// Asserts the smallest ring in which the seeded bug violates the property.
+fn is_violated(property: Property, bug: Bug, layouts: &[Layout], expected: &str) {
+    let placement = move |layout: &Layout| specified(layout, Some(bug), &SPACE);
     let violation = layouts.iter().find_map(|layout| {
         let violation = property(&placement, layout).err()?;
         Some(format!("{}: {violation}", layout.text()))
     });
-    assert_eq!(violation.as_deref(), Some(expected), "{mutant:?}");
+    assert_eq!(violation.as_deref(), Some(expected), "{bug:?}");
 }
 
 #[test]
-fn every_mutant_violates_a_property() {
-    let cases: [(Property, Mutant, &str); 7] = [
+fn every_bug_violates_a_property() {
+    let cases: [(Property, Bug, &str); 7] = [
         (
             replicas_are_rf_distinct_nodes,
-            Mutant::NoWrap,
+            Bug::NoWrap,
             "RF 1; n0 of rack 0 at t0: the key t1 has the replicas []",
         ),
         (
             replicas_are_rf_distinct_nodes,
-            Mutant::NotDeduplicated,
+            Bug::NotDeduplicated,
             "RF 2; n0 of rack 0 at t0 and t1, n1 of rack 0 at t2: the key t0 has the replicas [n0, \
              n0]",
         ),
         (
             replicas_are_rf_distinct_nodes,
-            Mutant::Everybody,
+            Bug::Everybody,
             "RF 1; n0 of rack 0 at t0, n1 of rack 0 at t1: the key t0 has the replicas [n0, n1]",
         ),
         (
             replicas_are_rf_distinct_nodes,
-            Mutant::RacksInsistedOn,
+            Bug::RacksInsistedOn,
             "RF 2; n0 of rack 0 at t0, n1 of rack 0 at t1: the key t0 has the replicas [n0]",
         ),
         (
             only_the_joiners_keys_move,
-            Mutant::HashModN,
+            Bug::HashModN,
             "RF 1; n0 of rack 0 at t0, n1 of rack 0 at t1, n2 of rack 0 at t2: when n0 joins, the \
              key t1 moves from {n2} to {n1}",
         ),
         (
             replicas_are_of_many_racks,
-            Mutant::RacksIgnored,
+            Bug::RacksIgnored,
             "RF 2; n0 of rack 0 at t0, n1 of rack 0 at t1, n2 of rack 1 at t2: the key t0 has its \
              replicas on one rack of 2, [n0, n1]",
         ),
         (
             ranges_are_the_replicas,
-            Mutant::StrictlyAfter,
+            Bug::StrictlyAfter,
             "RF 1; n0 of rack 0 at t0, n1 of rack 0 at t1: the key t0 is on [n1]; n0 keeps what is \
              after t1 and up to t0",
         ),
     ];
-    for (property, mutant, expected) in cases {
-        is_violated(property, mutant, &SMALL, expected);
+    for (property, bug, expected) in cases {
+        is_violated(property, bug, &SMALL, expected);
     }
 }
 
 #[test]
-fn every_mutant_of_a_clash_violates_a_property() {
+fn every_bug_of_a_clash_violates_a_property() {
     is_violated(
         replicas_are_rf_distinct_nodes,
-        Mutant::Overwritten,
+        Bug::Overwritten,
         &CLASHING,
         "RF 2; n0 of rack 0 at t0, n1 of rack 1 at t0: the key t0 has the replicas [n1]",
     );
     is_violated(
         the_order_of_joining_does_not_matter,
-        Mutant::Overwritten,
+        Bug::Overwritten,
         &CLASHING,
         "RF 1; n0 of rack 0 at t0, n1 of rack 1 at t0: the key t0 is on [n1]; had they joined in \
          the other order, on [n0]",
     );
     is_violated(
         the_order_of_joining_does_not_matter,
-        Mutant::Probed,
+        Bug::Probed,
         &CLASHING,
         "RF 1; n0 of rack 0 at t0, n1 of rack 1 at t0: the key t0 is on [n0]; had they joined in \
          the other order, on [n1]",

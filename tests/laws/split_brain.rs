@@ -277,13 +277,13 @@ fn ups(count: usize) -> Stages {
 }
 
 /// A node, and the events of its last step.
-struct Node {
+struct Simulated {
     machine: SplitBrain,
     state: State<SplitBrain>,
     events: Vec<Event>,
 }
 
-impl Node {
+impl Simulated {
     fn new(me: u64, members: usize) -> Self {
         let machine = SplitBrain {
             me: NodeId(me),
@@ -327,7 +327,7 @@ impl Node {
 #[test]
 fn the_last_member_is_not_retired() {
     let (call_id, node) = (1, NodeId(0));
-    let mut member = Node::new(0, 1);
+    let mut member = Simulated::new(0, 1);
     let answer = member.answer_to(Call::Retire { call_id, node });
     assert_eq!(answer, Answer::IsLastMember);
     assert_eq!(member.stage(0), Some(Stage::Up));
@@ -337,7 +337,7 @@ fn the_last_member_is_not_retired() {
 fn no_member_is_admitted_whose_absence_would_stop_the_others() {
     let (call_id, node) = (1, NodeId(3));
     for (quorum, expected) in [(2, Answer::WouldStopService), (3, Answer::Begun)] {
-        let mut member = Node::new(0, 3);
+        let mut member = Simulated::new(0, 3);
         member.machine.strategy = Rules::StaticQuorum(quorum);
         member
             .receives(1, &[0, 1, 2], &ups(3))
@@ -350,7 +350,7 @@ fn no_member_is_admitted_whose_absence_would_stop_the_others() {
 fn a_member_advances_once_all_have_reported_its_stage() {
     let (call_id, node) = (1, NodeId(2));
     let admit = Call::Admit { call_id, node };
-    let mut member = Node::new(0, 2);
+    let mut member = Simulated::new(0, 2);
     assert_eq!(
         member.answer_to(admit),
         Answer::NotNow,
@@ -396,7 +396,7 @@ fn a_member_advances_once_all_have_reported_its_stage() {
 fn a_new_member_serves_once_it_counts_and_a_removed_one_does_not() {
     let mut stages = ups(2);
     stages.insert(NodeId(2), Stage::Joining);
-    let mut joiner = Node::new(2, 2);
+    let mut joiner = Simulated::new(2, 2);
     joiner.receives(1, &[0, 1], &ups(2));
     assert!(
         joiner.state.durable.stages.is_empty(),

@@ -121,9 +121,9 @@ fn every_protocol_page_says_what_it_guarantees() {
         for heading in headings {
             assert!(page.contains(heading), "{} has no {heading}", protocol.name);
         }
-        // Each property that a mutant violates is one that the page guarantees.
-        for mutant in &protocol.mutants {
-            if let Expected::Violates { property, .. } = mutant.expected {
+        // Each property that a seeded bug violates is one that the page guarantees.
+        for bug in &protocol.bugs {
+            if let Expected::Violates { property, .. } = bug.expected {
                 let words = format!("*{property}*");
                 assert!(
                     page.contains(&words),
@@ -244,7 +244,7 @@ fn retired_words_stay_out() {
 }
 
 #[test]
-fn cited_worlds_and_mutants_exist() {
+fn cited_worlds_and_bugs_exist() {
     let mut texts = all_sources();
     texts.extend(files("models/book", "md"));
     let readme = root().join("README.md");

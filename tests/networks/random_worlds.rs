@@ -55,8 +55,8 @@ impl Dice {
     }
 
     fn run(&self, node: &mut Node<Self>, stimulus: Stimulus) {
-        let reaction = self.react(node.id, node.members, node.disk, stimulus);
-        node.disk = reaction.disk;
+        let reaction = self.react(node.id, node.members, node.durable, stimulus);
+        node.durable = reaction.disk;
         for (to, message) in reaction.sent {
             node.send(to, message);
         }
@@ -71,8 +71,8 @@ impl Protocol for Dice {
     type Reply = u8;
     type Message = u8;
     type Timer = ();
-    type Disk = u8;
-    type Memory = ();
+    type Durable = u8;
+    type Volatile = ();
 
     fn on_start(&self, node: &mut Node<Self>) {
         self.run(node, Stimulus::Start);
@@ -80,7 +80,7 @@ impl Protocol for Dice {
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
         self.run(node, Stimulus::Timer);
-        node.reply(id, node.disk);
+        node.reply(id, node.durable);
     }
 
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: u8) {

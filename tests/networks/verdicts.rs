@@ -26,11 +26,11 @@ impl Protocol for Stream {
     type Reply = ();
     type Message = u8;
     type Timer = ();
-    type Disk = Vec<u8>;
-    type Memory = ();
+    type Durable = Vec<u8>;
+    type Volatile = ();
 
     fn on_start(&self, node: &mut Node<Self>) {
-        if node.id == SENDER && (self.resends_last || node.disk != self.numbers) {
+        if node.id == SENDER && (self.resends_last || node.durable != self.numbers) {
             node.set_timer(());
         }
     }
@@ -38,14 +38,14 @@ impl Protocol for Stream {
     fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
 
     fn on_message(&self, node: &mut Node<Self>, _: NodeId, number: u8) {
-        node.disk.push(number);
-        node.disk.truncate(3);
+        node.durable.push(number);
+        node.durable.truncate(3);
     }
 
     fn on_timer(&self, node: &mut Node<Self>, (): ()) {
-        node.disk.extend(self.numbers.get(node.disk.len()));
+        node.durable.extend(self.numbers.get(node.durable.len()));
         for to in node.members.iter().skip(1) {
-            node.send(to, *node.disk.last().unwrap());
+            node.send(to, *node.durable.last().unwrap());
         }
         self.on_start(node);
     }
@@ -252,8 +252,8 @@ impl Protocol for RollCall {
     type Reply = ();
     type Message = NodeId;
     type Timer = ();
-    type Disk = ();
-    type Memory = ();
+    type Durable = ();
+    type Volatile = ();
 
     fn on_start(&self, node: &mut Node<Self>) {
         node.members.iter().for_each(|id| node.broadcast(id));

@@ -10,9 +10,7 @@ use quorate_protocols::storage::register::Register;
 use quorate_server::configuration::ServedProtocol;
 use quorate_server::recording::{self, Recording, RecordingError, replay};
 use quorate_server::served::{Served, ServedVisitor, visit};
-use quorate_simulator::cluster::{
-    Mutant, Plan, Scenario, Violation, run, run_seeds, visit_simulated,
-};
+use quorate_simulator::cluster::{Bug, Plan, Scenario, Violation, run, run_seeds, visit_simulated};
 use quorate_simulator::recordings::check_history;
 use tempfile::TempDir;
 
@@ -102,7 +100,7 @@ fn plan(protocol: ServedProtocol, seed: u64) -> Plan {
     Plan {
         protocol,
         seed,
-        mutant: None,
+        bug: None,
         log: true,
     }
 }
@@ -119,40 +117,35 @@ fn a_run_is_a_function_of_its_seed() {
     }
 }
 
-/// The protocol that catches each mutant, and the number of seeds in which one does.
-fn caught_by(mutant: Mutant) -> (ServedProtocol, u64) {
-    match mutant {
-        Mutant::NoFlush => (ServedProtocol::Register, 10),
-        Mutant::SendBeforeFlush | Mutant::BootForgotten => (ServedProtocol::Log, 10),
-        Mutant::ReplyBeforeFlush => (ServedProtocol::Gossip, 50),
-        Mutant::NoJournal => (ServedProtocol::Raft, 10),
-        Mutant::DamageCut => (ServedProtocol::Database, 100),
-        Mutant::FailureIgnored => (ServedProtocol::Causal, 50),
-        Mutant::StaleSnapshot | Mutant::ChecksumUnchecked => (ServedProtocol::Log, 20),
-        Mutant::RenameBeforeFlush => (ServedProtocol::Database, 50),
-        Mutant::ClientIdsReused => (ServedProtocol::Database, 20),
-        Mutant::UnknownReportedAsFailed => (ServedProtocol::CapCp, 10),
-        Mutant::BlindRetry => (ServedProtocol::Raft, 20),
-        Mutant::ReceiverUnchecked => (ServedProtocol::Log, 300),
+/// The protocol that catches each seeded bug, and the number of seeds in which one does.
+fn caught_by(bug: Bug) -> (ServedProtocol, u64) {
+    match bug {
+        Bug::NoFlush => (ServedProtocol::Register, 10),
+        Bug::SendBeforeFlush | Bug::BootForgotten => (ServedProtocol::Log, 10),
+        Bug::ReplyBeforeFlush => (ServedProtocol::Gossip, 50),
+        Bug::NoJournal => (ServedProtocol::Raft, 10),
+        Bug::DamageCut => (ServedProtocol::Database, 100),
+        Bug::FailureIgnored => (ServedProtocol::Causal, 50),
+        Bug::StaleSnapshot | Bug::ChecksumUnchecked => (ServedProtocol::Log, 20),
+        Bug::RenameBeforeFlush => (ServedProtocol::Database, 50),
+        Bug::ClientIdsReused => (ServedProtocol::Database, 20),
+        Bug::UnknownReportedAsFailed => (ServedProtocol::CapCp, 10),
+        Bug::BlindRetry => (ServedProtocol::Raft, 20),
+        Bug::ReceiverUnchecked => (ServedProtocol::Log, 300),
     }
 }
 
 #[test]
-fn every_mutant_is_caught() {
-    for mutant in Mutant::value_variants() {
-        let (protocol, seeds) = caught_by(*mutant);
-        let with = |seed, mutant| {
+fn every_bug_is_caught() {
+    for bug in Bug::value_variants() {
+        let (protocol, seeds) = caught_by(*bug);
+        let with = |seed, bug| {
             let log = false;
             let plan = plan(protocol, seed);
-            run(Plan {
-                mutant,
-                log,
-                ..plan
-            })
-            .violation
+            run(Plan { bug, log, ..plan }).violation
         };
-        let (name, of) = (mutant.name(), protocol.name());
-        let caught = (0..seeds).find(|seed| with(*seed, Some(*mutant)).is_some());
+        let (name, of) = (bug.name(), protocol.name());
+        let caught = (0..seeds).find(|seed| with(*seed, Some(*bug)).is_some());
         let seed = caught.unwrap_or_else(|| panic!("no seed of {seeds} of {of} catches {name}"));
         // Without the bug the same seed finds nothing.
         assert_eq!(with(seed, None), None, "{name}, seed {seed} of {of}");
@@ -196,9 +189,9 @@ fn recordings_replay() {
 
 #[test]
 fn the_recordings_of_a_run_lead_to_the_same_verdict() {
-    let verdicts = |mutant, seed| {
+    let verdicts = |bug, seed| {
         let outcome = run(Plan {
-            mutant,
+            bug,
             ..plan(ServedProtocol::Raft, seed)
         });
         let directory = TempDir::new().unwrap();
@@ -217,7 +210,7 @@ fn the_recordings_of_a_run_lead_to_the_same_verdict() {
     }
     let mut refuted = 0;
     for seed in 0..20 {
-        let (violation, checked) = verdicts(Some(Mutant::NoJournal), seed);
+        let (violation, checked) = verdicts(Some(Bug::NoJournal), seed);
         if matches!(violation, Some(Violation::History(_))) {
             refuted += usize::from(checked.is_err());
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use quorate_checker::check::Check;
-use quorate_checker::mutant::Variant;
+use quorate_checker::variant::Variant;
 use quorate_checker::world::AnyWorld;
 use quorate_machine::{Machine, NodeId, NodeSet, Quorums};
 use quorate_models::{causal, pbft::Symbolic, raft};

@@ -11,17 +11,17 @@ impl Protocol for Counter {
     type Reply = ();
     type Message = ();
     type Timer = ();
-    type Disk = u8;
-    type Memory = ();
+    type Durable = u8;
+    type Volatile = ();
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
-        node.disk += 1;
+        node.durable += 1;
         node.send(NodeId(1), ());
         node.reply(id, ());
     }
 
     fn on_message(&self, node: &mut Node<Self>, _: NodeId, (): ()) {
-        node.disk += 1;
+        node.durable += 1;
     }
 }
 

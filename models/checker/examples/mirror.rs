@@ -12,19 +12,19 @@ impl Protocol for Mirror {
     type Reply = u8;
     type Message = u8;
     type Timer = ();
-    type Disk = u8;
-    type Memory = ();
+    type Durable = u8;
+    type Volatile = ();
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, call: Call) {
         if let Call::Put(value) = call {
-            node.disk = value;
+            node.durable = value;
             node.broadcast(value);
         }
-        node.reply(id, node.disk);
+        node.reply(id, node.durable);
     }
 
     fn on_message(&self, node: &mut Node<Self>, _: NodeId, value: u8) {
-        node.disk = value;
+        node.durable = value;
     }
 }
 

@@ -8,7 +8,7 @@ use quorate_machine::{Machine, NodeId, NodeSet, State, Value};
 use serde_content::{Data, Number};
 
 use crate::reductions::permutation::{Content, Permutation, bits, content, node_id, node_set};
-use crate::world::node::{AnyNode, Node};
+use crate::world::node::{AnyNode, NodeState};
 use crate::world::state::Environment;
 use crate::world::value::{AnyValue, fingerprint};
 
@@ -38,7 +38,7 @@ impl<M: Machine> Permute for Typed<M> {
             disks.map(|disk| permutation.value(disk)).collect()
         };
         AnyNode::new(match node.typed::<M>() {
-            Node::Up {
+            NodeState::Up {
                 state,
                 timers,
                 unflushed,
@@ -46,7 +46,7 @@ impl<M: Machine> Permute for Typed<M> {
                 let timers = timers.iter().map(|timer| permutation.value(timer));
                 let mut timers: Vec<M::Timer> = timers.collect();
                 timers.sort_unstable();
-                Node::Up {
+                NodeState::Up {
                     state: State {
                         durable: permutation.value(&state.durable),
                         volatile: permutation.value(&state.volatile),
@@ -55,11 +55,11 @@ impl<M: Machine> Permute for Typed<M> {
                     unflushed: disks(unflushed),
                 }
             }
-            Node::Down { durable, unflushed } => Node::<M>::Down {
+            NodeState::Down { durable, unflushed } => NodeState::<M>::Down {
                 durable: permutation.value(durable),
                 unflushed: disks(unflushed),
             },
-            Node::Byzantine => Node::Byzantine,
+            NodeState::Byzantine => NodeState::Byzantine,
         })
     }
 
@@ -97,18 +97,18 @@ pub(crate) struct Signature<'a> {
 
 impl Signature<'_> {
     /// The signature of `node`, whose id is `place`.
-    fn of_node<M: Machine>(&self, place: NodeId, node: &Node<M>) -> u64 {
+    fn of_node<M: Machine>(&self, place: NodeId, node: &NodeState<M>) -> u64 {
         let (kind, state, timers, unflushed) = match node {
-            Node::Up {
+            NodeState::Up {
                 state,
                 timers,
                 unflushed,
             } => (0, Some(state), &**timers, &**unflushed),
-            Node::Down { durable, unflushed } => {
+            NodeState::Down { durable, unflushed } => {
                 let looks = (1, self.of_id(place), self.of(durable));
                 return fingerprint(&(looks, self.of_all(unflushed)));
             }
-            Node::Byzantine => (2, None, &[][..], &[][..]),
+            NodeState::Byzantine => (2, None, &[][..], &[][..]),
         };
         let state = state.map(|state| (self.of(&state.durable), self.of(&state.volatile)));
         // A permutation may reorder the timers, so combine them by a sum, which ignores order.

@@ -58,7 +58,7 @@ pub(crate) struct Listed {
     /// The worlds in which every property is expected to hold.
     worlds: Vec<ListedWorld>,
     /// The seeded bugs.
-    mutants: Vec<ListedWorld>,
+    bugs: Vec<ListedWorld>,
 }
 
 /// A finite model and its expected result. Nothing is searched to list it.
@@ -98,7 +98,7 @@ impl Listed {
             name: protocol.name,
             summary: protocol.summary,
             worlds: list(&protocol.worlds),
-            mutants: list(&protocol.mutants),
+            bugs: list(&protocol.bugs),
         }
     }
 }
@@ -210,12 +210,12 @@ pub enum ExportError {
 }
 
 /// Writes `schema.json`, `list.json` and each counterexample as `PROTOCOL/WORLD.json` into the
-/// folder `out`. If the folder `kept` has a stored trace `PROTOCOL/WORLD.txt` for a mutant, that
-/// trace is replayed. Other mutants, and worlds without pinned counts, are searched.
+/// folder `out`. If the folder `kept` has a stored trace `PROTOCOL/WORLD.txt` for a seeded bug,
+/// that trace is replayed. Other seeded bugs, and worlds without pinned counts, are searched.
 ///
 /// # Errors
 ///
-/// If `out` holds anything but an earlier export, a file cannot be written, or a mutant is not
+/// If `out` holds anything but an earlier export, a file cannot be written, or a seeded bug is not
 /// caught as expected.
 pub fn export(registry: &[Suite], kept: Option<&Path>, out: &Path) -> Result<(), ExportError> {
     let is_used = fs::read_dir(out.join(".")).is_ok_and(|mut files| files.next().is_some());

@@ -83,7 +83,8 @@ fn walk(world: &AnyWorld, seed: u64) -> Option<Sizes> {
 fn sizes(state: &WorldState) -> Sizes {
     let mut sizes = Sizes::new();
     for line in format!("{:?}", state.clone().without_messages()).lines() {
-        // A line looks like `n0 disk    Disk { term: 1 }`. Lines after a node's first have no id.
+        // A line looks like `n0 disk    Durable { term: 1 }`. Lines after a node's first have no
+        // id.
         let rest = line
             .split_once(' ')
             .map_or("", |(_, rest)| rest.trim_start());

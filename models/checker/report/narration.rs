@@ -4,10 +4,10 @@ use quorate_machine::NodeId;
 
 use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::mutant::as_correct;
 use crate::world::node::Effect;
-use crate::world::state::{Bug, Failure, WorldState};
+use crate::world::state::{Failure, FailureKind, WorldState};
 use crate::world::value::AnyValue;
+use crate::world::variant::as_correct;
 
 /// Describes an action that is taken in the state `last`. Unlike [`Action::sentence`], this prints
 /// a call with its arguments.
@@ -55,8 +55,8 @@ pub fn consequences(
 
 pub(crate) fn failure(Failure { node, bug }: &Failure) -> String {
     match bug {
-        Bug::Panic(words) => format!("{node} panics: {words}"),
-        Bug::Invariant => format!("{node} violates its local invariant"),
+        FailureKind::Panic(words) => format!("{node} panics: {words}"),
+        FailureKind::Invariant => format!("{node} violates its local invariant"),
     }
 }
 
@@ -78,7 +78,7 @@ fn sends<'a>(sent: impl Iterator<Item = (NodeId, NodeId, &'a AnyValue)>) -> Vec<
     lines.collect()
 }
 
-/// Describes what the correct machine would do for `action`, if the mutant does something else.
+/// Describes what the correct machine would do for `action`, if the seeded bug does something else.
 /// Returns `None` if both do the same.
 pub(crate) fn deviation(world: &AnyWorld, last: &WorldState, action: &Action) -> Option<String> {
     let (node, input) = world.input(last, action)?;

@@ -8,10 +8,10 @@ use crate::report::narration::{failure, sentence_in};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::input::NodeInput;
-use crate::world::mutant::as_correct;
 use crate::world::node::{Effect, Printed};
 use crate::world::state::{AnyNode, WorldState};
 use crate::world::value::AnyValue;
+use crate::world::variant::as_correct;
 
 /// One action. It changes at most one node.
 #[derive(Clone, Debug, Default, Serialize)]

@@ -14,9 +14,9 @@ use std::time::Duration;
 use quorate_machine::{Input, Machine, NodeId, Outbox, State};
 
 use crate::world::input::NodeInput;
-use crate::world::mutant::{Mutation, Variant};
 use crate::world::node::{AnyMachine, AnyNode, Detail, Disk, Effect};
 use crate::world::value::AnyValue;
+use crate::world::variant::{Mutation, Variant};
 
 /// Limits that make a machine finite. Within the limits, the bounded machine has the same states
 /// and transitions as the original.

@@ -15,10 +15,10 @@ use crate::reductions::permutation::Permutation;
 use crate::world::World;
 use crate::world::action::Cut;
 use crate::world::ghost::Ghost;
-use crate::world::mutant::Variant;
 use crate::world::property::Within;
 use crate::world::state::nobody_waits;
 use crate::world::value::AnyValue;
+use crate::world::variant::Variant;
 
 /// The name of the property that, once faults end, each call gets a reply or is given up, unless
 /// its node has crashed. A refused call is retried. See [`World::returns_within`].

@@ -21,7 +21,7 @@ use crate::world::value::{AnyValue, Hashed, Shared, fingerprint};
 
 /// A node of a world.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Node<M: Machine> {
+pub enum NodeState<M: Machine> {
     /// The node runs.
     Up {
         /// Its state.
@@ -43,7 +43,7 @@ pub enum Node<M: Machine> {
     Byzantine,
 }
 
-impl<M: Machine> Node<M> {
+impl<M: Machine> NodeState<M> {
     /// The state of a node that runs.
     pub fn up(&self) -> Option<&State<M>> {
         match self {
@@ -112,7 +112,7 @@ trait ErasedNode: Any + Send + Sync {
     fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault>;
 }
 
-impl<M: Machine> ErasedNode for Hashed<Node<M>> {
+impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
     fn fingerprint(&self) -> u64 {
         self.fingerprint
     }
@@ -124,11 +124,11 @@ impl<M: Machine> ErasedNode for Hashed<Node<M>> {
 
     fn status(&self) -> Status {
         match &self.value {
-            Node::Up { .. } => Status::Up,
-            Node::Down { unflushed, .. } => Status::Down {
+            NodeState::Up { .. } => Status::Up,
+            NodeState::Down { unflushed, .. } => Status::Down {
                 unflushed: unflushed.len(),
             },
-            Node::Byzantine => Status::Byzantine,
+            NodeState::Byzantine => Status::Byzantine,
         }
     }
 
@@ -138,13 +138,13 @@ impl<M: Machine> ErasedNode for Hashed<Node<M>> {
     }
 
     fn crashed(&self) -> Option<AnyNode> {
-        let Node::Up {
+        let NodeState::Up {
             state, unflushed, ..
         } = &self.value
         else {
             return None;
         };
-        Some(AnyNode::new(Node::<M>::Down {
+        Some(AnyNode::new(NodeState::<M>::Down {
             durable: state.durable.clone(),
             unflushed: unflushed.clone(),
         }))
@@ -152,13 +152,13 @@ impl<M: Machine> ErasedNode for Hashed<Node<M>> {
 
     fn print(&self) -> Printed {
         match &self.value {
-            Node::Up {
+            NodeState::Up {
                 state,
                 timers,
                 unflushed,
             } => Printed::new("up", &[&state.durable, unflushed, &state.volatile, timers]),
-            Node::Down { durable, unflushed } => Printed::new("down", &[durable, unflushed]),
-            Node::Byzantine => Printed::new("byzantine", &[]),
+            NodeState::Down { durable, unflushed } => Printed::new("down", &[durable, unflushed]),
+            NodeState::Byzantine => Printed::new("byzantine", &[]),
         }
     }
 
@@ -174,9 +174,9 @@ impl<M: Machine> ErasedNode for Hashed<Node<M>> {
 
     fn parts(&self) -> [&dyn Debug; 2] {
         match &self.value {
-            Node::Up { state, .. } => [&state.durable, &state.volatile],
-            Node::Down { durable, .. } => [durable, &()],
-            Node::Byzantine => [&(), &()],
+            NodeState::Up { state, .. } => [&state.durable, &state.volatile],
+            NodeState::Down { durable, .. } => [durable, &()],
+            NodeState::Byzantine => [&(), &()],
         }
     }
 
@@ -252,18 +252,18 @@ impl Printed {
 
 impl AnyNode {
     /// Erases the machine type of a node.
-    pub fn new<M: Machine>(node: Node<M>) -> Self {
+    pub fn new<M: Machine>(node: NodeState<M>) -> Self {
         Self(Arc::new(Hashed::new(node)))
     }
 
     /// Downcasts the node. Returns `None` unless its machine has the type `M`.
-    pub fn get<M: Machine>(&self) -> Option<&Node<M>> {
-        let node: Option<&Hashed<Node<M>>> = (&*self.0 as &dyn Any).downcast_ref();
+    pub fn get<M: Machine>(&self) -> Option<&NodeState<M>> {
+        let node: Option<&Hashed<NodeState<M>>> = (&*self.0 as &dyn Any).downcast_ref();
         node.map(|node| &node.value)
     }
 
     /// Downcasts the node. Panics unless its machine has the type `M`.
-    pub(crate) fn typed<M: Machine>(&self) -> &Node<M> {
+    pub(crate) fn typed<M: Machine>(&self) -> &NodeState<M> {
         self.get().expect("the nodes of a world have one machine")
     }
 
@@ -390,12 +390,12 @@ pub struct Failure {
     /// The node.
     pub node: NodeId,
     /// The bug.
-    pub bug: Bug,
+    pub bug: FailureKind,
 }
 
 /// A kind of failure that every world detects, whatever properties its author has added.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Bug {
+pub enum FailureKind {
     /// A handler panicked, with this message.
     Panic(String),
     /// [`Machine::holds`] is false.
@@ -403,7 +403,7 @@ pub enum Bug {
 }
 
 impl Failure {
-    pub(crate) fn new(node: NodeId, bug: Bug) -> Shared<Self> {
+    pub(crate) fn new(node: NodeId, bug: FailureKind) -> Shared<Self> {
         Shared::new(Self { node, bug })
     }
 }
@@ -468,14 +468,14 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
 
 impl<M: Machine> AnyMachine for M {
     fn unbooted(&self) -> AnyNode {
-        AnyNode::new(Node::<M>::Down {
+        AnyNode::new(NodeState::<M>::Down {
             durable: M::Durable::default(),
             unflushed: Vec::new(),
         })
     }
 
     fn byzantine(&self) -> AnyNode {
-        AnyNode::new(Node::<M>::Byzantine)
+        AnyNode::new(NodeState::<M>::Byzantine)
     }
 
     fn step(
@@ -520,12 +520,12 @@ fn compute<M: Machine>(
 ) -> Option<Effect> {
     // Collect the disk before the step, its earlier contents, and the timers that stay set.
     let (durable, mut unflushed, timers, begin) = match (before.typed(), input) {
-        (node @ Node::Down { .. }, NodeInput::Boot { lost }) => {
+        (node @ NodeState::Down { .. }, NodeInput::Boot { lost }) => {
             let durable = node.disk_without(*lost)?;
             (durable, Vec::new(), Vec::new(), Begin::Boot)
         }
         (
-            Node::Up {
+            NodeState::Up {
                 state,
                 timers,
                 unflushed,
@@ -548,7 +548,7 @@ fn compute<M: Machine>(
             let begin = Begin::Step(state, input);
             (&state.durable, unflushed.clone(), timers, begin)
         }
-        (Node::Down { .. } | Node::Byzantine, _) => return None,
+        (NodeState::Down { .. } | NodeState::Byzantine, _) => return None,
     };
     let (state, outputs) = match attempt(machine, durable, begin) {
         Ok(done) => done,
@@ -598,7 +598,7 @@ fn collect<M: Machine>(
     }
     let holds = quietly(&mut || machine.holds(&state)).unwrap_or(false);
     Effect {
-        after: AnyNode::new(Node::Up {
+        after: AnyNode::new(NodeState::Up {
             state,
             timers,
             unflushed,
@@ -606,7 +606,7 @@ fn collect<M: Machine>(
         sent,
         timers: set.into_iter().map(AnyValue::new).collect(),
         events,
-        failure: (!holds).then(|| Failure::new(me, Bug::Invariant)),
+        failure: (!holds).then(|| Failure::new(me, FailureKind::Invariant)),
     }
 }
 
@@ -639,7 +639,7 @@ impl Effect {
 
     fn failed(before: &AnyNode, me: NodeId, words: String) -> Self {
         Self {
-            failure: Some(Failure::new(me, Bug::Panic(words))),
+            failure: Some(Failure::new(me, FailureKind::Panic(words))),
             ..Self::none(before)
         }
     }

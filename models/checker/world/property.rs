@@ -14,7 +14,7 @@ use crate::rules::watchdog::{Code, Running};
 use crate::world::action::Cut;
 use crate::world::ghost::Ghost;
 use crate::world::input::AnyEnvelope;
-use crate::world::node::{AnyNode, Node};
+use crate::world::node::{AnyNode, NodeState};
 use crate::world::state::{Client, Observed, Parts, Snapshot, WithoutMessages};
 use crate::world::value::{AnyValue, fingerprint};
 
@@ -170,10 +170,10 @@ impl Condition {
     }
 
     pub(crate) fn nodes<M: Machine>(
-        condition: impl Fn(&[&Node<M>]) -> bool + Send + Sync + 'static,
+        condition: impl Fn(&[&NodeState<M>]) -> bool + Send + Sync + 'static,
     ) -> Self {
         let erased = move |parts: &Parts<'_>| {
-            let nodes: Vec<&Node<M>> = parts.nodes().iter().map(|node| node.typed()).collect();
+            let nodes: Vec<&NodeState<M>> = parts.nodes().iter().map(|node| node.typed()).collect();
             condition(&nodes)
         };
         Self::Of(Scope::Nodes, Arc::new(erased))
@@ -389,7 +389,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         self,
         contacts: NodeSet,
         call: M::Call,
-        goal: impl Fn(&[&Node<M>]) -> bool + Send + Sync + 'static,
+        goal: impl Fn(&[&NodeState<M>]) -> bool + Send + Sync + 'static,
     ) -> Self {
         self.probe(
             contacts,

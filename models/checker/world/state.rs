@@ -14,7 +14,7 @@ use quorate_machine::{Machine, NodeId, State};
 
 use crate::world::ghost::{AnyGhost, Ghost};
 pub use crate::world::input::{AnyEnvelope, Envelope};
-pub use crate::world::node::{AnyNode, Bug, Failure, Node};
+pub use crate::world::node::{AnyNode, Failure, FailureKind, NodeState};
 use crate::world::value::Shared;
 
 /// The messages in flight. On the default [network](crate::Network) these are all that were ever
@@ -286,12 +286,12 @@ impl<'a, M: Machine, G: Ghost<M>> WithoutMessages<'a, M, G> {
     /// The nodes; node *i* is `NodeId(i)`.
     pub fn nodes(
         &self,
-    ) -> impl DoubleEndedIterator<Item = &'a Node<M>> + ExactSizeIterator + use<'a, M, G> {
+    ) -> impl DoubleEndedIterator<Item = &'a NodeState<M>> + ExactSizeIterator + use<'a, M, G> {
         self.parts.nodes().iter().map(|node| node.typed())
     }
 
     /// The node of this id, if there is one.
-    pub fn node(&self, id: NodeId) -> Option<&'a Node<M>> {
+    pub fn node(&self, id: NodeId) -> Option<&'a NodeState<M>> {
         let place = usize::try_from(id.0).ok()?;
         self.parts.nodes().get(place).map(|node| node.typed())
     }

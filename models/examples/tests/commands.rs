@@ -177,7 +177,7 @@ fn the_bank_keeps_its_accounts_without_any_one_member() {
 fn simulated_clusters_hold_and_catch_a_runtime_that_does_not_flush() {
     for program in [BANK, CHAIN, LOCK].map(Shell::new) {
         program.expect("simulate-cluster --seeds 30", 0, "30 runs, 0 with");
-        program.expect("simulate-cluster --seeds 30 --mutant no-flush", 1, "seed ");
+        program.expect("simulate-cluster --seeds 30 --bug no-flush", 1, "seed ");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorate::checker::{check::Settings, engine::ignore_progress, mutant::Mutation, obsolete};
+use quorate::checker::{check::Settings, engine::ignore_progress, obsolete, variant::Mutation};
 use quorate::machine::protocol::{Answer, Member, Numbered};
 use quorate::machine::{Input, Output, boot, step};
 use quorate::prelude::*;

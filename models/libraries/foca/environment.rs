@@ -30,7 +30,7 @@ impl fmt::Debug for Submitted {
     }
 }
 
-pub type Node = foca::Foca<Address, foca::PostcardCodec, Generator, foca::NoCustomBroadcast>;
+pub type Instance = foca::Foca<Address, foca::PostcardCodec, Generator, foca::NoCustomBroadcast>;
 
 /// The state that the runtime keeps between steps.
 #[derive(Default)]

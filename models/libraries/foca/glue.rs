@@ -3,7 +3,7 @@
 use foca::{Codec, Config, Foca, Header, Member, PostcardCodec};
 use quorate_foreign::prelude::*;
 
-use super::environment::{Address, Generator, Node, Notes, Runtime, Submitted, address};
+use super::environment::{Address, Generator, Instance, Notes, Runtime, Submitted, address};
 use super::{Leave, View};
 
 pub struct Glue {
@@ -13,11 +13,11 @@ pub struct Glue {
 }
 
 impl Library for Glue {
-    type Core = (Node, Notes);
+    type Core = (Instance, Notes);
     type Call = Leave;
     type Message = Vec<u8>;
     type Timer = Submitted;
-    type Disk = ();
+    type Durable = ();
     type View = View;
 
     fn start(&self, _: Option<()>, io: &mut Io<Self>) -> Fallible<Self::Core> {

@@ -21,7 +21,7 @@ pub(crate) struct Record {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Disk {
+pub(crate) struct Durable {
     pub(crate) term: Term,
     pub(crate) vote: Option<NodeId>,
     pub(crate) log: Log,
@@ -30,7 +30,7 @@ pub(crate) struct Disk {
     pub(crate) snapshot: Vec<Record>,
 }
 
-impl Disk {
+impl Durable {
     /// The empty disk of a cluster with these voters.
     pub(crate) fn new(voters: impl IntoIterator<Item = u64>) -> Self {
         let mut members = ClusterConfig::new();
@@ -59,11 +59,11 @@ pub(crate) enum Body {
 
 pub(crate) struct Host {
     pub(crate) node: Node,
-    pub(crate) disk: Disk,
+    pub(crate) disk: Durable,
 }
 
 impl Host {
-    pub(crate) fn start(id: u64, disk: Disk) -> Self {
+    pub(crate) fn start(id: u64, disk: Durable) -> Self {
         let node = Node::restart(NodeId::new(id), disk.term, disk.vote, disk.log.clone());
         Self { node, disk }
     }

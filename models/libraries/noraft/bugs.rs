@@ -2,14 +2,14 @@
 
 use quorate_foreign::prelude::*;
 
-use super::application::{Body, Disk, Host};
+use super::application::{Body, Durable, Host};
 use super::glue::Glue;
 
-pub fn forget_vote(disk: &mut Disk) {
+pub fn forget_vote(disk: &mut Durable) {
     disk.vote = None;
 }
 
-pub fn forget_commands(disk: &mut Disk) {
+pub fn forget_commands(disk: &mut Durable) {
     disk.commands.clear();
 }
 

@@ -3,7 +3,7 @@
 use quorate_foreign::log::{Call, Entry, View};
 use quorate_foreign::prelude::*;
 
-use super::application::{Body, Disk, Host};
+use super::application::{Body, Durable, Host};
 use super::library::Message;
 use crate::common::{Timer, set_timer_of_role};
 
@@ -17,11 +17,14 @@ impl Library for Glue {
     type Call = Call;
     type Message = Body;
     type Timer = Timer;
-    type Disk = Disk;
+    type Durable = Durable;
     type View = View;
 
-    fn start(&self, disk: Option<Disk>, io: &mut Io<Self>) -> Fallible<Host> {
-        let mut host = Host::start(io.id().0, disk.unwrap_or_else(|| Disk::new(0..self.voters)));
+    fn start(&self, disk: Option<Durable>, io: &mut Io<Self>) -> Fallible<Host> {
+        let mut host = Host::start(
+            io.id().0,
+            disk.unwrap_or_else(|| Durable::new(0..self.voters)),
+        );
         finish_step(&mut host, io);
         Ok(host)
     }
@@ -41,7 +44,7 @@ impl Library for Glue {
         Ok(())
     }
 
-    fn disk(&self, host: &Host) -> Option<Disk> {
+    fn durable(&self, host: &Host) -> Option<Durable> {
         Some(host.disk.clone())
     }
 

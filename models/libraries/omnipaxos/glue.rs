@@ -8,7 +8,7 @@ use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use quorate_foreign::log::{Call, Entry, View};
 use quorate_foreign::prelude::*;
 
-use super::storage::{Disk, Shared, Value};
+use super::storage::{Durable, Shared, Value};
 use crate::common::TIMEOUT;
 
 /// So long that only the search uses [`Timer::Takeover`]: progress is up to the library's election.
@@ -54,10 +54,10 @@ impl Library for Glue {
     type Call = Call;
     type Message = ByDebug<Message<Value>>;
     type Timer = Timer;
-    type Disk = ByDebug<Disk>;
+    type Durable = ByDebug<Durable>;
     type View = View;
 
-    fn start(&self, disk: Option<Self::Disk>, io: &mut Io<Self>) -> Fallible<Server> {
+    fn start(&self, disk: Option<Self::Durable>, io: &mut Io<Self>) -> Fallible<Server> {
         let settings = ServerConfig {
             pid: io.id().0 + 1,
             election_tick_timeout: 1,
@@ -102,7 +102,7 @@ impl Library for Glue {
         Ok(())
     }
 
-    fn disk(&self, server: &Server) -> Option<Self::Disk> {
+    fn durable(&self, server: &Server) -> Option<Self::Durable> {
         Some(ByDebug(server.disk.0.borrow().clone()))
     }
 

@@ -16,7 +16,7 @@ use quorate_foreign::prelude::*;
 
 use crate::common::*;
 use glue::Glue;
-use storage::{Disk, Value, Values};
+use storage::{Durable, Value, Values};
 
 /// A ballot without faults, after which no message is in flight.
 const SETTLED_LEADER: &[&str] = &[
@@ -76,7 +76,7 @@ pub fn checks() -> Suite {
         }),
         holds(|| {
             let world = safety("snapshot", calls_at_n0(&[Write(1), Compact]), 1);
-            with_snapshot_at_n2(world, |ByDebug(Disk(store))| {
+            with_snapshot_at_n2(world, |ByDebug(Durable(store))| {
                 store.get_snapshot().is_ok_and(|it| it.is_some())
             })
             .describe("n0 leads, writes and compacts.")
@@ -90,13 +90,13 @@ pub fn checks() -> Suite {
     let violations = vec![
         violates(SURVIVAL, || {
             one_write()
-                .bug_at_restart(|disk| disk.0 = Disk::default())
+                .bug_at_restart(|disk| disk.0 = Durable::default())
                 .log_world("forgets-disk", TIMEOUT)
                 .ordered(0)
                 .describe("Seeded into `write`: a node restarts with new storage.")
         }),
         violates(SURVIVAL, || {
-            let cluster = one_write().bug_at_restart(|ByDebug(Disk(store))| {
+            let cluster = one_write().bug_at_restart(|ByDebug(Durable(store))| {
                 if store.get_snapshot().is_ok_and(|it| it.is_some()) {
                     store
                         .set_snapshot(Some(Values(Vec::new())))

@@ -34,13 +34,13 @@ impl Snapshot<Value> for Values {
 }
 
 #[derive(Clone, Default)]
-pub struct Disk(pub MemoryStorage<Value>);
+pub struct Durable(pub MemoryStorage<Value>);
 
-impl fmt::Debug for Disk {
+impl fmt::Debug for Durable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let store = &self.0;
         let compacted = store.get_compacted_idx().map_err(|_| fmt::Error)?;
-        f.debug_struct("Disk")
+        f.debug_struct("Durable")
             .field("promise", &store.get_promise())
             .field("accepted", &store.get_accepted_round())
             .field("decided", &store.get_decided_idx())
@@ -53,7 +53,7 @@ impl fmt::Debug for Disk {
 }
 
 #[derive(Clone)]
-pub struct Shared(pub Rc<RefCell<Disk>>);
+pub struct Shared(pub Rc<RefCell<Durable>>);
 
 /// Implements methods of `Storage` with this type of receiver by calling the shared disk.
 macro_rules! forward {

@@ -24,7 +24,7 @@ pub struct Host {
 
 /// A copy of all that a node has persisted.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Disk {
+pub(crate) struct Durable {
     pub(crate) state: HardState,
     pub(crate) members: ConfState,
     /// The index and the term of the entry before `log`.
@@ -33,7 +33,7 @@ pub(crate) struct Disk {
     pub(crate) applied: Vec<Entry>,
 }
 
-impl Disk {
+impl Durable {
     /// The empty disk of a cluster with these voters.
     pub(crate) fn new(voters: impl IntoIterator<Item = u64>) -> Self {
         Self {
@@ -49,7 +49,7 @@ pub(crate) fn number(bytes: &[u8]) -> u64 {
 }
 
 impl Host {
-    pub(crate) fn start(mut config: Config, disk: Disk) -> raft::Result<Self> {
+    pub(crate) fn start(mut config: Config, disk: Durable) -> raft::Result<Self> {
         let store = MemStorage::new();
         let (index, term) = disk.compacted;
         if index > 0 {
@@ -70,15 +70,15 @@ impl Host {
         })
     }
 
-    pub(crate) fn disk(&self) -> Disk {
+    pub(crate) fn durable(&self) -> Durable {
         let store = self.node.store();
-        let read = || -> raft::Result<Disk> {
+        let read = || -> raft::Result<Durable> {
             let first = store.first_index()?;
             let end = store.last_index()? + 1;
             let context = GetEntriesContext::empty(false);
             let log = (first < end).then(|| store.entries(first, end, None, context));
             let stored = store.initial_state()?;
-            Ok(Disk {
+            Ok(Durable {
                 state: stored.hard_state,
                 members: stored.conf_state,
                 compacted: (first - 1, store.term(first - 1)?),
@@ -183,9 +183,9 @@ impl Host {
     /// Replaces the applied entries by a snapshot. `MemStorage::compact` would forget the term of
     /// the last of them.
     pub(crate) fn compact(&self) -> raft::Result<()> {
-        let Disk {
+        let Durable {
             compacted, mut log, ..
-        } = self.disk();
+        } = self.durable();
         let applied = self.applied.len() as u64;
         if compacted.0 < applied {
             let store = self.node.store();

@@ -6,7 +6,7 @@ use raft::StateRole::{Candidate, Leader};
 use raft::prelude::ConfChangeType::{AddNode, RemoveNode};
 use raft::prelude::{ConfChangeTransition::Auto, Config, EntryType, Message};
 
-use super::application::{Disk, Host, number};
+use super::application::{Durable, Host, number};
 use crate::common::{Timer, set_timer_of_role};
 
 pub(crate) struct Raft {
@@ -19,12 +19,12 @@ impl Library for Raft {
     type Call = Call;
     type Message = Message;
     type Timer = Timer;
-    type Disk = Disk;
+    type Durable = Durable;
     type View = View;
 
-    fn start(&self, disk: Option<Disk>, io: &mut Io<Self>) -> Fallible<Host> {
+    fn start(&self, disk: Option<Durable>, io: &mut Io<Self>) -> Fallible<Host> {
         set_timer_of_role(false, io);
-        let disk = disk.unwrap_or_else(|| Disk::new(1..=self.voters));
+        let disk = disk.unwrap_or_else(|| Durable::new(1..=self.voters));
         Ok(Host::start(Config::new(io.id().0 + 1), disk)?)
     }
 
@@ -57,8 +57,8 @@ impl Library for Raft {
         Ok(())
     }
 
-    fn disk(&self, host: &Host) -> Option<Disk> {
-        Some(host.disk())
+    fn durable(&self, host: &Host) -> Option<Durable> {
+        Some(host.durable())
     }
 
     fn view(&self, host: &Host) -> View {

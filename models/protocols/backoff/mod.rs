@@ -2,9 +2,9 @@
 
 use quorate_protocols::clients::backoff::{Backoff, Call, Event, Timer};
 
-mod mutants;
+mod bugs;
 
-use mutants::Mutant;
+use bugs::Bug;
 
 use crate::prelude::*;
 
@@ -159,8 +159,8 @@ fn under_cuts(world: Model) -> Model {
     )
 }
 
-fn mutant(mutant: Mutant, clients: usize) -> Model {
-    world(&name_of(mutant), clients, &with(mutant))
+fn buggy(bug: Bug, clients: usize) -> Model {
+    world(&name_of(bug), clients, &with(bug))
 }
 
 /// Back-off, its worlds and its seeded bugs.
@@ -169,7 +169,7 @@ pub fn protocol() -> Suite {
         name: "backoff",
         summary: "exponential back-off with jitter: clients that collided retry at random times",
         worlds: worlds(),
-        mutants: [mutants(), weakened()].into_iter().flatten().collect(),
+        bugs: [bugs(), weakened()].into_iter().flatten().collect(),
         obligations: Vec::new(),
     }
 }
@@ -199,43 +199,38 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutants() -> Vec<Check> {
+fn bugs() -> Vec<Check> {
     vec![
         Check::violates(OVERLAPS_END, 5, || {
-            mutant(Mutant::NoJitter, 2)
+            buggy(Bug::NoJitter, 2)
                 .describe("delays double but are not random: two clients collide for ever")
         }),
         Check::violates(OVERLAPS_END, 5, || {
-            mutant(Mutant::NeverDoubles, 3).describe(
+            buggy(Bug::NeverDoubles, 3).describe(
                 "delays are random but do not double: two slots are too few for three clients",
             )
         }),
         Check::violates(OVERLAPS_END, 5, || {
-            mutant(Mutant::NoDelay, 2)
+            buggy(Bug::NoDelay, 2)
                 .describe("a client whose request overlapped retries without a delay")
         }),
         Check::violates(SERVED, 1, || {
-            mutant(Mutant::NoTimeout, 2).describe("a client waits for an answer without a time-out")
+            buggy(Bug::NoTimeout, 2).describe("a client waits for an answer without a time-out")
         }),
         Check::violates(SERVES, 1, || {
-            under_cuts(
-                mutant(Mutant::NoTimeout, 2)
-                    .except(SERVED)
-                    .except(OVERLAPS_END),
-            )
-            .named("no-timeout-under-a-cut")
-            .describe("a client that still reaches the server does not repeat a lost request")
+            under_cuts(buggy(Bug::NoTimeout, 2).except(SERVED).except(OVERLAPS_END))
+                .named("no-timeout-under-a-cut")
+                .describe("a client that still reaches the server does not repeat a lost request")
         }),
         Check::violates(BOUNDED, 10, || {
-            mutant(Mutant::UnboundedDelay, 2).describe("delays double without a bound")
+            buggy(Bug::UnboundedDelay, 2).describe("delays double without a bound")
         }),
         Check::violates(ALONE, 5, || {
-            mutant(Mutant::ExecutesCollisions, 2)
+            buggy(Bug::ExecutesCollisions, 2)
                 .describe("the server executes every request of a slot")
         }),
         Check::violates(DONE_ONCE, 5, || {
-            mutant(Mutant::NoDeduplication, 2)
-                .describe("the server does not record executed requests")
+            buggy(Bug::NoDeduplication, 2).describe("the server does not record executed requests")
         }),
     ]
 }

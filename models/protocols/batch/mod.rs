@@ -3,12 +3,12 @@
 use quorate_checker::state::WithoutMessages;
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Timer};
 
+mod bugs;
 mod history;
-mod mutants;
 mod served;
 
+use bugs::Bug;
 use history::{History, Reached};
-use mutants::Mutant;
 
 use crate::prelude::*;
 
@@ -178,7 +178,7 @@ fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
 
 /// True if the message belongs to a batch that was answered, or to an earlier incarnation of the
 /// batcher.
-fn is_obsolete(sent: &Envelope<'_, Message>, to: &Node<Variant<Batch>>) -> bool {
+fn is_obsolete(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Batch>>) -> bool {
     let Some(disk) = to.durable() else {
         return false;
     };
@@ -202,8 +202,8 @@ fn correct(name: &str, batchers: usize, room: u32, scripts: Scripts) -> Model {
     world(name, batchers, room, scripts, &Variant::correct).drop_obsolete(|_, _| true, is_obsolete)
 }
 
-fn mutant(mutant: Mutant, room: u32, scripts: Scripts) -> Model {
-    world(&name_of(mutant), 1, room, scripts, &with(mutant))
+fn buggy(bug: Bug, room: u32, scripts: Scripts) -> Model {
+    world(&name_of(bug), 1, room, scripts, &with(bug))
 }
 
 /// Batching, its worlds and its seeded bugs.
@@ -212,7 +212,7 @@ pub fn protocol() -> Suite {
         name: "batch",
         summary: "batching: each item is appended once, in order, and answered once",
         worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
-        mutants: [mutants(), served::mutants(), weakened()]
+        bugs: [bugs(), served::bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
@@ -271,59 +271,59 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutants() -> Vec<Check> {
+fn bugs() -> Vec<Check> {
     vec![
         Check::violates(DONE_ONCE, 6, || {
-            mutant(Mutant::RetryWithNewSerials, 1, TWO)
+            buggy(Bug::RetryWithNewSerials, 1, TWO)
                 .describe("a batcher sends all of a partly appended batch again, under new serials")
         }),
         Check::violates(DONE_ONCE, 4, || {
-            mutant(Mutant::NoSerials, 9, ONE).describe("the server appends repeated items")
+            buggy(Bug::NoSerials, 9, ONE).describe("the server appends repeated items")
         }),
         Check::violates(DONE_ONCE, 6, || {
-            mutant(Mutant::SerialsNotPersisted, 9, ONE)
+            buggy(Bug::SerialsNotPersisted, 9, ONE)
                 .describe("the server forgets in a crash which items it appended")
                 .crashes(NodeSet::first(1), 1)
         }),
         Check::violates(ORDER, 10, || {
-            mutant(Mutant::RequeuesAtTheEnd, 1, THREE)
+            buggy(Bug::RequeuesAtTheEnd, 1, THREE)
                 .describe("items that the server had no capacity for go to the end of the queue")
         }),
         Check::violates(ORDER, 3, || {
-            mutant(Mutant::NewestFirst, 9, TWO).describe("a batcher sends the newest item first")
+            buggy(Bug::NewestFirst, 9, TWO).describe("a batcher sends the newest item first")
         }),
         Check::violates(ITS_OWN, 4, || {
-            mutant(Mutant::IgnoresPartialAppend, 1, TWO)
+            buggy(Bug::IgnoresPartialAppend, 1, TWO)
                 .describe("a batcher takes a partly appended batch for complete")
         }),
         Check::violates(ITS_OWN, 7, || {
-            mutant(Mutant::AcceptsStaleReply, 9, ONE)
+            buggy(Bug::AcceptsStaleReply, 9, ONE)
                 .describe("a batcher takes the answer to an earlier batch for the present one's")
         }),
         Check::violates(ITS_OWN, 4, || {
-            mutant(Mutant::OneFailsAll, 9, ONE_TOO_LONG)
+            buggy(Bug::OneFailsAll, 9, ONE_TOO_LONG)
                 .describe("the server refuses a whole batch because one item is too long")
         }),
         Check::violates(ITS_OWN, 8, || {
-            mutant(Mutant::IncarnationForgotten, 9, ONE)
+            buggy(Bug::IncarnationForgotten, 9, ONE)
                 .describe("a batcher that restarts uses the serials of its last incarnation again")
                 .crashes(NodeSet::first(2), 1)
         }),
         Check::violates(ANSWERED_ONCE, 5, || {
-            mutant(Mutant::RepliesTwice, 9, ONE)
+            buggy(Bug::RepliesTwice, 9, ONE)
                 .describe("a batcher replies to its calls once for each answer that arrives")
         }),
         Check::violates(BOUNDS, 7, || {
-            mutant(Mutant::UnboundedBatch, 9, FOUR)
+            buggy(Bug::UnboundedBatch, 9, FOUR)
                 .describe("a batcher sends its whole queue in one batch")
         }),
         Check::violates(CALLS_RETURN, 0, || {
-            mutant(Mutant::NeverLingers, 9, ONE)
+            buggy(Bug::NeverLingers, 9, ONE)
                 .named("waits-until-full")
                 .describe("a batch that is not full waits for more items without a timer")
         }),
         Check::violates(CALLS_RETURN, 2, || {
-            mutant(Mutant::NoRetry, 9, ONE).describe("a batcher does not send a lost batch again")
+            buggy(Bug::NoRetry, 9, ONE).describe("a batcher does not send a lost batch again")
         }),
     ]
 }

@@ -3,10 +3,10 @@
 use quorate_checker::world::Byzantine;
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Outcome, Refusal};
 
+use super::bugs::Bug;
 use super::history::Reached;
-use super::mutants::Mutant;
 use super::{
-    FULL_PAGES, Model, ONE, PROMPT, REFUSALS, SERVER, Scripts, TIDY, TWO, is_obsolete, mutant,
+    FULL_PAGES, Model, ONE, PROMPT, REFUSALS, SERVER, Scripts, TIDY, TWO, buggy, is_obsolete,
     reaches, with_reads, world_of,
 };
 use crate::prelude::*;
@@ -220,27 +220,27 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(FULL_PAGES, 4, || {
-            with_reads(mutant(Mutant::ShortPages, 9, TWO), &[0])
+            with_reads(buggy(Bug::ShortPages, 9, TWO), &[0])
                 .describe("the server returns one item for each read, although more fit the page")
         }),
         Check::violates(REFUSALS, 3, || {
-            mutant(Mutant::RefusesWhileInFlight, 9, TWO)
+            buggy(Bug::RefusesWhileInFlight, 9, TWO)
                 .describe("a batcher refuses items while a batch is in flight")
         }),
         Check::violates(PROMPT, 2, || {
-            mutant(Mutant::FullBatchLingers, 9, TWO)
+            buggy(Bug::FullBatchLingers, 9, TWO)
                 .describe("a full batch waits for the timer, as any other")
         }),
         Check::violates(SERVES, 2, || {
-            let world = super::world("no-retry-under-a-cut", 2, 9, ONE, &with(Mutant::NoRetry));
+            let world = super::world("no-retry-under-a-cut", 2, 9, ONE, &with(Bug::NoRetry));
             under_cuts(world.except(TIDY).except(super::CALLS_RETURN))
                 .describe("a batcher that still reaches the server does not repeat a lost batch")
         }),
         Check::violates(TIDY, 4, || {
-            mutant(Mutant::RetryNeverCancelled, 9, ONE)
+            buggy(Bug::RetryNeverCancelled, 9, ONE)
                 .describe("a batcher keeps its retry timer after the answer")
         }),
     ]

@@ -5,12 +5,12 @@ use quorate_protocols::clients::cache::{
     Cache, Call, Event, Fallback, Message, Need, RequestId, Timer, Waiting,
 };
 
+mod bugs;
 mod history;
-mod mutants;
 mod served;
 
+use bugs::Bug;
 use history::{History, Reached};
-use mutants::Mutant;
 
 use crate::prelude::*;
 
@@ -187,7 +187,7 @@ fn no_hit_waits(world: &WithoutMessages<'_, Variant<Cache>, History>) -> bool {
     })
 }
 
-fn timers_match(node: &Node<Variant<Cache>>, settings: &Cache) -> bool {
+fn timers_match(node: &NodeState<Variant<Cache>>, settings: &Cache) -> bool {
     let Some(State { volatile, .. }) = node.up() else {
         return true;
     };
@@ -215,7 +215,7 @@ fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
 }
 
 /// True if the cache runs and waits for the answer to this request.
-fn waits_for(cache: &Node<Variant<Cache>>, request: RequestId) -> bool {
+fn waits_for(cache: &NodeState<Variant<Cache>>, request: RequestId) -> bool {
     cache.up().is_some_and(|state| {
         let number = request.number;
         let mut fetches = state.volatile.fetches.values();
@@ -227,7 +227,7 @@ fn waits_for(cache: &Node<Variant<Cache>>, request: RequestId) -> bool {
 }
 
 /// True if the sender does not need the message's effect.
-fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Variant<Cache>>) -> bool {
+fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Variant<Cache>>) -> bool {
     match sent.message {
         Message::Fetch { request, .. } => !waits_for(from, *request),
         Message::Fetched { .. }
@@ -239,7 +239,7 @@ fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Variant<Cache>>)
 }
 
 /// True if the receiver ignores the message, or only answers it.
-fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node<Variant<Cache>>) -> bool {
+fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Cache>>) -> bool {
     match sent.message {
         Message::Fetch { .. } => true,
         Message::Fetched { request, .. } | Message::Written { request, .. } => {
@@ -261,8 +261,8 @@ fn correct(name: &str, caches: usize, scripts: Scripts) -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-fn mutant(mutant: Mutant, scripts: Scripts) -> Model {
-    world(&name_of(mutant), 1, scripts, &with(mutant))
+fn buggy(bug: Bug, scripts: Scripts) -> Model {
+    world(&name_of(bug), 1, scripts, &with(bug))
 }
 
 /// The cache, its worlds and its seeded bugs.
@@ -271,7 +271,7 @@ pub fn protocol() -> Suite {
         name: "cache",
         summary: "a read-through cache: values of known age, and stale ones only if allowed",
         worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
-        mutants: [mutants(), served::mutants(), weakened()]
+        bugs: [bugs(), served::bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
@@ -324,62 +324,62 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutants() -> Vec<Check> {
+fn bugs() -> Vec<Check> {
     vec![
         Check::violates(EVERYWHERE, 9, || {
-            mutant(Mutant::StaleSet, PUT_AND_GETS)
+            buggy(Bug::StaleSet, PUT_AND_GETS)
                 .describe("a cache keeps the answer to a fetch that it sent before an invalidation")
         }),
         Check::violates(EVERYWHERE, 7, || {
-            mutant(Mutant::AckBeforeInvalidation, PUT_AND_GETS).describe(
+            buggy(Bug::AckBeforeInvalidation, PUT_AND_GETS).describe(
                 "the store reports a put to be everywhere before the caches have invalidated",
             )
         }),
         Check::violates(EVERYWHERE, 8, || {
-            mutant(Mutant::TimeoutCountsAsAck, PUT_AND_GETS).describe(
+            buggy(Bug::TimeoutCountsAsAck, PUT_AND_GETS).describe(
                 "the store takes a cache that does not answer in time for one without older values",
             )
         }),
         Check::violates(AGE, 7, || {
-            mutant(Mutant::AgeFromAnswer, PUT_AND_GETS)
+            buggy(Bug::AgeFromAnswer, PUT_AND_GETS)
                 .describe("the age counts from the store's answer, not from the request")
         }),
         Check::violates(AGE, 7, || {
-            mutant(Mutant::NeverAges, PUT_AND_GETS).describe("cached values do not age")
+            buggy(Bug::NeverAges, PUT_AND_GETS).describe("cached values do not age")
         }),
         Check::violates(BOUND, 5, || {
-            mutant(Mutant::AlwaysFallsBack, GETS)
+            buggy(Bug::AlwaysFallsBack, GETS)
                 .describe("if the store does not answer, every get falls back to a cached value")
         }),
         Check::violates(BOUND, 6, || {
-            mutant(Mutant::TooOld, GET_AND_FRESH)
+            buggy(Bug::TooOld, GET_AND_FRESH)
                 .named("falls-back-too-far")
                 .describe("a get that accepts some staleness gets a value of any age")
         }),
         Check::violates(CURRENT, 7, || {
-            mutant(Mutant::FallbackMarkedCurrent, PUT_AND_OLD)
+            buggy(Bug::FallbackMarkedCurrent, PUT_AND_OLD)
                 .describe("a fallback is marked as current")
         }),
         Check::violates(CURRENT, 6, || {
-            mutant(Mutant::JoinsEarlierFetch, PUT_AND_CURRENT)
+            buggy(Bug::JoinsEarlierFetch, PUT_AND_CURRENT)
                 .describe("a get of the current value accepts the answer to an earlier fetch")
         }),
         Check::violates(CURRENT, 8, || {
-            mutant(Mutant::IncarnationForgotten, TWO_CURRENT)
+            buggy(Bug::IncarnationForgotten, TWO_CURRENT)
                 .describe(
                     "a cache that restarts uses the request ids of its last incarnation again",
                 )
                 .crashes(NodeSet::first(2), 1)
         }),
         Check::violates(NEVER_BACK, 8, || {
-            mutant(Mutant::AcceptsStaleReply, TWO_CURRENT)
+            buggy(Bug::AcceptsStaleReply, TWO_CURRENT)
                 .describe("a cache accepts the answer to an earlier fetch")
         }),
         Check::violates(DONE_ONCE, 3, || {
-            mutant(Mutant::NoDeduplication, PUT_ALONE).describe("the store executes repeated puts")
+            buggy(Bug::NoDeduplication, PUT_ALONE).describe("the store executes repeated puts")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(Mutant::NoTimeout, PUT_AND_GET)
+            buggy(Bug::NoTimeout, PUT_AND_GET)
                 .describe("a cache waits for the store without a time-out")
         }),
     ]

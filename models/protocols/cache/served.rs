@@ -4,12 +4,12 @@ use quorate_protocols::clients::cache::{
     Cache, Call, Event, Fallback, Message, Need, Reach, RequestId, Timer, Version,
 };
 
+use super::bugs::Bug;
 use super::history::Reached;
-use super::mutants::Mutant;
 use super::{
     ANSWERS_FIT, GET, GET_AND_FRESH, GET_CURRENT, HITS, KEY, Model, Operation, PUT, PUT_ALONE,
-    PUT_AND_GETS, STORE, Scripts, TIMERS, mutant, obsolete_at_receiver, obsolete_at_sender,
-    reaches, value_of, world_of,
+    PUT_AND_GETS, STORE, Scripts, TIMERS, buggy, obsolete_at_receiver, obsolete_at_sender, reaches,
+    value_of, world_of,
 };
 use crate::prelude::*;
 use crate::trials::{self, CALL_ID, Trial};
@@ -222,31 +222,31 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(ANSWERS_FIT, 2, || {
-            mutant(Mutant::TimeoutCountsAsStored, PUT_ALONE)
+            buggy(Bug::TimeoutCountsAsStored, PUT_ALONE)
                 .describe("a put that has timed out is reported as stored")
         }),
         Check::violates(HITS, 4, || {
-            mutant(Mutant::NeverHits, PUT_AND_GETS)
+            buggy(Bug::NeverHits, PUT_AND_GETS)
                 .describe("a cache asks the store although it has a value within its lifetime")
         }),
         Check::violates(STEADY_TICKS, 1, || {
-            under_cuts("fetch-postpones-tick", &with(Mutant::FetchPostponesTick))
+            under_cuts("fetch-postpones-tick", &with(Bug::FetchPostponesTick))
                 .describe("each miss puts off the next tick, so under load no value ages")
         }),
         Check::violates(SERVES, 0, || {
-            under_cuts("waits-for-all-caches", &with(Mutant::WaitsForAllCaches))
+            under_cuts("waits-for-all-caches", &with(Bug::WaitsForAllCaches))
                 .except(super::CALLS_RETURN)
                 .describe("one cache that is cut off makes the puts of all others time out")
         }),
         Check::violates(FREED, 3, || {
-            under_cuts("keeps-expired-values", &with(Mutant::KeepsExpiredValues))
+            under_cuts("keeps-expired-values", &with(Bug::KeepsExpiredValues))
                 .describe("a value stays in the cache when it is too old for every fallback")
         }),
         Check::violates(TIMERS, 2, || {
-            mutant(Mutant::TicksOnce, PUT_AND_GETS)
+            buggy(Bug::TicksOnce, PUT_AND_GETS)
                 .describe("a cache stops counting ticks after the first, so nothing ages any more")
         }),
     ]

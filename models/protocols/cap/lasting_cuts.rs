@@ -147,20 +147,20 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
-    let in_cp = |bug: Mutant| rivals(&with(bug)).named(&name_of(bug));
+pub(super) fn bugs() -> Vec<Check> {
+    let in_cp = |bug: Bug| rivals(&with(bug)).named(&name_of(bug));
     vec![
         Check::violates(SERVES, 1, move || {
-            in_cp(Mutant::WritesUnconfirmed)
+            in_cp(Bug::WritesUnconfirmed)
                 .describe("a leader sends a write without asking whether it has been deposed")
         }),
         Check::violates(FREED, 0, move || {
-            in_cp(Mutant::AnsweredOperationKept)
+            in_cp(Bug::AnsweredOperationKept)
                 .only(&[FREED])
                 .describe("an operation stays pending after its call has returned")
         }),
         Check::violates(SPREADS, 1, || {
-            let bug = Mutant::SpreadsOnlyOwnWrites;
+            let bug = Bug::SpreadsOnlyOwnWrites;
             ap(&with(bug))
                 .only(&[SPREADS])
                 .named(&name_of(bug))
@@ -170,13 +170,13 @@ pub(super) fn mutants() -> Vec<Check> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     WritesUnconfirmed,
     AnsweredOperationKept,
     SpreadsOnlyOwnWrites,
 }
 
-impl Mutation<Cap> for Mutant {
+impl Mutation<Cap> for Bug {
     fn mutate_output(
         &self,
         correct: &Cap,

@@ -7,10 +7,10 @@ use quorate_protocols::storage::cap::{
 use quorate_checker::state::Client;
 use quorate_checker::world::AnyWorld;
 
+mod bugs;
 pub(crate) mod during_faults;
 mod history;
 mod lasting_cuts;
-mod mutants;
 mod obsolete;
 mod properties;
 mod request_ids;
@@ -19,10 +19,10 @@ pub(crate) mod script;
 mod sequential;
 mod served;
 
+use bugs::Bug;
 use during_faults::{Required, answers};
 use history::Detail;
 pub(crate) use history::History;
-use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender, pending};
 pub(crate) use properties::all_are_equal;
 use properties::{
@@ -247,25 +247,22 @@ pub(crate) fn of_sessions(setting: Setting, scripts: Scripts, make: Make<'_, Cap
 
 /// A CP world with a seeded bug. No message is dropped, because a message that is obsolete for the
 /// correct machine may still affect the buggy one.
-fn cp_mutant(mutant: Mutant, scripts: Scripts, faults: Faults) -> Model {
-    let world = world(3, CP_ONCE, scripts, Detail::Calls, &with(mutant));
+fn buggy_cp(bug: Bug, scripts: Scripts, faults: Faults) -> Model {
+    let world = world(3, CP_ONCE, scripts, Detail::Calls, &with(bug));
     faulty(of_cp(world), faults)
 }
 
 /// A CP world with a seeded bug and the property [`MAJORITY_SERVES`].
-fn unavailable_cp_mutant(mutant: Mutant, faults: Faults) -> Model {
+fn buggy_unavailable_cp(bug: Bug, faults: Faults) -> Model {
     serving(MAJORITY_SERVES, Required::InMajority, || {
-        faulty(
-            world(3, CP, &[&[Get]], Detail::Calls, &with(mutant)),
-            faults,
-        )
+        faulty(world(3, CP, &[&[Get]], Detail::Calls, &with(bug)), faults)
     })
 }
 
-/// [`Mutant::RewritesUnderLaterEpoch`] among two nodes. With this bug, a [`Message::Behind`] is
+/// [`Bug::RewritesUnderLaterEpoch`] among two nodes. With this bug, a [`Message::Behind`] is
 /// obsolete only when its operation has ended.
-fn rewriting_mutant(scripts: Scripts) -> Model {
-    let make = &with(Mutant::RewritesUnderLaterEpoch);
+fn buggy_rewriting(scripts: Scripts) -> Model {
+    let make = &with(Bug::RewritesUnderLaterEpoch);
     let world = of_cp(world(2, CP, scripts, Detail::Calls, make));
     world.drop_obsolete(obsolete_at_sender, |sent, to| match sent.message {
         Message::Behind { operation, .. } => pending(to, *operation).is_none(),
@@ -279,8 +276,8 @@ fn rewriting_mutant(scripts: Scripts) -> Model {
 
 /// An AP world of two nodes with a seeded bug. [`CONVERGENCE`] is checked once all calls are made,
 /// so that traces show them.
-fn ap_mutant(mutant: Mutant, scripts: Scripts, faults: Faults) -> Model {
-    let make = &with(mutant);
+fn buggy_ap(bug: Bug, scripts: Scripts, faults: Faults) -> Model {
+    let make = &with(bug);
     let world = || of_ap(world(2, Setting::AP, scripts, Detail::Order, make));
     let finished = world();
     let world = (world().except(CONVERGENCE)).recovers_with(
@@ -299,17 +296,17 @@ pub fn protocol() -> Suite {
         .chain(request_ids::worlds())
         .chain(served::worlds())
         .chain(lasting_cuts::worlds());
-    let mutants = (cp_mutants().into_iter())
-        .chain(request_ids::mutants())
-        .chain(ap_mutants())
+    let bugs = (cp_bugs().into_iter())
+        .chain(request_ids::bugs())
+        .chain(ap_bugs())
         .chain(weakened())
-        .chain(served::mutants())
-        .chain(lasting_cuts::mutants());
+        .chain(served::bugs())
+        .chain(lasting_cuts::bugs());
     Suite {
         name: "cap",
         summary: "the CAP store: consistent or available, and never both during a partition",
         worlds: worlds.collect(),
-        mutants: mutants.collect(),
+        bugs: bugs.collect(),
         obligations: obligations(),
     }
 }
@@ -403,31 +400,31 @@ fn available_worlds() -> Vec<Check> {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn cp_mutants() -> Vec<Check> {
+fn cp_bugs() -> Vec<Check> {
     vec![
         Check::violates(MINORITY, 3, || {
-            cp_mutant(Mutant::CountsOnlyReachable, &[&[Put("A")]], NONE)
+            buggy_cp(Bug::CountsOnlyReachable, &[&[Put("A")]], NONE)
                 .named("majority-of-the-reachable")
                 .describe("members that do not answer in time are not counted as members")
         }),
         Check::violates(LINEARIZABLE, 6, || {
-            cp_mutant(Mutant::ReadsLocally, &[&[Put("A"), Get]], NONE)
+            buggy_cp(Bug::ReadsLocally, &[&[Put("A"), Get]], NONE)
                 .named("reads-locally")
                 .describe("a get is answered from the node's own copy, whatever others answer")
         }),
         Check::violates(LINEARIZABLE, 7, || {
-            cp_mutant(Mutant::NoWriteBack, &[&[Put("A")], &[Get, Get]], NONE)
+            buggy_cp(Bug::NoWriteBack, &[&[Put("A")], &[Get, Get]], NONE)
                 .named("no-write-back")
                 .describe("a get returns a value without writing it back to a majority")
         }),
         Check::violates(LINEARIZABLE, 8, || {
-            cp_mutant(Mutant::NewLeaderSkipsQuery, &[&[Put("A"), Get]], NONE)
+            buggy_cp(Bug::NewLeaderSkipsQuery, &[&[Put("A"), Get]], NONE)
                 .named("new-leader-skips-query")
                 .describe("a new leader goes by its own copy instead of a majority's")
         }),
         Check::violates(MINORITY, 6, || {
-            cp_mutant(
-                Mutant::AcknowledgesDiscarded,
+            buggy_cp(
+                Bug::AcknowledgesDiscarded,
                 &[&[Put("A")], &[Put("B")]],
                 NONE,
             )
@@ -435,68 +432,60 @@ fn cp_mutants() -> Vec<Check> {
             .describe("a member discards the write of a deposed leader, and acknowledges it")
         }),
         Check::violates(REFUSED, 7, || {
-            cp_mutant(
-                Mutant::UnknownReportedAsFailed,
-                &[&[Put("A")], &[Get]],
-                NONE,
-            )
-            .named("unknown-reported-as-failed")
-            .describe("a put that was sent to others is refused as if it had no effect")
+            buggy_cp(Bug::UnknownReportedAsFailed, &[&[Put("A")], &[Get]], NONE)
+                .named("unknown-reported-as-failed")
+                .describe("a put that was sent to others is refused as if it had no effect")
         }),
         Check::violates(MAJORITY_SERVES, 2, || {
-            unavailable_cp_mutant(Mutant::FixedLeader, CRASH)
+            buggy_unavailable_cp(Bug::FixedLeader, CRASH)
                 .named("fixed-leader")
                 .describe("the leader is n0 for ever: no other node is elected")
         }),
         Check::violates(MAJORITY_SERVES, 1, || {
-            unavailable_cp_mutant(Mutant::IgnoresEmptyReplies, NONE)
+            buggy_unavailable_cp(Bug::IgnoresEmptyReplies, NONE)
                 .named("ignores-empty-replies")
                 .describe("an answer without a value does not count")
         }),
         Check::violates(EPOCH_ONCE, 8, || {
-            cp_mutant(Mutant::ForgetsEpoch, &[&[Put("A"), Put("B")]], CRASH)
+            buggy_cp(Bug::ForgetsEpoch, &[&[Put("A"), Put("B")]], CRASH)
                 .named("epoch-forgotten")
                 .describe("a restart forgets the epoch that the node has joined")
         }),
         Check::violates(MINORITY, 7, || {
-            cp_mutant(Mutant::ForgetsVersions, &[&[Put("A")]], CRASH)
+            buggy_cp(Bug::ForgetsVersions, &[&[Put("A")]], CRASH)
                 .named("nothing-persisted")
                 .describe("a restart forgets all versions")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            cp_mutant(
-                Mutant::ForgetsIncarnation,
-                &[&[Get], &[Put("A"), Get]],
-                NONE,
-            )
-            .named("incarnation-forgotten")
-            .contacts(NodeSet::first(2))
-            .crashes(NodeSet::first(1), 1)
-            .describe("after a restart of n0 its operation ids begin anew")
+            buggy_cp(Bug::ForgetsIncarnation, &[&[Get], &[Put("A"), Get]], NONE)
+                .named("incarnation-forgotten")
+                .contacts(NodeSet::first(2))
+                .crashes(NodeSet::first(1), 1)
+                .describe("after a restart of n0 its operation ids begin anew")
         }),
         Check::violates(LINEARIZABLE, 18, || {
-            rewriting_mutant(&[&[Put("A")], &[Get, Put("B"), Get]])
+            buggy_rewriting(&[&[Put("A")], &[Get, Put("B"), Get]])
                 .named("rewrites-under-later-epoch")
                 .describe("two nodes: a pending put is written again under a later epoch")
         }),
         Check::violates(RETURN_ONCE, 6, || {
-            cp_mutant(Mutant::AnswersTwice, &[&[Put("A")]], NONE)
+            buggy_cp(Bug::AnswersTwice, &[&[Put("A")]], NONE)
                 .named("answered-twice")
                 .describe("a call is answered again by every late acknowledgement")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            cp_mutant(Mutant::NoTimers, &[&[Put("A")]], NONE)
+            buggy_cp(Bug::NoTimers, &[&[Put("A")]], NONE)
                 .named("no-timers")
                 .describe("lost messages are not sent again, and no node gives up")
         }),
     ]
 }
 
-fn ap_mutants() -> Vec<Check> {
+fn ap_bugs() -> Vec<Check> {
     vec![
         Check::violates(EFFECTS_LATER, 5, || {
-            ap_mutant(
-                Mutant::LocalCounter,
+            buggy_ap(
+                Bug::LocalCounter,
                 &[&[Put("A"), Put("B")], &[Get, Put("C")]],
                 NONE,
             )
@@ -504,8 +493,8 @@ fn ap_mutants() -> Vec<Check> {
             .describe("a tag is the number of the node's own writes")
         }),
         Check::violates(STAYS, 5, || {
-            ap_mutant(
-                Mutant::StoresUnconditionally,
+            buggy_ap(
+                Bug::StoresUnconditionally,
                 &[&[Put("A"), Put("B")], &[Get, Put("C")]],
                 NONE,
             )
@@ -513,36 +502,32 @@ fn ap_mutants() -> Vec<Check> {
             .describe("tags as in local-counter, and a put replaces even a later version")
         }),
         Check::violates(EFFECTS_LATER, 5, || {
-            ap_mutant(
-                Mutant::PhysicalClock,
-                &[&[Put("A")], &[Get, Put("B")]],
-                NONE,
-            )
-            .named("wall-clock")
-            .describe("tags are physical times, and the clock of n1 is ahead")
+            buggy_ap(Bug::PhysicalClock, &[&[Put("A")], &[Get, Put("B")]], NONE)
+                .named("wall-clock")
+                .describe("tags are physical times, and the clock of n1 is ahead")
         }),
         Check::violates(CONVERGENCE, 2, || {
-            ap_mutant(Mutant::NoTieBreak, &[&[Put("A")], &[Put("B")]], NONE)
+            buggy_ap(Bug::NoTieBreak, &[&[Put("A")], &[Put("B")]], NONE)
                 .named("no-tie-break")
                 .describe("of two writes of one time each node keeps the one that it has")
         }),
         Check::violates(CONVERGENCE, 2, || {
-            ap_mutant(Mutant::SpreadsOnce, &[&[Put("A")]], NONE)
+            buggy_ap(Bug::SpreadsOnce, &[&[Put("A")]], NONE)
                 .named("spreads-once")
                 .describe("a node sends its copy to the others once")
         }),
         Check::violates(CONVERGENCE, 2, || {
-            ap_mutant(Mutant::StopsSpreading, &[&[Put("A"), Put("B")]], NONE)
+            buggy_ap(Bug::StopsSpreading, &[&[Put("A"), Put("B")]], NONE)
                 .named("stops-spreading")
                 .describe("a node that receives a copy empties its list of reachable nodes")
         }),
         Check::violates(NOT_BACK, 5, || {
-            ap_mutant(Mutant::NoTombstones, &[&[Put("A"), Delete, Get]], NONE)
+            buggy_ap(Bug::NoTombstones, &[&[Put("A"), Delete, Get]], NONE)
                 .named("no-tombstones")
                 .describe("a delete removes the key and leaves no tombstone")
         }),
         Check::violates(STAYS, 3, || {
-            ap_mutant(Mutant::ForgetsVersions, &[&[Put("A")]], CRASH)
+            buggy_ap(Bug::ForgetsVersions, &[&[Put("A")]], CRASH)
                 .named("nothing-persisted-in-ap")
                 .describe("a restart forgets all versions")
         }),
@@ -605,7 +590,7 @@ fn trade_offs() -> Vec<Check> {
                 reads: Level::Local,
                 writes: Level::All,
             };
-            let make = &with(Mutant::CountsOnlyReachable);
+            let make = &with(Bug::CountsOnlyReachable);
             world(3, setting, &[&[Put("A"), Get]], Detail::Order, make)
                 .always_observed(RYW, |seen| !seen.ghost.violates(RYW))
                 .named("all-of-the-reachable")
@@ -646,12 +631,12 @@ fn obligations() -> Vec<Obligation> {
         Obligation::obsolete("obsolete in AP", || {
             ap(2, &[&[Put("A"), Delete, Get], &[Put("B")]], CRASH)
         }),
-        Obligation::obsolete("obsolete to a mutant that rewrites", || {
-            rewriting_mutant(&[&[Put("A")]]).crashes(NodeSet::first(1), 1)
+        Obligation::obsolete("obsolete to a seeded bug that rewrites", || {
+            buggy_rewriting(&[&[Put("A")]]).crashes(NodeSet::first(1), 1)
         }),
         // A node that forgets its epoch may join again the one that a query asks it to join.
         Obligation::obsolete("answered queries are obsolete to a forgetful node", || {
-            cp_mutant(Mutant::ForgetsEpoch, &[&[Put("A")]], CRASH)
+            buggy_cp(Bug::ForgetsEpoch, &[&[Put("A")]], CRASH)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),

@@ -10,7 +10,7 @@ use crate::prelude::*;
 
 /// The operation, if it is pending at this node.
 pub(super) fn pending(
-    node: &Node<Variant<Cap>>,
+    node: &NodeState<Variant<Cap>>,
     operation: Operation,
 ) -> Option<(&Durable, &Pending)> {
     let state = node.up()?;
@@ -20,7 +20,7 @@ pub(super) fn pending(
 
 /// True if an answer of this member counts: it has not answered yet, and the node has joined no
 /// later epoch.
-fn awaits_answer(node: &Node<Variant<Cap>>, operation: Operation, member: NodeId) -> bool {
+fn awaits_answer(node: &NodeState<Variant<Cap>>, operation: Operation, member: NodeId) -> bool {
     pending(node, operation).is_some_and(|(disk, pending)| {
         disk.epoch == pending.epoch
             && matches!(pending.phase, Phase::Query { answered, .. } if !answered.contains(member))
@@ -29,7 +29,10 @@ fn awaits_answer(node: &Node<Variant<Cap>>, operation: Operation, member: NodeId
 
 /// True if the sender does not need the message to arrive. Until an operation has ended, even a
 /// member that has answered may report a later epoch.
-pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Variant<Cap>>) -> bool {
+pub(super) fn obsolete_at_sender(
+    sent: &Envelope<'_, Message>,
+    from: &NodeState<Variant<Cap>>,
+) -> bool {
     match sent.message {
         Message::Query { operation, .. } | Message::Store { operation, .. } => {
             pending(from, *operation).is_none()
@@ -42,7 +45,10 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Varia
 }
 
 /// True if the receiver ignores the message, or only answers it.
-pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node<Variant<Cap>>) -> bool {
+pub(super) fn obsolete_at_receiver(
+    sent: &Envelope<'_, Message>,
+    to: &NodeState<Variant<Cap>>,
+) -> bool {
     let Some(disk) = to.durable() else {
         return false;
     };

@@ -170,19 +170,18 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
-    let mutant = |mutant: Mutant, nodes, clients_max, scripts| {
-        world(nodes, clients_max, scripts, &with(mutant))
-    };
+pub(super) fn bugs() -> Vec<Check> {
+    let buggy =
+        |bug: Bug, nodes, clients_max, scripts| world(nodes, clients_max, scripts, &with(bug));
     vec![
         Check::violates(LINEARIZABLE, 9, move || {
-            mutant(Mutant::NoRequestIds, 2, 2, &[&[Increment, Retry]])
+            buggy(Bug::NoRequestIds, 2, 2, &[&[Increment, Retry]])
                 .named("cp-no-request-ids")
                 .describe("a retried command is executed again")
         }),
         Check::violates(LINEARIZABLE, 9, move || {
-            mutant(
-                Mutant::IdConflictIgnored,
+            buggy(
+                Bug::IdConflictIgnored,
                 2,
                 2,
                 &[&[Increment, DeleteWithSameId]],
@@ -191,8 +190,8 @@ pub(super) fn mutants() -> Vec<Check> {
             .describe("a command gets the reply of another one with its request id")
         }),
         Check::violates(LINEARIZABLE, 10, move || {
-            mutant(
-                Mutant::BlindPuts,
+            buggy(
+                Bug::BlindPuts,
                 3,
                 2,
                 &[&[Increment, Retry], &[PutOtherKey("a"), Put("A")]],
@@ -204,18 +203,15 @@ pub(super) fn mutants() -> Vec<Check> {
             )
         }),
         Check::violates(LINEARIZABLE, 8, move || {
-            mutant(
-                Mutant::RetryAnsweredLocally,
-                3,
-                2,
-                &[&[Increment, Retry, Get]],
-            )
-            .named("cp-retry-answered-locally")
-            .describe("a leader replies to a retry from its own record, which a majority may lack")
+            buggy(Bug::RetryAnsweredLocally, 3, 2, &[&[Increment, Retry, Get]])
+                .named("cp-retry-answered-locally")
+                .describe(
+                    "a leader replies to a retry from its own record, which a majority may lack",
+                )
         }),
         Check::violates(LINEARIZABLE, 12, move || {
-            mutant(
-                Mutant::ExpiredSessionAccepted,
+            buggy(
+                Bug::ExpiredSessionAccepted,
                 2,
                 1,
                 &[&[Increment, Retry], &[Increment]],
@@ -227,7 +223,7 @@ pub(super) fn mutants() -> Vec<Check> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     NoRequestIds,
     IdConflictIgnored,
     BlindPuts,
@@ -235,7 +231,7 @@ enum Mutant {
     ExpiredSessionAccepted,
 }
 
-impl Mutation<Cap> for Mutant {
+impl Mutation<Cap> for Bug {
     fn mutate_input(
         &self,
         correct: &Cap,

@@ -209,7 +209,7 @@ fn ap_worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     let seeded = |bug: Bug| bug.label(cp(2, &[&[Put("A")]], &with(bug)));
     vec![
         Check::violates(REFUSALS, 0, move || seeded(Bug::SilentRefusals)),

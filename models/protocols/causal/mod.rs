@@ -7,18 +7,18 @@
 use quorate_protocols::storage::causal::{Call, Causal, Timeouts};
 use quorate_protocols::values::clock::Vector;
 
+mod bugs;
 mod history;
 mod member;
-mod mutants;
 mod obsolete;
 mod properties;
 mod rules;
 mod script;
 mod served;
 
+use bugs::Bug;
 use history::History;
 pub use member::Member;
-use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
     with_answers, with_broadcast_properties, with_conflicts, with_premise, with_series,
@@ -183,17 +183,12 @@ fn survivors(name: &str, clients: &[Script], make: Make<'_, Causal>) -> Model {
 /// The model, for the registry.
 pub fn protocol() -> Suite {
     let worlds = [broadcast_worlds(), session_worlds(), served::worlds()];
-    let mutants = [
-        broadcast_mutants(),
-        session_mutants(),
-        weakened(),
-        served::mutants(),
-    ];
+    let bugs = [broadcast_bugs(), session_bugs(), weakened(), served::bugs()];
     Suite {
         name: "causal",
         summary: "the causal store: no effect is seen before its cause, and no node blocks another",
         worlds: worlds.into_iter().flatten().collect(),
-        mutants: mutants.into_iter().flatten().collect(),
+        bugs: bugs.into_iter().flatten().collect(),
         obligations: obligations(),
     }
 }
@@ -351,87 +346,83 @@ fn session_worlds() -> Vec<Check> {
 
 /// A world with a seeded bug. It keeps obsolete messages, since the reduction is proven for the
 /// correct machine.
-fn mutant(mutant: Mutant, cluster: Cluster, clients: &[Script]) -> Model {
-    broadcasts(&name_of(mutant), cluster, clients, &with(mutant))
+fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
+    broadcasts(&name_of(bug), cluster, clients, &with(bug))
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn broadcast_mutants() -> Vec<Check> {
+fn broadcast_bugs() -> Vec<Check> {
     vec![
         Check::violates(NO_NEEDLESS_DELAY, 2, || {
-            mutant(Mutant::MergedFirst, TWO, &[&[Put("x", "A")]]).describe(
+            buggy(Bug::MergedFirst, TWO, &[&[Put("x", "A")]]).describe(
                 "the stamp of an update is merged before the check whether it is the next",
             )
         }),
         Check::violates(NO_NEEDLESS_DELAY, 4, || {
-            mutant(
-                Mutant::ReceiptTicks,
+            buggy(
+                Bug::ReceiptTicks,
                 TWO,
                 &[&[Put("x", "A")], &[Put("x", "B")]],
             )
             .describe("a receipt counts in the clock that numbers the node's own updates")
         }),
         Check::violates(NO_DUPLICATION, 5, || {
-            mutant(
-                Mutant::BatchByOneClock,
+            buggy(
+                Bug::BatchByOneClock,
                 TWO,
                 &[&[Put("x", "A"), Put("x", "B")]],
             )
             .describe("all held updates are checked against one clock and then delivered together")
         }),
         Check::violates(BOUNDED, 3, || {
-            mutant(Mutant::DuplicatesHeld, TWO, &[&[Put("x", "A")]])
+            buggy(Bug::DuplicatesHeld, TWO, &[&[Put("x", "A")]])
                 .describe("an update that was delivered and arrives again is held back forever")
         }),
         Check::violates(BOUNDED, 5, || {
             let cluster = Cluster { held_max: 1, ..TWO };
             let clients: &[Script] = &[&[Put("x", "A"), Put("x", "B"), Put("x", "C")]];
-            mutant(Mutant::HeldWithoutBound, cluster, clients)
+            buggy(Bug::HeldWithoutBound, cluster, clients)
                 .describe("the hold-back queue has no limit")
         }),
         Check::violates(CLOCK_ORDER, 3, || {
             let clients: &[Script] = &[&[Put("x", "A")], &[Put("y", "B")]];
-            mutant(Mutant::LaterMembersDropped, THREE, clients)
+            buggy(Bug::LaterMembersDropped, THREE, clients)
                 .describe("stamps leave out the counts of n2, which joined later")
         }),
         Check::violates(CONVERGENCE, 4, || {
-            mutant(
-                Mutant::ArrivalWins,
-                TWO,
-                &[&[Put("x", "A")], &[Put("x", "B")]],
-            )
-            .describe("the last update of a key to arrive wins")
+            buggy(Bug::ArrivalWins, TWO, &[&[Put("x", "A")], &[Put("x", "B")]])
+                .describe("the last update of a key to arrive wins")
         }),
         Check::violates(DELIVERY, 1, || {
-            mutant(Mutant::SentOnce, TWO, &[&[Put("x", "A")]]).describe("updates are sent once")
+            buggy(Bug::SentOnce, TWO, &[&[Put("x", "A")]]).describe("updates are sent once")
         }),
         Check::violates(CAUSAL_DELIVERY, 4, || {
-            mutant(
-                Mutant::StampNotSent,
+            buggy(
+                Bug::StampNotSent,
                 THREE,
                 &[&[Put("x", "A")], &[Put("y", "B")]],
             )
             .describe("a message has the number of its update, and not the causes")
         }),
         Check::violates(CAUSAL_DELIVERY, 4, || {
-            mutant(
-                Mutant::FifoForCausal,
+            buggy(
+                Bug::FifoForCausal,
                 THREE,
                 &[&[Put("x", "A")], &[Put("y", "B")]],
             )
             .describe("the next update of a node is delivered, whatever its causes")
         }),
         Check::violates(FIFO, 3, || {
-            mutant(
-                Mutant::DeliversPastGaps,
+            buggy(
+                Bug::DeliversPastGaps,
                 TWO,
                 &[&[Put("x", "A"), Put("x", "B")]],
             )
             .describe("any later update of a node is delivered, not only the next")
         }),
         Check::violates(NO_NEEDLESS_DELAY, 4, || {
-            mutant(
-                Mutant::DependencyOffByOne,
+            buggy(
+                Bug::DependencyOffByOne,
                 TWO,
                 &[&[Put("x", "A")], &[Put("x", "B")]],
             )
@@ -440,89 +431,84 @@ fn broadcast_mutants() -> Vec<Check> {
             )
         }),
         Check::violates(CLOCK_ORDER, 2, || {
-            mutant(
-                Mutant::SentBeforeCounted,
+            buggy(
+                Bug::SentBeforeCounted,
                 TWO,
                 &[&[Put("x", "A")], &[Put("x", "B")]],
             )
             .describe("the stamp is made before the update is counted")
         }),
         Check::violates(NO_DUPLICATION, 2, || {
-            mutant(Mutant::SelfDelivery, TWO, &[&[Put("x", "A")]]).describe(
+            buggy(Bug::SelfDelivery, TWO, &[&[Put("x", "A")]]).describe(
                 "a node sends its updates to itself too, as first written by Raynal et al., 1991",
             )
         }),
         Check::violates(FORGOTTEN, 4, || {
             let clients: &[Script] = &[&[Put("x", "A"), Put("x", "B")]];
-            mutant(Mutant::HeldIsAcknowledged, TWO, clients).describe(
+            buggy(Bug::HeldIsAcknowledged, TWO, clients).describe(
                 "held updates are acknowledged, and with them the missing ones before them",
             )
         }),
         Check::violates(FORGOTTEN, 2, || {
-            mutant(Mutant::TruncatesAtTwoAcks, THREE, &[&[Put("x", "A")]])
+            buggy(Bug::TruncatesAtTwoAcks, THREE, &[&[Put("x", "A")]])
                 .describe("a log forgets an update that two nodes have delivered")
         }),
         Check::violates(NO_CREATION, 4, || {
-            mutant(
-                Mutant::ClockForgotten,
-                TWO,
-                &[&[Put("x", "A"), Put("x", "B")]],
-            )
-            .describe("the clock begins anew after a restart, and so do the names of updates")
-            .crashes(TWO.all(), 1)
+            buggy(Bug::ClockForgotten, TWO, &[&[Put("x", "A"), Put("x", "B")]])
+                .describe("the clock begins anew after a restart, and so do the names of updates")
+                .crashes(TWO.all(), 1)
         }),
         Check::violates(SURVIVORS, 2, || {
             survivors(
                 "resends-only-own-updates",
                 &[&[Put("x", "A")]],
-                &with(Mutant::ResendsOnlyOwnUpdates),
+                &with(Bug::ResendsOnlyOwnUpdates),
             )
             .describe("a node resends only its own updates, and never those of a crashed node")
         }),
     ]
 }
 
-fn session_mutants() -> Vec<Check> {
-    let mutant = |mutant: Mutant, clients: &[Script]| {
-        sessions(&name_of(mutant), TWO_TOKENS, clients, &with(mutant))
-    };
+fn session_bugs() -> Vec<Check> {
+    let buggy =
+        |bug: Bug, clients: &[Script]| sessions(&name_of(bug), TWO_TOKENS, clients, &with(bug));
     vec![
         Check::violates(CALLS_RETURN, 5, move || {
-            mutant(Mutant::WaitForever, &[&[Put("x", "A"), Get("x")]])
+            buggy(Bug::WaitForever, &[&[Put("x", "A"), Get("x")]])
                 .named("waits-for-ever")
                 .describe("a call waits without a timeout for an update that a disk has lost")
                 .crashes(TWO.all(), 1)
                 .disk(Disk::Lying)
         }),
         Check::violates(CALLS_RETURN, 2, move || {
-            mutant(Mutant::EqualIsConcurrent, &[&[Put("x", "A"), Get("x")]])
+            buggy(Bug::EqualIsConcurrent, &[&[Put("x", "A"), Get("x")]])
                 .describe("a call waits at a node whose clock equals its token")
         }),
         Check::violates(READ_YOUR_WRITES, 3, move || {
-            mutant(Mutant::TokenIgnored, &[&[Put("x", "A"), Get("x")]])
+            buggy(Bug::TokenIgnored, &[&[Put("x", "A"), Get("x")]])
                 .describe("nodes ignore the token")
         }),
         Check::violates(READ_YOUR_WRITES, 6, move || {
-            mutant(
-                Mutant::GapsCounted,
+            buggy(
+                Bug::GapsCounted,
                 &[&[Put("x", "A"), Put("x", "B"), Get("x")]],
             )
             .describe("the clock counts held updates, and with them the missing ones before them")
         }),
         Check::violates(MONOTONIC_READS, 4, move || {
-            mutant(
-                Mutant::GetNotInToken,
+            buggy(
+                Bug::GetNotInToken,
                 &[&[Put("x", "A")], &[Get("x"), Get("x")]],
             )
             .describe("a get returns the token unchanged")
         }),
         Check::violates(MONOTONIC_WRITES, 3, move || {
-            mutant(Mutant::PutNotInToken, &[&[Put("x", "A"), Put("y", "B")]])
+            buggy(Bug::PutNotInToken, &[&[Put("x", "A"), Put("y", "B")]])
                 .describe("a put returns the token unchanged")
         }),
         Check::violates(CONVERGENT, 6, move || {
-            mutant(
-                Mutant::RankByOwnCount,
+            buggy(
+                Bug::RankByOwnCount,
                 &[&[Put("x", "A"), Put("x", "B"), Get("x")]],
             )
             .describe("of two versions the one with the larger count of its own node wins")

@@ -9,7 +9,7 @@ use crate::prelude::*;
 /// True if the sender knows that the receiver has every update that this update's stamp covers.
 /// This remains true, because disks keep what they acknowledge. A token is never obsolete: its
 /// client may arrive at any time.
-pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Member>) -> bool {
+pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Member>) -> bool {
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {
             knows(from, sent.to, &update.version.stamp)
@@ -21,7 +21,7 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Membe
 
 /// True if the receiver has the update, and knows that the sender has every update that the message
 /// covers.
-pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node<Member>) -> bool {
+pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Member>) -> bool {
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {
             let version = &update.version;
@@ -36,7 +36,7 @@ pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node<Membe
     }
 }
 
-fn knows(node: &Node<Member>, member: NodeId, clock: &Vector) -> bool {
+fn knows(node: &NodeState<Member>, member: NodeId, clock: &Vector) -> bool {
     let known = node.durable().and_then(|disk| disk.known.get(&member));
     known.is_some_and(|known| known.dominates(clock))
 }

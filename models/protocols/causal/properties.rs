@@ -225,7 +225,7 @@ fn stores<'a>(
     states.filter_map(|(_, state)| state.volatile.store.as_ref())
 }
 
-fn logs_forget_what_is_everywhere(nodes: &[&Node<Member>]) -> bool {
+fn logs_forget_what_is_everywhere(nodes: &[&NodeState<Member>]) -> bool {
     let disks: Vec<_> = nodes.iter().filter_map(|node| node.durable()).collect();
     disks.iter().all(|disk| {
         disk.clock.iter().all(|(node, count)| {
@@ -237,7 +237,7 @@ fn logs_forget_what_is_everywhere(nodes: &[&Node<Member>]) -> bool {
     })
 }
 
-fn equal_clocks_have_equal_stores(nodes: &[&Node<Member>]) -> bool {
+fn equal_clocks_have_equal_stores(nodes: &[&NodeState<Member>]) -> bool {
     let disks: Vec<_> = nodes.iter().filter_map(|node| node.durable()).collect();
     disks.iter().all(|one| {
         let mut others = disks.iter();

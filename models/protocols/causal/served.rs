@@ -3,8 +3,8 @@
 
 use quorate_protocols::storage::causal::{Causal, HELD_MAX, Timer};
 
+use super::bugs::Bug;
 use super::member::Member;
-use super::mutants::Mutant;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
     everything_is_everywhere, under_cuts, with_broadcast_properties, with_conflicts, with_premise,
@@ -18,7 +18,7 @@ use super::{
     TWO_TOKENS, world,
 };
 use crate::prelude::*;
-use crate::trials::{self, BUSY, Bug, INVALID, PROMPT, REFUSALS, TIMERS, Trial};
+use crate::trials::{self, BUSY, INVALID, PROMPT, REFUSALS, TIMERS, Trial};
 
 /// Adds the property that the store of every running member passes a trial.
 fn always(world: Model, name: &'static str, passes: fn(&Trial<Causal>) -> bool) -> Model {
@@ -129,18 +129,18 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
-    let seeded = |bug: Bug| bug.label(served(2, &[&[Put("x", "A")]], &with(bug)));
+pub(super) fn bugs() -> Vec<Check> {
+    let seeded = |bug: trials::Bug| bug.label(served(2, &[&[Put("x", "A")]], &with(bug)));
     vec![
-        Check::violates(REFUSALS, 0, move || seeded(Bug::SilentRefusals)),
+        Check::violates(REFUSALS, 0, move || seeded(trials::Bug::SilentRefusals)),
         Check::violates(BUSY, 0, move || {
-            always(seeded(Bug::SilentlyBusy), BUSY, is_busy_when_full)
+            always(seeded(trials::Bug::SilentlyBusy), BUSY, is_busy_when_full)
         }),
-        Check::violates(INVALID, 0, move || seeded(Bug::OutsiderAdmitted)),
-        Check::violates(TIMERS, 3, move || seeded(Bug::TimersNotCancelled)),
-        Check::violates(PROMPT, 0, move || seeded(Bug::SentOnlyByTimers)),
+        Check::violates(INVALID, 0, move || seeded(trials::Bug::OutsiderAdmitted)),
+        Check::violates(TIMERS, 3, move || seeded(trials::Bug::TimersNotCancelled)),
+        Check::violates(PROMPT, 0, move || seeded(trials::Bug::SentOnlyByTimers)),
         Check::violates(FREED, 1, || {
-            let bug = Mutant::DirectAcknowledgementsOnly;
+            let bug = Bug::DirectAcknowledgementsOnly;
             under_cuts(served(3, &[&[Put("x", "A")]], &with(bug)))
                 .named(&name_of(bug))
                 .describe(
@@ -151,7 +151,7 @@ pub(super) fn mutants() -> Vec<Check> {
             under_cuts(served(
                 3,
                 &[&[Put("x", "A")]],
-                &with(Mutant::ResendsOnlyOwnUpdates),
+                &with(Bug::ResendsOnlyOwnUpdates),
             ))
             .named("resends-only-own-updates-under-a-cut")
             .describe("no node carries the updates of another around a cut link")

@@ -8,14 +8,14 @@ use quorate_checker::ghost::NoGhost;
 use quorate_checker::world::Byzantine;
 use quorate_protocols::values::clock::{Hybrid, HybridTime, Stamp};
 
+mod bugs;
 mod history;
-mod mutants;
 mod siblings;
 mod timestamping;
 mod tla_abstraction;
 
+use bugs::{Bug, Buggy, SiblingsBug};
 use history::History;
-use mutants::{Bug, Mutant, SiblingsMutant};
 use siblings::{Dotted, Replica, Versioning, nothing_is_kept, nothing_is_lost};
 use timestamping::{
     Bounds, Durable, EventId, HybridRules, LamportRules, Message, Process, Rules, VectorRules,
@@ -121,7 +121,7 @@ fn hybrid<R: Rules<Clock = Hybrid>>(name: &str, bounds: Bounds, rules: R) -> Pro
 }
 
 fn durable<'a, R: Rules>(
-    nodes: &[&'a Node<Process<R>>],
+    nodes: &[&'a NodeState<Process<R>>],
 ) -> impl Iterator<Item = &'a Durable<R::Clock>> {
     nodes.iter().filter_map(|node| node.durable())
 }
@@ -262,17 +262,17 @@ pub fn protocol() -> Suite {
         hybrid_worlds(),
         siblings_worlds(),
     ];
-    let mutants = [
-        lamport_mutants(),
-        vector_mutants(),
-        hybrid_mutants(),
-        siblings_mutants(),
+    let bugs = [
+        lamport_bugs(),
+        vector_bugs(),
+        hybrid_bugs(),
+        siblings_bugs(),
     ];
     Suite {
         name: "clock",
         summary: "logical clocks: Lamport clocks, vector clocks, hybrid clocks and dotted versions",
         worlds: worlds.into_iter().flatten().collect(),
-        mutants: mutants.into_iter().flatten().collect(),
+        bugs: bugs.into_iter().flatten().collect(),
         obligations: Vec::new(),
     }
 }
@@ -400,18 +400,18 @@ fn siblings_worlds() -> Vec<Check> {
     ]
 }
 
-fn lamport_mutants() -> Vec<Check> {
-    let mutant = |name: &str, bug| {
+fn lamport_bugs() -> Vec<Check> {
+    let buggy = |name: &str, bug| {
         let correct = LamportRules;
-        lamport(name, bounds(2, 2, 0), Mutant { correct, bug })
+        lamport(name, bounds(2, 2, 0), Buggy { correct, bug })
     };
     vec![
         Check::violates(CLOCK_CONDITION, 2, move || {
-            mutant("no-receive-rule", Bug::NoReceiveRule)
+            buggy("no-receive-rule", Bug::NoReceiveRule)
                 .describe("Lamport clocks: messages do not advance the clock")
         }),
         Check::violates(CLOCK_CONDITION, 2, move || {
-            mutant("receipt-not-later", Bug::ReceiptNotLater)
+            buggy("receipt-not-later", Bug::ReceiptNotLater)
                 .describe("Lamport clocks: a receipt may have the time of the sending")
         }),
         Check::violates(CLOCK_CONDITION, 4, || {
@@ -424,7 +424,7 @@ fn lamport_mutants() -> Vec<Check> {
             .crashes(NodeSet::first(2), 1)
         }),
         Check::violates(UNIQUE, 2, move || {
-            mutant("no-tie-break", Bug::NoTieBreak)
+            buggy("no-tie-break", Bug::NoTieBreak)
                 .describe("Lamport clocks: timestamps leave out the node")
         }),
         Check::violates(STRONG_CLOCK_CONDITION, 2, || {
@@ -434,26 +434,26 @@ fn lamport_mutants() -> Vec<Check> {
     ]
 }
 
-fn vector_mutants() -> Vec<Check> {
-    let mutant = |name: &str, bug| {
+fn vector_bugs() -> Vec<Check> {
+    let buggy = |name: &str, bug| {
         let correct = VectorRules;
-        vector(name, bounds(3, 2, 0), Mutant { correct, bug })
+        vector(name, bounds(3, 2, 0), Buggy { correct, bug })
     };
     vec![
         Check::violates(STRONG_CLOCK_CONDITION, 1, move || {
-            mutant("equal-is-concurrent", Bug::EqualIsConcurrent)
+            buggy("equal-is-concurrent", Bug::EqualIsConcurrent)
                 .describe("vector clocks: equal vectors are taken for concurrent")
         }),
         Check::violates(STRONG_CLOCK_CONDITION, 2, move || {
-            mutant("later-members-dropped", Bug::LaterMembersDropped)
+            buggy("later-members-dropped", Bug::LaterMembersDropped)
                 .describe("vector clocks: a receiver drops the counts of n2, which joined later")
         }),
         Check::violates(STRONG_CLOCK_CONDITION, 2, move || {
-            mutant("receipt-is-no-event", Bug::ReceiptIsNoEvent)
+            buggy("receipt-is-no-event", Bug::ReceiptIsNoEvent)
                 .describe("vector clocks: a receipt merges the vectors and does not count")
         }),
         Check::violates(STRONG_CLOCK_CONDITION, 4, move || {
-            mutant("overwrites-on-receipt", Bug::OverwritesOnReceipt).describe(
+            buggy("overwrites-on-receipt", Bug::OverwritesOnReceipt).describe(
                 "vector clocks: a receipt takes the counts of the message, smaller or not",
             )
         }),
@@ -469,10 +469,10 @@ fn vector_mutants() -> Vec<Check> {
     ]
 }
 
-fn hybrid_mutants() -> Vec<Check> {
-    let mutant = |name: &str, bug| {
+fn hybrid_bugs() -> Vec<Check> {
+    let buggy = |name: &str, bug| {
         let correct = ANY_DRIFT;
-        hybrid(name, bounds(2, 2, 2), Mutant { correct, bug })
+        hybrid(name, bounds(2, 2, 2), Buggy { correct, bug })
     };
     vec![
         Check::violates(CLOCK_CONDITION, 4, || {
@@ -490,15 +490,15 @@ fn hybrid_mutants() -> Vec<Check> {
             )
         }),
         Check::violates(BOUNDED, 1, move || {
-            mutant("naive", Bug::Naive).describe(
+            buggy("naive", Bug::Naive).describe(
                 "hybrid clocks: each event adds one to the time, the paper's naive algorithm",
             )
         }),
         Check::violates(CLOCK_CONDITION, 2, move || {
-            mutant("wall-clock", Bug::PhysicalTime).describe("timestamps are physical times")
+            buggy("wall-clock", Bug::PhysicalTime).describe("timestamps are physical times")
         }),
         Check::violates(COUNTED, 2, move || {
-            mutant("counter-not-reset", Bug::CounterNotReset)
+            buggy("counter-not-reset", Bug::CounterNotReset)
                 .describe("hybrid clocks: the counter is not reset when physical time advances")
         }),
         Check::violates(CLOCK_CONDITION, 4, || {
@@ -517,27 +517,27 @@ fn hybrid_mutants() -> Vec<Check> {
     ]
 }
 
-fn siblings_mutants() -> Vec<Check> {
-    let mutant = |name: &str, mutant: SiblingsMutant| replicas(name, 2, 2, mutant);
+fn siblings_bugs() -> Vec<Check> {
+    let buggy = |name: &str, bug: SiblingsBug| replicas(name, 2, 2, bug);
     vec![
         Check::violates(NOTHING_LOST, 2, move || {
-            mutant("no-dots", SiblingsMutant::NoDots)
+            buggy("no-dots", SiblingsBug::NoDots)
                 .describe("siblings: versions are compared by their vectors alone")
         }),
         Check::violates(NOTHING_LOST, 3, move || {
-            mutant("numbered-by-context", SiblingsMutant::NumberedByContext)
+            buggy("numbered-by-context", SiblingsBug::NumberedByContext)
                 .describe("siblings: a write gets the number after those that its client had read")
         }),
         Check::violates(NOTHING_KEPT, 2, move || {
-            mutant("context-without-dots", SiblingsMutant::ContextWithoutDots)
+            buggy("context-without-dots", SiblingsBug::ContextWithoutDots)
                 .describe("siblings: the context of a read leaves out the dots of its versions")
         }),
         Check::violates(NOTHING_KEPT, 3, move || {
-            mutant("nothing-dropped", SiblingsMutant::NothingDropped)
+            buggy("nothing-dropped", SiblingsBug::NothingDropped)
                 .describe("siblings: a merge keeps the versions of both replicas")
         }),
         Check::violates(NOTHING_LOST, 2, move || {
-            mutant("arrival-wins", SiblingsMutant::ArrivalWins)
+            buggy("arrival-wins", SiblingsBug::ArrivalWins)
                 .describe("siblings: versions that arrive replace the present ones")
         }),
     ]

@@ -10,8 +10,8 @@ use quorate_protocols::storage::database::{
 use quorate_protocols::values::kv;
 use quorate_protocols::values::merkle::keyed::Shape;
 
+mod bugs;
 mod history;
-mod mutants;
 pub(crate) mod obsolete;
 pub(crate) mod properties;
 mod repair;
@@ -20,8 +20,8 @@ pub(crate) mod script;
 mod sessions;
 pub(crate) mod transactions;
 
+use bugs::{Bug, CoordinatorNotRepaired};
 pub(crate) use history::History;
-use mutants::{CoordinatorNotRepaired, Mutant};
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
     CALLS_RETURN, MONOTONIC, NEWER_WINS, ONE_VERSION, PLACEMENT, REGULAR, RETURN_ON_FAIR_RUNS,
@@ -387,7 +387,7 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
 
 /// A world with a seeded bug. It keeps obsolete messages, since they may matter to the buggy
 /// machine.
-fn mutant(cluster: Cluster, ops: &[Script], bug: Mutant) -> Model {
+fn buggy(cluster: Cluster, ops: &[Script], bug: Bug) -> Model {
     world(&name_of(bug), cluster, ops, &with(bug))
 }
 
@@ -400,13 +400,13 @@ pub fn protocol() -> Suite {
         sessions::worlds(),
         request_ids::worlds(),
     ];
-    let mutants = [
-        mutants(),
+    let bugs = [
+        bugs(),
         weakened(),
-        repair::mutants(),
-        transactions::mutants(),
-        sessions::mutants(),
-        request_ids::mutants(),
+        repair::bugs(),
+        transactions::bugs(),
+        sessions::bugs(),
+        request_ids::bugs(),
     ];
     let obligations = [
         obligations(),
@@ -418,7 +418,7 @@ pub fn protocol() -> Suite {
         name: "database",
         summary: "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions, sessions",
         worlds: worlds.into_iter().flatten().collect(),
-        mutants: mutants.into_iter().flatten().collect(),
+        bugs: bugs.into_iter().flatten().collect(),
         obligations: obligations.into_iter().flatten().collect(),
     }
 }
@@ -545,17 +545,17 @@ fn worlds() -> Vec<Check> {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn mutants() -> Vec<Check> {
+fn bugs() -> Vec<Check> {
     vec![
         Check::violates(ONE_VERSION, 2, || {
-            mutant(QUORUM, &[&[Write("A")]], Mutant::StampPerReplica)
+            buggy(QUORUM, &[&[Write("A")]], Bug::StampPerReplica)
                 .describe("each replica gives a write its own stamp")
         }),
         Check::violates(REGULAR, 17, || {
-            mutant(
+            buggy(
                 ONE_COORDINATOR,
                 &[&[Write("A"), Write("B"), Read]],
-                Mutant::StampPerReplica,
+                Bug::StampPerReplica,
             )
             .named("stamp-per-replica-loses-write")
             .describe("each replica gives a write its own stamp, and a later write is lost")
@@ -565,52 +565,52 @@ fn mutants() -> Vec<Check> {
                 replicas: 2,
                 ..ONE_COORDINATOR
             };
-            mutant(two, &[&[Write("A")]], Mutant::ForwardsToAllNodes)
+            buggy(two, &[&[Write("A")]], Bug::ForwardsToAllNodes)
                 .describe("each replica forwards a write to all nodes, and they store it")
         }),
         Check::violates(CALLS_RETURN, 0, || {
-            mutant(ONE_COORDINATOR, &[&[Read]], Mutant::IgnoresEmptyReplies)
+            buggy(ONE_COORDINATOR, &[&[Read]], Bug::IgnoresEmptyReplies)
                 .describe("an answer without a value does not count")
         }),
         Check::violates(REGULAR, 9, || {
-            mutant(
+            buggy(
                 QUORUM,
                 &[&[SuspectFirst(2), Write("A"), Read]],
-                Mutant::QuorumOfTheUnsuspected,
+                Bug::QuorumOfTheUnsuspected,
             )
             .describe("quorums are counted from the nodes that are not suspected")
         }),
         Check::violates(MONOTONIC, 12, || {
-            mutant(
+            buggy(
                 QUORUM,
                 &[&[Write("A")], &[Read, Read]],
-                Mutant::RepairAfterTheAnswer,
+                Bug::RepairAfterTheAnswer,
             )
             .describe("a read returns first and repairs afterwards")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(REGULAR, 8, || {
-            mutant(
+            buggy(
                 ONE_COORDINATOR,
                 &[&[Write("A"), Read]],
-                Mutant::ReplyCountedTwice,
+                Bug::ReplyCountedTwice,
             )
             .describe("a repeated answer counts again")
         }),
         Check::violates(REGULAR, 16, || {
-            mutant(
+            buggy(
                 ONE_COORDINATOR,
                 &[&[Write("A"), Write("B"), Read]],
-                Mutant::StoreUnconditionally,
+                Bug::StoreUnconditionally,
             )
             .named("unconditional-store")
             .describe("a replica stores the cell that arrives last, whatever its stamp")
         }),
         Check::violates(REGULAR, 13, || {
-            mutant(
+            buggy(
                 ONE_COORDINATOR,
                 &[&[Write("A"), Write("B"), Read]],
-                Mutant::IncarnationForgotten,
+                Bug::IncarnationForgotten,
             )
             .describe("after a restart, operation numbers begin anew")
             .crashes(ONE_COORDINATOR.nodes(), 1)
@@ -629,7 +629,7 @@ fn mutants() -> Vec<Check> {
             .describe("a read repairs every stale replica but the one that coordinates it")
         }),
         Check::violates(RETURN_ON_FAIR_RUNS, 4, || {
-            mutant(ONE_COORDINATOR, &[&[Read]], Mutant::IgnoresEmptyReplies)
+            buggy(ONE_COORDINATOR, &[&[Read]], Bug::IgnoresEmptyReplies)
                 .named("read-never-returns")
                 .describe(
                     "an answer without a value does not count, so a fair run ends with a \
@@ -638,12 +638,12 @@ fn mutants() -> Vec<Check> {
                 .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
         }),
         Check::violates(SERVES_UNDER_CUTS, 1, || {
-            under_cuts("writes-wait-for-all", &with(Mutant::WritesWaitForAll))
+            under_cuts("writes-wait-for-all", &with(Bug::WritesWaitForAll))
                 .only(&[SERVES_UNDER_CUTS])
                 .describe("a write at QUORUM waits for all replicas")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(ONE_COORDINATOR, &[&[Write("A")]], Mutant::NoRetries)
+            buggy(ONE_COORDINATOR, &[&[Write("A")]], Bug::NoRetries)
                 .describe("lost messages are not sent again")
         }),
     ]
@@ -727,7 +727,7 @@ fn obligations() -> Vec<Obligation> {
     };
     let obsolete = |name, ops: &'static [Script], bug| {
         Obligation::obsolete(name, move || {
-            mutant(two(QUORUM), ops, bug).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            buggy(two(QUORUM), ops, bug).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
     vec![
@@ -743,12 +743,12 @@ fn obligations() -> Vec<Obligation> {
         obsolete(
             "obsolete repair",
             &[&[Write("A")], &[Read]],
-            Mutant::RepairAfterTheAnswer,
+            Bug::RepairAfterTheAnswer,
         ),
         obsolete(
             "unconditional stores are obsolete",
             &[&[Write("A")], &[Write("B")]],
-            Mutant::StoreUnconditionally,
+            Bug::StoreUnconditionally,
         )
         .refuted(),
         symmetric(

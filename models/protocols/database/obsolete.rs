@@ -18,7 +18,7 @@ pub(crate) struct Replica<'a> {
 /// True if nobody waits for the effect of the message.
 pub(super) fn obsolete_at_sender(
     envelope: &Envelope<'_, Message>,
-    from: &Node<Variant<Database>>,
+    from: &NodeState<Variant<Database>>,
 ) -> bool {
     Replica::new(from).is_obsolete_sent(envelope)
 }
@@ -26,13 +26,13 @@ pub(super) fn obsolete_at_sender(
 /// True if the receiver ignores the message, or only answers it.
 pub(super) fn obsolete_at_receiver(
     envelope: &Envelope<'_, Message>,
-    to: &Node<Variant<Database>>,
+    to: &NodeState<Variant<Database>>,
 ) -> bool {
     Replica::new(to).is_obsolete_received(envelope)
 }
 
 impl<'a> Replica<'a> {
-    fn new(node: &'a Node<Variant<Database>>) -> Self {
+    fn new(node: &'a NodeState<Variant<Database>>) -> Self {
         Self {
             durable: node.durable(),
             volatile: node.up().map(|state| &state.volatile),

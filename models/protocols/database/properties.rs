@@ -108,7 +108,10 @@ pub(super) fn stamps_sent(message: &Message) -> Vec<(String, Stamp)> {
     }
 }
 
-pub(super) fn only_replicas_have_it(nodes: &[&Node<Variant<Database>>], cluster: Cluster) -> bool {
+pub(super) fn only_replicas_have_it(
+    nodes: &[&NodeState<Variant<Database>>],
+    cluster: Cluster,
+) -> bool {
     let mut nodes = (0..).map(NodeId).zip(nodes);
     nodes.all(|(id, node)| {
         let is_empty = |disk: &Durable| disk.table.cells.is_empty();
@@ -148,7 +151,7 @@ pub(super) fn has_half_a_batch(snapshot: &View<'_>) -> bool {
 }
 
 /// True if no replica has a cell that is older than the tombstones that it collected.
-pub(super) fn nothing_comes_back(nodes: &[&Node<Variant<Database>>]) -> bool {
+pub(super) fn nothing_comes_back(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
     disks.all(|disk| {
         let stamp = disk.table.cell(KEY).stamp();

@@ -5,7 +5,7 @@ use quorate_protocols::storage::database::{
 };
 use quorate_protocols::values::ring::{self, Member, Rack, Ring};
 
-use super::mutants::Mutant;
+use super::bugs::Bug;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
     CONCURRENT_STAY, CONVERGE, DELETED_STAYS, HINTED, MONOTONIC, ONE_VERSION, PLACEMENT,
@@ -297,10 +297,10 @@ fn cell_worlds() -> Vec<Check> {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(CONVERGE, 2, || {
-            let make = with(Mutant::NoTieBreak);
+            let make = with(Bug::NoTieBreak);
             repairing(
                 "no-tie-break",
                 ANTI_ENTROPY,
@@ -311,18 +311,18 @@ pub(super) fn mutants() -> Vec<Check> {
             .fires_only_in_recovery(|_| true)
         }),
         Check::violates(HINTED, 2, || {
-            let make = with(Mutant::HintsOnlyOnTimeout);
+            let make = with(Bug::HintsOnlyOnTimeout);
             hinted("hints-only-on-timeout", &[&[Write("A")]], &make)
                 .describe("a hint is kept only from the first timeout on")
                 .crashes(HINTS.nodes(), 1)
         }),
         Check::violates(HINTED, 3, || {
-            let make = with(Mutant::HintForgottenTooEarly);
+            let make = with(Bug::HintForgottenTooEarly);
             hinted("hint-forgotten-too-early", &[&[Write("A")]], &make)
                 .describe("a hint is dropped when the first replica has acknowledged the write")
         }),
         Check::violates(WHOLE, 3, || {
-            batches("batch-logged-late", &with(Mutant::HintsOnlyOnTimeout))
+            batches("batch-logged-late", &with(Bug::HintsOnlyOnTimeout))
                 .describe("a batch is kept only from the first timeout on")
         }),
         Check::violates(DELETED_STAYS, 15, || {
@@ -334,7 +334,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 "no-tombstones",
                 kept,
                 &[&[Write("A"), Delete, Read]],
-                &with(Mutant::NoTombstones),
+                &with(Bug::NoTombstones),
             )
             .describe("a delete removes the key")
         }),
@@ -344,7 +344,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 read: Level::All,
                 ..COLLECTED
             };
-            let make = with(Mutant::CollectedByTime);
+            let make = with(Bug::CollectedByTime);
             deleting(
                 "collected-by-time",
                 levels,
@@ -354,7 +354,7 @@ pub(super) fn mutants() -> Vec<Check> {
             .describe("tombstones go after a while, whichever replicas have them")
         }),
         Check::violates(DELETED_STAYS, 15, || {
-            let make = with(Mutant::CollectedWithoutFence);
+            let make = with(Bug::CollectedWithoutFence);
             deleting(
                 "collected-without-fence",
                 COLLECTED_ALONE,
@@ -367,7 +367,7 @@ pub(super) fn mutants() -> Vec<Check> {
             .contacts(NodeSet::first(1))
         }),
         Check::violates(SWEPT_STAYS, 10, || {
-            let make = with(Mutant::FenceIgnored);
+            let make = with(Bug::FenceIgnored);
             deleting(
                 "fence-ignored",
                 COLLECTED_ALONE,

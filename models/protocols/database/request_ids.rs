@@ -20,14 +20,14 @@ use super::{Cluster, KEY, NEW_CALL, ROUNDS, answered_call, call_id, serving};
 use crate::kv::{CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, operation_id};
 use crate::prelude::*;
 
-mod mutants;
+mod bugs;
 
 use super::script::CommandOp::{
     DeleteAsOtherClient, DeleteWithSameId, FreshIncrement, Get, Increment, Retry, SetClockBack,
     Write, WriteAtFullCounter,
 };
 use super::script::CommandScript;
-use mutants::Mutant;
+use bugs::Bug;
 
 const GONE: &str = "a tombstone is collected with its request ids";
 
@@ -223,12 +223,12 @@ fn correct(name: &str, cluster: Cluster, clients: &[CommandScript]) -> Model {
     world(name, cluster, clients, &Variant::correct)
 }
 
-fn mutant(cluster: Cluster, clients: &[CommandScript], bug: Mutant) -> Model {
+fn buggy(cluster: Cluster, clients: &[CommandScript], bug: Bug) -> Model {
     world(&name_of(bug), cluster, clients, &with(bug))
 }
 
 /// True if the records of all replicas agree on when each command took effect.
-fn commands_have_one_moment(nodes: &[&Node<Variant<Database>>]) -> bool {
+fn commands_have_one_moment(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut moments: BTreeMap<(u64, u64), u64> = BTreeMap::new();
     let mut disks = nodes.iter().filter_map(|node| node.durable());
     disks.all(|disk| {
@@ -243,7 +243,7 @@ fn commands_have_one_moment(nodes: &[&Node<Variant<Database>>]) -> bool {
     })
 }
 
-fn nothing_superseded_is_accepted(nodes: &[&Node<Variant<Database>>]) -> bool {
+fn nothing_superseded_is_accepted(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
     disks.all(|disk| {
         let accepted = disk.promises.get(KEY).and_then(|it| it.accepted.as_ref());
@@ -457,24 +457,24 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
-    let mut all = coordination_mutants();
-    all.extend(retry_mutants());
+pub(super) fn bugs() -> Vec<Check> {
+    let mut all = coordination_bugs();
+    all.extend(retry_bugs());
     all
 }
 
-fn coordination_mutants() -> Vec<Check> {
+fn coordination_bugs() -> Vec<Check> {
     vec![
         Check::violates(CALLS_RETURN, 1, || {
             queued(
                 "queue-never-drains",
                 &[&[FreshIncrement], &[FreshIncrement]],
-                &with(Mutant::QueueNeverDrains),
+                &with(Bug::QueueNeverDrains),
             )
             .describe("queued transactions never begin")
         }),
         Check::violates(SERVED, 1, || {
-            full_counter("counter-saturates", &with(Mutant::CounterSaturates)).describe(
+            full_counter("counter-saturates", &with(Bug::CounterSaturates)).describe(
                 "the 16 bits of the clock's counter saturate, and increments count as forgotten",
             )
         }),
@@ -482,95 +482,86 @@ fn coordination_mutants() -> Vec<Check> {
             queued(
                 "fresh-id-taken-for-retry",
                 &[&[FreshIncrement], &[FreshIncrement], &[FreshIncrement]],
-                &with(Mutant::FreshIdTakenForRetry),
+                &with(Bug::FreshIdTakenForRetry),
             )
             .describe("a fresh request id is taken for a possible retry")
         }),
         Check::violates(LINEARIZABLE, 16, || {
-            fast_clock("old-ballot", &with(Mutant::OldBallot))
+            fast_clock("old-ballot", &with(Bug::OldBallot))
                 .describe("a coordinator keeps a ballot that is older than the version it finds")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(
-                TWO,
-                &[&[Increment], &[Get]],
-                Mutant::UnknownReportedAsFailed,
-            )
-            .describe(
+            buggy(TWO, &[&[Increment], &[Get]], Bug::UnknownReportedAsFailed).describe(
                 "a command that proposed a change and timed out is reported as without effect",
             )
         }),
         Check::violates(ONE_MOMENT, 22, || {
             let cluster = RETRYING_AND_FORGETTING;
-            mutant(
+            buggy(
                 cluster,
                 &[&[FreshIncrement], &[FreshIncrement]],
-                Mutant::FreshAfterProposal,
+                Bug::FreshAfterProposal,
             )
             .describe("a preempted command with a fresh request id is taken for not proposed")
         }),
     ]
 }
 
-fn retry_mutants() -> Vec<Check> {
+fn retry_bugs() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 13, || {
-            mutant(TWO, &[&[Increment, Retry]], Mutant::NoRequestIds)
+            buggy(TWO, &[&[Increment, Retry]], Bug::NoRequestIds)
                 .describe("a retry has another request id")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(
+            buggy(
                 TWO,
                 &[&[Increment, DeleteWithSameId]],
-                Mutant::IdConflictIgnored,
+                Bug::IdConflictIgnored,
             )
             .describe("another command with the same request id gets the reply of the first")
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(
-                RETRYING,
-                &[&[Increment], &[Get]],
-                Mutant::NewIdAfterPreemption,
-            )
-            .describe("a preempted command bids again by a new request id")
+            buggy(RETRYING, &[&[Increment], &[Get]], Bug::NewIdAfterPreemption)
+                .describe("a preempted command bids again by a new request id")
         }),
         Check::violates(LINEARIZABLE, 10, || {
-            mutant(
+            buggy(
                 THREE,
                 &[&[Increment, Retry], &[Get]],
-                Mutant::RetryAnsweredLocally,
+                Bug::RetryAnsweredLocally,
             )
             .describe("a coordinator answers from a proposal that it has accepted, chosen or not")
         }),
         Check::violates(GONE_STAYS, 24, || {
-            mutant(
+            buggy(
                 SWEEPING,
                 &[&[Increment, DeleteAsOtherClient, Retry, Get]],
-                Mutant::ResumesCollectedProposal,
+                Bug::ResumesCollectedProposal,
             )
             .describe("a proposal that a collected tombstone superseded counts as unfinished")
         }),
         Check::violates(ONCE, 16, || {
-            mutant(
+            buggy(
                 TWO,
                 &[&[Increment, Write("5"), Retry]],
-                Mutant::PlainWriteHidesExpiry,
+                Bug::PlainWriteHidesExpiry,
             )
             .describe("a plain write does not note that it loses the records")
         }),
         Check::violates(LINEARIZABLE, 17, || {
-            mutant(
+            buggy(
                 FORGETTING,
                 &[&[Increment, Retry], &[Increment]],
-                Mutant::ExpiredSessionAccepted,
+                Bug::ExpiredSessionAccepted,
             )
             .describe("an expired record counts as none")
         }),
         Check::violates(LINEARIZABLE, 51, || {
-            mutant(
+            buggy(
                 SWEEPING,
                 &[&[Increment, DeleteAsOtherClient, Retry, Get]],
-                Mutant::CollectedSessionAccepted,
+                Bug::CollectedSessionAccepted,
             )
             .describe("records that went with a tombstone count as none")
         }),

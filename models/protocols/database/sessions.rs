@@ -259,7 +259,7 @@ impl WithTokens {
 /// The message as one between databases, and the node as a database. None for a token.
 fn as_database<'a>(
     envelope: &Envelope<'a, Carried>,
-    node: &'a Node<WithTokens>,
+    node: &'a NodeState<WithTokens>,
 ) -> Option<(Envelope<'a, Message>, Replica<'a>)> {
     let Carried::Database(message) = envelope.message else {
         return None;
@@ -367,7 +367,7 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(READ_YOUR_WRITES, 6, || {
             without_tokens("no-token-for-writes", &[&[Write("A"), Read]])

@@ -5,7 +5,7 @@ use quorate_protocols::storage::database::{
     Call, CompareAndSet, Database, Event, Failure, Level, Message, Outcome, Token, Value,
 };
 
-use super::mutants::Mutant;
+use super::bugs::Bug;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{LINEARIZABLE, RETURN_ONCE, SETTLED};
 use super::script::TransactionOp::{PlainRead, PlainWrite, SerialRead, SetIfAbsent};
@@ -371,8 +371,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[TransactionScript]) -> Model
 }
 
 /// A world with a seeded bug and one ballot for each transaction. Clients call two of the replicas.
-fn mutant(clients: &[TransactionScript], mutant: Mutant) -> Model {
-    world(&name_of(mutant), ONE_BALLOT, clients, &with(mutant))
+fn buggy(clients: &[TransactionScript], bug: Bug) -> Model {
+    world(&name_of(bug), ONE_BALLOT, clients, &with(bug))
         .contacts(NodeSet::first(2))
         .drop_obsolete(obsolete_at_sender, move |sent, to| {
             let is_ballot = matches!(
@@ -380,7 +380,7 @@ fn mutant(clients: &[TransactionScript], mutant: Mutant) -> Model {
                 Message::Prepare { .. } | Message::Propose { .. }
             );
             // With this bug a replica breaks its promises, so a ballot is never obsolete.
-            (mutant != Mutant::AcceptsLowerBallot || !is_ballot) && obsolete_at_receiver(sent, to)
+            (bug != Bug::AcceptsLowerBallot || !is_ballot) && obsolete_at_receiver(sent, to)
         })
 }
 
@@ -423,47 +423,47 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 18, || {
-            mutant(
+            buggy(
                 &[&[SetIfAbsent("A")], &[SerialRead, SetIfAbsent("B")]],
-                Mutant::SerialReadDoesNotFinish,
+                Bug::SerialReadDoesNotFinish,
             )
             .describe("a read by a transaction does not finish an accepted proposal that it finds")
         }),
         Check::violates(SETTLED, 14, || {
-            mutant(
+            buggy(
                 &[&[SetIfAbsent("A")], &[SerialRead, SerialRead]],
-                Mutant::NoOpSkipsPropose,
+                Bug::NoOpSkipsPropose,
             )
             .describe("a transaction that changes nothing returns without a propose phase")
         }),
         Check::violates(SETTLED, 16, || {
-            mutant(
+            buggy(
                 &[&[SetIfAbsent("A")], &[SerialRead, SerialRead]],
-                Mutant::CommitForgetsBallot,
+                Bug::CommitForgetsBallot,
             )
             .describe(
                 "a replica that stores a chosen version forgets the ballot in which it accepted it",
             )
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(
+            buggy(
                 &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
-                Mutant::IgnoresAcceptedValue,
+                Bug::IgnoresAcceptedValue,
             )
             .describe("a coordinator proposes its own change, whatever was accepted before")
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(
+            buggy(
                 &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
-                Mutant::AcceptsLowerBallot,
+                Bug::AcceptsLowerBallot,
             )
             .describe("a replica accepts a ballot that is older than the one it has promised")
         }),
         Check::violates(LINEARIZABLE, 8, || {
-            let make = with(Mutant::AnsweredWhenProposed);
+            let make = with(Bug::AnsweredWhenProposed);
             world(
                 "answered-when-proposed",
                 TWO_BALLOTS,

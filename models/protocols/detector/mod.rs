@@ -2,12 +2,12 @@
 
 use quorate_protocols::membership::detector::Detector;
 
+mod bugs;
 mod history;
-mod mutants;
 mod partially_synchronous;
 
+use bugs::Bug;
 use history::History;
-use mutants::Mutant;
 use partially_synchronous::PartiallySynchronous;
 
 use crate::prelude::*;
@@ -140,8 +140,8 @@ fn correct(name: &str, setting: Setting) -> World<PartiallySynchronous, History>
     world(name, setting, &Variant::correct)
 }
 
-fn mutant(mutant: Mutant, setting: Setting) -> World<PartiallySynchronous, History> {
-    world(&name_of(mutant), setting, &with(mutant))
+fn buggy(bug: Bug, setting: Setting) -> World<PartiallySynchronous, History> {
+    world(&name_of(bug), setting, &with(bug))
 }
 
 /// Failure detectors, their worlds and their seeded bugs.
@@ -150,7 +150,7 @@ pub fn protocol() -> Suite {
         name: "detector",
         summary: "failure detectors: heartbeats, and timeouts that adapt",
         worlds: worlds(),
-        mutants: mutants(),
+        bugs: bugs(),
         obligations: Vec::new(),
     }
 }
@@ -184,14 +184,14 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutants() -> Vec<Check> {
+fn bugs() -> Vec<Check> {
     let without_crash = |setting| Setting {
         crashes: 0,
         ..setting
     };
     vec![
         Check::violates(COMPLETENESS, 13, || {
-            mutant(Mutant::SendCountsAsReceipt, LONG_TIMEOUT_TWO).describe(
+            buggy(Bug::SendCountsAsReceipt, LONG_TIMEOUT_TWO).describe(
                 "a node that sends heartbeats counts as having received one from every other node",
             )
         }),
@@ -204,11 +204,11 @@ fn mutants() -> Vec<Check> {
             correct("fixed-timeout", setting).describe("the timeout never grows")
         }),
         Check::violates(BOUNDED, 0, move || {
-            mutant(Mutant::SuspectsAtBoot, without_crash(LONG_TIMEOUT_TWO))
+            buggy(Bug::SuspectsAtBoot, without_crash(LONG_TIMEOUT_TWO))
                 .describe("a node without any heartbeat yet is suspected at boot")
         }),
         Check::violates(REVOKED, 5, move || {
-            mutant(Mutant::SuspicionIsFinal, without_crash(TWO))
+            buggy(Bug::SuspicionIsFinal, without_crash(TWO))
                 .describe("heartbeats of a suspected node are ignored")
         }),
         Check::violates(REVOKED, 10, move || {
@@ -219,7 +219,7 @@ fn mutants() -> Vec<Check> {
                 delay_max: 1,
                 ..without_crash(TWO)
             };
-            mutant(Mutant::NoHeartbeatsToSuspects, setting).describe(
+            buggy(Bug::NoHeartbeatsToSuspects, setting).describe(
                 "a suspected node gets no heartbeats, so that two that suspect each other do so \
                  for ever",
             )

@@ -9,19 +9,19 @@ use quorate_protocols::values::clock::Vector;
 use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Suite};
-use quorate_checker::mutant::{Make, Variant};
+use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{Disk, World};
 
+mod bugs;
 mod history;
-mod mutants;
 mod obsolete;
 mod properties;
 mod rules;
 mod script;
 mod served;
 
+use bugs::Bug;
 use history::History;
-use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
     AT_ONCE, BOUNDED_VIEWS, CLIENT_NOT_BACK, EFFECTS_WIN, NO_RESURRECTION, NOT_BACK, NOTHING_LOST,
@@ -211,10 +211,8 @@ fn correct(setting: Setting, scripts: &[Script], crashes: u32) -> Model {
 
 /// A world with a seeded bug. No message is dropped, because a message that is obsolete for the
 /// correct machine may still affect the buggy one.
-fn mutant(mutant: Mutant, setting: Setting, scripts: &[Script]) -> Model {
-    world(setting, scripts, &|correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn buggy(bug: Bug, setting: Setting, scripts: &[Script]) -> Model {
+    world(setting, scripts, &|correct| Variant::buggy(correct, bug))
 }
 
 /// Restricts clients to the first node.
@@ -243,7 +241,7 @@ pub fn protocol() -> Suite {
         name: "gossip",
         summary: "gossip: every node answers at once, and all converge",
         worlds: worlds().into_iter().chain(served::worlds()).collect(),
-        mutants: [mutants(), served::mutants(), weakened()]
+        bugs: [bugs(), served::bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
@@ -432,26 +430,26 @@ fn worlds() -> Vec<Check> {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn mutants() -> Vec<Check> {
+fn bugs() -> Vec<Check> {
     vec![
         Check::violates(SAME_STATE, 6, || {
-            mutant(Mutant::NoTieBreak, TWO, &[&[Put("A")], &[Put("B")]])
+            buggy(Bug::NoTieBreak, TWO, &[&[Put("A")], &[Put("B")]])
                 .named("no-tie-break")
                 .describe("of two writes of one time each node keeps the one that it has")
         }),
         Check::violates(SAME_STATE, 10, || {
-            mutant(Mutant::RemoteWinsTies, TWO, &[&[Put("A")], &[Put("B")]])
+            buggy(Bug::RemoteWinsTies, TWO, &[&[Put("A")], &[Put("B")]])
                 .named("remote-wins-ties")
                 .describe("of two writes of one time the received one wins, so nodes swap them")
         }),
         Check::violates(NOTHING_LOST, 6, || {
-            mutant(Mutant::LastArrivalWins, TWO, &[&[Put("A")], &[Put("B")]])
+            buggy(Bug::LastArrivalWins, TWO, &[&[Put("A")], &[Put("B")]])
                 .named("arrival-wins")
                 .describe("the last version to arrive wins, whatever its time")
         }),
         Check::violates(NOTHING_LOST, 6, || {
-            mutant(
-                Mutant::LastArrivalWins,
+            buggy(
+                Bug::LastArrivalWins,
                 SIBLINGS,
                 &[&[BlindPut("a")], &[BlindPut("b")]],
             )
@@ -459,8 +457,8 @@ fn mutants() -> Vec<Check> {
             .describe("the last version to arrive replaces its siblings")
         }),
         Check::violates(EFFECTS_WIN, 7, || {
-            mutant(
-                Mutant::CountsOwnWrites,
+            buggy(
+                Bug::CountsOwnWrites,
                 TWO,
                 &[&[Put("A"), Put("B")], &[Get, Put("C")]],
             )
@@ -468,45 +466,41 @@ fn mutants() -> Vec<Check> {
             .describe("the time of a write is the number of its node's own writes")
         }),
         Check::violates(NO_RESURRECTION, 6, || {
-            mutant(Mutant::NoTombstones, TWO, &[&[Put("A"), Delete]])
+            buggy(Bug::NoTombstones, TWO, &[&[Put("A"), Delete]])
                 .named("no-tombstones")
                 .describe("a delete removes the key and leaves no tombstone")
         }),
         Check::violates(NO_RESURRECTION, 13, || {
-            mutant(Mutant::CollectsAlone, TWO, &[&[Put("A"), Delete]])
+            buggy(Bug::CollectsAlone, TWO, &[&[Put("A"), Delete]])
                 .named("collects-alone")
                 .describe("a node removes a tombstone once it has seen all earlier writes itself")
         }),
         Check::violates(NO_RESURRECTION, 16, || {
-            one_contact(mutant(
-                Mutant::CollectsWithOne,
-                THREE,
-                &[&[Put("A"), Delete]],
-            ))
-            .fires_only_in_recovery(|timer| *timer == Timer::Sweep)
-            .named("collects-with-one")
-            .describe("a node removes a tombstone once one other node has it, not all")
+            one_contact(buggy(Bug::CollectsWithOne, THREE, &[&[Put("A"), Delete]]))
+                .fires_only_in_recovery(|timer| *timer == Timer::Sweep)
+                .named("collects-with-one")
+                .describe("a node removes a tombstone once one other node has it, not all")
         }),
         Check::violates(NO_RESURRECTION, 14, || {
-            mutant(Mutant::TakesLateCopies, TWO, &[&[Put("A"), Delete]])
+            buggy(Bug::TakesLateCopies, TWO, &[&[Put("A"), Delete]])
                 .named("takes-late-copies")
                 .describe("once a tombstone is removed, a late copy of what it deleted is new")
         }),
         Check::violates(NO_RESURRECTION, 8, || {
-            mutant(Mutant::ForgetsTombstones, TWO, &[&[Put("A"), Delete]])
+            buggy(Bug::ForgetsTombstones, TWO, &[&[Put("A"), Delete]])
                 .crashes(TWO_NODES, 1)
                 .named("tombstones-not-persisted")
                 .describe("values are persisted, and tombstones are not")
         }),
         Check::violates(NOT_BACK, 4, || {
-            mutant(Mutant::ForgetsEverything, TWO, &[&[Put("A"), Get]])
+            buggy(Bug::ForgetsEverything, TWO, &[&[Put("A"), Get]])
                 .crashes(TWO_NODES, 1)
                 .named("nothing-persisted")
                 .describe("nothing is persisted")
         }),
         Check::violates(NOTHING_LOST, 7, || {
-            mutant(
-                Mutant::TakesBatchForAll,
+            buggy(
+                Bug::TakesBatchForAll,
                 SMALL_BATCHES,
                 &[&[BlindPut("a"), PutOwnKey("1"), BlindPut("b")]],
             )
@@ -514,22 +508,18 @@ fn mutants() -> Vec<Check> {
             .describe("the first batch of an answer is taken for all of it")
         }),
         Check::violates(AT_ONCE, 1, || {
-            mutant(Mutant::AnswersWithMajority, THREE, &[&[Put("A")]])
+            buggy(Bug::AnswersWithMajority, THREE, &[&[Put("A")]])
                 .named("answers-with-a-majority")
                 .describe("a node answers once it has reports from a majority")
         }),
         Check::violates(NOTHING_LOST, 3, || {
-            one_contact(mutant(
-                Mutant::SkipsGaps,
-                TREE,
-                &[&[Put("A"), PutOwnKey("1")]],
-            ))
-            .named("skips-gaps")
-            .describe("a push counts for all earlier writes of its origin")
+            one_contact(buggy(Bug::SkipsGaps, TREE, &[&[Put("A"), PutOwnKey("1")]]))
+                .named("skips-gaps")
+                .describe("a push counts for all earlier writes of its origin")
         }),
         Check::violates(NOTHING_LOST, 9, || {
-            one_contact(mutant(
-                Mutant::ForwardsLastBatch,
+            one_contact(buggy(
+                Bug::ForwardsLastBatch,
                 Setting {
                     batch_max: 1,
                     ..TREE
@@ -540,37 +530,33 @@ fn mutants() -> Vec<Check> {
             .describe("the last batch of a repair is pushed on as if it were all of it")
         }),
         Check::violates(REPAIRS, 0, || {
-            repairs(one_contact(mutant(
-                Mutant::NoLazyRepair,
-                TREE,
-                &[&[Put("A")]],
-            )))
-            .named("no-lazy-repair")
-            .describe("writes that a push has skipped are not fetched")
+            repairs(one_contact(buggy(Bug::NoLazyRepair, TREE, &[&[Put("A")]])))
+                .named("no-lazy-repair")
+                .describe("writes that a push has skipped are not fetched")
         }),
         Check::violates(REPAIRS, 0, || {
-            repairs(one_contact(mutant(Mutant::NoBypass, TREE, &[&[Put("A")]])))
+            repairs(one_contact(buggy(Bug::NoBypass, TREE, &[&[Put("A")]])))
                 .named("no-bypass")
                 .describe("a dead node keeps its place in the tree")
         }),
         Check::violates(NOTHING_LOST, 10, || {
-            mutant(Mutant::ForgetsLosers, THREE, &[&[Put("A")], &[Put("B")]])
+            buggy(Bug::ForgetsLosers, THREE, &[&[Put("A")], &[Put("B")]])
                 .named("forgets-losers")
                 .describe("a superseded write is passed on as seen, without its successor")
         }),
         Check::violates(RECOVERY, 0, || {
-            mutant(Mutant::OnePeer, THREE, &[&[Put("A")]])
+            buggy(Bug::OnePeer, THREE, &[&[Put("A")]])
                 .named("one-peer")
                 .describe("anti-entropy keeps to a fixed partial view, whose members may all die")
         }),
         Check::violates(RECOVERY, 1, || {
-            mutant(Mutant::FirstBlockOnly, BLOCKS, &[&[Put("A")]])
+            buggy(Bug::FirstBlockOnly, BLOCKS, &[&[Put("A")]])
                 .named("first-block-only")
                 .describe("only the first block of a digest is compared")
         }),
         Check::violates(RECOVERY, 12, || {
-            one_contact(mutant(
-                Mutant::NeverGivesUp,
+            one_contact(buggy(
+                Bug::NeverGivesUp,
                 THREE_IN_BATCHES,
                 &[&[PutOwnKey("1"), BlindPut("a")]],
             ))
@@ -578,29 +564,29 @@ fn mutants() -> Vec<Check> {
             .describe("a node waits for the next batch of a dead peer, and asks no other")
         }),
         Check::violates(RECOVERY, 6, || {
-            mutant(Mutant::TrustsReports, TWO, &[&[Put("A")], &[Delete]])
+            buggy(Bug::TrustsReports, TWO, &[&[Put("A")], &[Delete]])
                 .named("trusts-reports")
                 .describe("a report counts before the writes that it names have arrived")
         }),
         Check::violates(RECOVERY, 12, || {
-            mutant(Mutant::SweepsOwnOnly, TWO, &[&[Delete]])
+            buggy(Bug::SweepsOwnOnly, TWO, &[&[Delete]])
                 .crashes(TWO_NODES, 1)
                 .named("sweeps-own-only")
                 .describe("a node that restarts without tombstones takes no part in a sweep")
         }),
         Check::violates(RECOVERY, 10, || {
-            mutant(Mutant::HidesStrays, THREE, &[&[Put("A")], &[Put("B")]])
+            buggy(Bug::HidesStrays, THREE, &[&[Put("A")], &[Put("B")]])
                 .contacts(TWO_NODES)
                 .named("strays-hidden")
                 .describe("a write that came early is in no digest, and its origin dies")
         }),
         Check::violates(RECOVERY, 2, || {
-            partial(mutant(Mutant::NoVisits, PARTIAL, &[&[Put("A")]]))
+            partial(buggy(Bug::NoVisits, PARTIAL, &[&[Put("A")]]))
                 .named("no-visits")
                 .describe("a node meets only its partial view, whose members may all die")
         }),
         Check::violates(BOUNDED_VIEWS, 3, || {
-            partial(mutant(Mutant::BypassesAll, PARTIAL, &[&[Put("A")]]))
+            partial(buggy(Bug::BypassesAll, PARTIAL, &[&[Put("A")]]))
                 .named("bypasses-all")
                 .describe("a node adopts the children of every child that does not answer")
         }),
@@ -660,7 +646,7 @@ fn obligations() -> Vec<Obligation> {
         }),
         // A node that accepts late copies learns from every answer.
         Obligation::obsolete("late copies are obsolete", || {
-            let world = one_contact(mutant(Mutant::TakesLateCopies, TWO, &[&[Delete]]));
+            let world = one_contact(buggy(Bug::TakesLateCopies, TWO, &[&[Delete]]));
             world.drop_obsolete(obsolete_at_sender, |sent, to| {
                 obsolete_at_receiver(sent, to, &TWO.machine(sent.to), 0)
             })

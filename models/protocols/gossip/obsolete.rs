@@ -1,19 +1,19 @@
 //! Obsolete messages of gossip. The rules rely on monotonicity: the writes that a node has seen
 //! only grow. Without crashes, so does its knowledge of each neighbour's side of the sweep tree.
 
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::Envelope;
+use quorate_checker::state::{Envelope, NodeState};
+use quorate_checker::variant::Variant;
 use quorate_machine::NodeId;
 use quorate_protocols::storage::gossip::{Digest, Exchange, Gossip, Message, Side};
 
-type Node = quorate_checker::state::Node<Variant<Gossip>>;
+type GossipNode = NodeState<Variant<Gossip>>;
 
-fn seen(node: &Node, origin: NodeId) -> u64 {
+fn seen(node: &GossipNode, origin: NodeId) -> u64 {
     node.durable().map_or(0, |disk| disk.seen.get(origin))
 }
 
 /// True if the node will never fetch anything because of this digest.
-fn offers_nothing(digest: &Digest, to: &Node) -> bool {
+fn offers_nothing(digest: &Digest, to: &GossipNode) -> bool {
     digest.seen.iter().all(|(it, time)| time <= seen(to, it))
         && digest
             .strays
@@ -22,13 +22,13 @@ fn offers_nothing(digest: &Digest, to: &Node) -> bool {
 }
 
 /// True if the node has an answer to the sweep in which it named this side.
-fn is_answered(node: &Node, neighbour: NodeId, known: Side) -> bool {
+fn is_answered(node: &GossipNode, neighbour: NodeId, known: Side) -> bool {
     let sweep = node.up().map(|state| &state.volatile.sweep);
     sweep.is_some_and(|it| it.side(neighbour) != known || it.pending.contains_key(&neighbour))
 }
 
 /// True if the sender ignores any answer.
-pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> bool {
+pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &GossipNode) -> bool {
     match sent.message {
         Message::Fetch { after, .. } => after.counter < seen(from, after.node),
         Message::Sweep { known, .. } => is_answered(from, sent.to, *known),
@@ -46,7 +46,7 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> b
 /// True if the receiver learns nothing from the message, and sends no answer that counts.
 pub(super) fn obsolete_at_receiver(
     sent: &Envelope<'_, Message>,
-    to: &Node,
+    to: &GossipNode,
     gossip: &Gossip,
     crashes: u32,
 ) -> bool {

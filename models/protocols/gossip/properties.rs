@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use quorate_checker::action::Cut;
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::{Node, Snapshot, WithoutMessages, nobody_waits};
+use quorate_checker::state::{NodeState, Snapshot, WithoutMessages, nobody_waits};
+use quorate_checker::variant::Variant;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::gossip::{Cell, Conflicts, Durable, Gossip};
 use quorate_protocols::values::clock::{Dot, Vector};
 
+use super::bugs::edit;
 use super::history::History;
 pub(super) use super::history::{CLIENT_NOT_BACK, EFFECTS_WIN, NOT_BACK};
-use super::mutants::edit;
 use super::script::Op::{Delete, Get, Put, PutOwnKey};
 use super::script::Script;
 use super::{KEY, Model, ROUNDS, call};
@@ -142,7 +142,7 @@ pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: Nod
 /// down.
 pub(super) fn repairs(world: Model) -> Model {
     let (first, count) = (NodeSet::first(1), world.len());
-    let agree = |nodes: &[&Node<Variant<Gossip>>]| {
+    let agree = |nodes: &[&NodeState<Variant<Gossip>>]| {
         let mut disks = nodes.iter().filter_map(|node| Some(&node.up()?.durable));
         disks.all(|disk| Some(disk) == nodes[0].durable() && values(disk) == ["N"])
     };

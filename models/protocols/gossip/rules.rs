@@ -13,7 +13,7 @@ use quorate_protocols::values::group::Group;
 
 use super::KEY;
 use crate::prelude::*;
-use crate::trials::steps::{NodeState, Rule};
+use crate::trials::steps::{Rule, VariantState};
 
 /// A call is refused exactly for the documented reasons, and otherwise answered truthfully.
 pub(super) const TRUTHFUL: &str = "answers are truthful";
@@ -68,7 +68,7 @@ const INVALID: &str = "invalid";
 const TIED: &str = "tied";
 
 /// Calls at the limits, rare messages, and messages that no member sends.
-pub(super) fn extra_inputs(gossip: &Gossip, state: &NodeState<Gossip>) -> Vec<GossipInput> {
+pub(super) fn extra_inputs(gossip: &Gossip, state: &VariantState<Gossip>) -> Vec<GossipInput> {
     let put = |key: &str, value_bytes: usize, overwrites| Call::Put {
         call_id: 0,
         key: key.to_owned(),
@@ -113,7 +113,7 @@ fn without_cells(origin: NodeId, after: u64, upto: u64) -> Update {
 }
 
 /// Valid messages that would need more writes, nodes or restarts than a small world has.
-fn rare_messages(gossip: &Gossip, state: &NodeState<Gossip>) -> Vec<GossipInput> {
+fn rare_messages(gossip: &Gossip, state: &VariantState<Gossip>) -> Vec<GossipInput> {
     let peer = peer_of(gossip);
     let seen = state.durable.seen.get(peer);
     let own = state.durable.seen.get(gossip.me);
@@ -228,7 +228,7 @@ pub(super) fn follow_ups(step: &Step<'_>) -> Vec<GossipInput> {
 }
 
 /// Messages with one defect each. Without the defect, each would change the node.
-fn invalid_messages(gossip: &Gossip, state: &NodeState<Gossip>) -> Vec<GossipInput> {
+fn invalid_messages(gossip: &Gossip, state: &VariantState<Gossip>) -> Vec<GossipInput> {
     let peer = peer_of(gossip);
     let seen = state.durable.seen.get(peer);
     let time = seen + 100;

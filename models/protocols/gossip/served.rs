@@ -9,8 +9,8 @@ use quorate_checker::bounded::Bound;
 use quorate_protocols::storage::gossip::{Call, Gossip, Message, Timer, VALUE_BYTES_MAX};
 use quorate_protocols::values::group::Group;
 
+use super::bugs::Bug;
 use super::history::History;
-use super::mutants::Mutant;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
     self, BOUNDED_VIEWS, CLIENT_NOT_BACK, COEXIST, COLLECTED, FREED, RECOVERY, SERVES, SPREADS,
@@ -20,7 +20,7 @@ use super::script::Op::{BlindPut, Delete, Get, Put, PutOwnKey};
 use super::script::Script;
 use super::{Model, call, late_exchanges};
 use crate::prelude::*;
-use crate::trials::steps::{CutOff, Inputs, NodeState, Step, unbounded, with_rules};
+use crate::trials::steps::{CutOff, Inputs, Step, VariantState, unbounded, with_rules};
 
 /// After one exchange without a loss, two nodes have seen the same writes.
 const ONE_EXCHANGE: &str = "one exchange suffices";
@@ -204,7 +204,7 @@ fn cut_off(name: &str, scenario: Scenario) -> Model {
 /// `states` holds the states of all nodes, and is updated by each step.
 fn settle<'a>(
     machines: &'a [Variant<Gossip>],
-    states: &mut [NodeState<Gossip>],
+    states: &mut [VariantState<Gossip>],
     first: (NodeId, Input<Variant<Gossip>>),
     arrives: impl Fn(&Message) -> bool,
 ) -> Vec<Step<'a, Gossip>> {
@@ -225,7 +225,7 @@ fn settle<'a>(
 }
 
 /// The states of all nodes, if all run.
-fn states_of(nodes: &[&Node<Variant<Gossip>>]) -> Option<Vec<NodeState<Gossip>>> {
+fn states_of(nodes: &[&NodeState<Variant<Gossip>>]) -> Option<Vec<VariantState<Gossip>>> {
     nodes.iter().map(|node| node.up().cloned()).collect()
 }
 
@@ -244,11 +244,11 @@ fn with_exchanges(world: Model, among: &'static [usize]) -> Model {
 
 fn exchange_suffices(
     machines: &[Variant<Gossip>],
-    before: &[NodeState<Gossip>],
+    before: &[VariantState<Gossip>],
     one: usize,
     other: usize,
 ) -> bool {
-    let is_receiving = |states: &[NodeState<Gossip>]| {
+    let is_receiving = |states: &[VariantState<Gossip>]| {
         let pair = [&states[one], &states[other]].into_iter();
         let mut repairs = pair.flat_map(|state| state.volatile.repairs.values());
         repairs.any(|repair| repair.cursor.is_some())
@@ -626,80 +626,70 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(name: &str, mutant: Mutant, scenario: Scenario, scripts: &'static [Script]) -> Model {
+fn buggy(name: &str, bug: Bug, scenario: Scenario, scripts: &'static [Script]) -> Model {
     let scenario = Scenario {
         scripts,
         ..scenario
     };
-    world(name, scenario, &with(mutant))
+    world(name, scenario, &with(bug))
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(TRUTHFUL, 0, || {
-            mutant(
-                "cuts-long-values",
-                Mutant::CutsLongValues,
-                TWO,
-                &[&[Put("A")]],
-            )
-            .describe("a value that is too long is cut short and acknowledged")
+            buggy("cuts-long-values", Bug::CutsLongValues, TWO, &[&[Put("A")]])
+                .describe("a value that is too long is cut short and acknowledged")
         }),
         Check::violates(IGNORED, 0, || {
-            mutant(
+            buggy(
                 "trusts-outsiders",
-                Mutant::TrustsOutsiders,
+                Bug::TrustsOutsiders,
                 TWO,
                 &[&[Put("A")]],
             )
             .describe("a push of a node that is no member is stored")
         }),
         Check::violates(TIMERS, 3, || {
-            mutant(
+            buggy(
                 "repair-stalls",
-                Mutant::NoLazyRepair,
+                Bug::NoLazyRepair,
                 TWO,
                 &[&[Put("A"), PutOwnKey("1")]],
             )
             .describe("a repair stays in progress after its timer has done nothing")
         }),
         Check::violates(PUSHES, 0, || {
-            mutant(
+            buggy(
                 "gap-not-noticed",
-                Mutant::SkipsGaps,
+                Bug::SkipsGaps,
                 TWO,
                 &[&[Put("A"), PutOwnKey("1")]],
             )
             .describe("a push that skips a write starts no repair")
         }),
         Check::violates(FETCHES, 3, || {
-            mutant(
+            buggy(
                 "retries-not-counted",
-                Mutant::NeverGivesUp,
+                Bug::NeverGivesUp,
                 TWO,
                 &[&[Put("A"), PutOwnKey("1")]],
             )
             .describe("the retries of a repair are not counted")
         }),
         Check::violates(SWEEPS, 0, || {
-            mutant("sweep-not-joined", Mutant::SweepsOwnOnly, TWO, &[&[Delete]])
+            buggy("sweep-not-joined", Bug::SweepsOwnOnly, TWO, &[&[Delete]])
                 .describe("a node ignores the tombstone that its neighbour waits for")
         }),
         Check::violates(STABLE, 5, || {
             let scripts: &[Script] = &[&[Delete], &[Put("B")]];
-            late_exchanges(mutant(
-                "stable-too-early",
-                Mutant::TrustsReports,
-                TWO,
-                scripts,
-            ))
-            .describe("a time is stable before a write of that time has arrived")
+            late_exchanges(buggy("stable-too-early", Bug::TrustsReports, TWO, scripts))
+                .describe("a time is stable before a write of that time has arrived")
         }),
         Check::violates(FREED, 1, || {
-            let world = mutant(
+            let world = buggy(
                 "sweeps-by-tree-alone",
-                Mutant::SweepsByTreeAlone,
+                Bug::SweepsByTreeAlone,
                 THREE,
                 &[&[Delete]],
             );
@@ -709,9 +699,9 @@ pub(super) fn mutants() -> Vec<Check> {
             )
         }),
         Check::violates(SERVES, 0, || {
-            let world = mutant(
+            let world = buggy(
                 "serves-own-writes-only",
-                Mutant::ServesOwnWritesOnly,
+                Bug::ServesOwnWritesOnly,
                 THREE,
                 &[&[Put("A")]],
             );
@@ -725,23 +715,18 @@ pub(super) fn mutants() -> Vec<Check> {
                 scripts: &[&[Delete], &[Put("B")]],
                 ..TWO
             };
-            polling("trusts-tallies", scenario, &with(Mutant::TrustsTallies))
+            polling("trusts-tallies", scenario, &with(Bug::TrustsTallies))
                 .describe("a member counts as closed before its writes have arrived")
         }),
         Check::violates(ONE_EXCHANGE, 1, || {
             let scripts: &[Script] = &[&[], &[], &[Put("A")]];
-            let world = mutant(
-                "second-block-skipped",
-                Mutant::FirstBlockOnly,
-                THREE,
-                scripts,
-            );
+            let world = buggy("second-block-skipped", Bug::FirstBlockOnly, THREE, scripts);
             with_exchanges(world, &[0, 2]).describe("an exchange leaves out the second block")
         }),
         Check::violates(ONE_PUSH_EACH, 0, || {
-            with_broadcast(mutant(
+            with_broadcast(buggy(
                 "no-forwarding",
-                Mutant::NoForwarding,
+                Bug::NoForwarding,
                 PARTIAL,
                 &[&[Put("A")]],
             ))

@@ -169,7 +169,7 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(NO_FUTURE, 10, || {
             world(NodeId(2), Host::ChecksNothing)

@@ -204,7 +204,7 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     let seeded = |world: Model, bug: Bug, summary: &str| {
         world.with_bug(bug).named(&name_of(bug)).describe(summary)
     };

@@ -6,7 +6,7 @@ use quorate_protocols::values::keyspace::Limits;
 use quorate_protocols::values::kv::{CLIENTS_MAX, Digest, Operation, Record, Reply, RequestId};
 use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry, Step};
 
-use super::mutants::ReplicaBug;
+use super::bugs::ReplicaBug;
 use super::replica::{
     CONTENTS, Command, Model, REPLIES, Replica, SIZES, WATCH_LASTS, WATCHES_BOUNDED, watched_world,
     world,
@@ -499,7 +499,7 @@ pub(super) fn worlds() -> Vec<Check> {
 }
 
 #[rustfmt::skip]
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     let seeded = |world: Model, bug: ReplicaBug| world.with_bug(bug).named(&name_of(bug));
     vec![
         Check::violates(REPLIES, 1, move || seeded(conditions(), ReplicaBug::FailedConditionHolds)

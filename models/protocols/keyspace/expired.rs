@@ -29,7 +29,7 @@ fn later_write() -> Call {
 }
 
 /// True if the member holds `y` and nothing else.
-fn has_only_later_write(member: &Node<Member>) -> bool {
+fn has_only_later_write(member: &NodeState<Member>) -> bool {
     member.up().is_none_or(|state| {
         let keyspace = &state.volatile.raft.store.values;
         keyspace.get(&"y".into()).is_some() && keyspace.rows().len() == 1

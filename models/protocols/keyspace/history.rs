@@ -5,7 +5,7 @@ use std::fmt;
 
 use quorate_checker::ghost::{Ghost, Violations};
 use quorate_checker::histories::{self, Limits, OperationId, check_function};
-use quorate_checker::mutant::Variant;
+use quorate_checker::variant::Variant;
 use quorate_machine::{CallId, NodeId};
 use quorate_protocols::consensus::pbft::{self, Pbft};
 use quorate_protocols::consensus::raft::server::{Call, Event, Server};

@@ -1,7 +1,7 @@
 //! The worlds of one [`Replica`] that concern its memory: the quota, flushes, slices of expired
 //! keys, and the packing of rows.
 
-use quorate_checker::mutant::Mutation;
+use quorate_checker::variant::Mutation;
 use quorate_protocols::values::keyspace::{Limits, Packing};
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_protocols::values::transaction::{Action, Condition, Expiry, Outcome, Step};
@@ -223,7 +223,7 @@ pub(super) fn worlds() -> Vec<Check> {
 }
 
 #[rustfmt::skip]
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     let seeded = |world: Model, bug: Bug| world.with_bug(bug).named(&name_of(bug));
     vec![
         Check::violates(REPLIES, 2, move || seeded(quota(), Bug::QuotaIgnored)

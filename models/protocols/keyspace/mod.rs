@@ -6,13 +6,13 @@
 //! of world are judged by `specification.rs`.
 
 mod agreed_time;
+mod bugs;
 mod clocks;
 mod commands;
 mod expired;
 mod glob;
 mod history;
 mod memory;
-mod mutants;
 mod replica;
 mod script;
 mod scripts;
@@ -24,8 +24,8 @@ use quorate_checker::bounded::Bound;
 use quorate_checker::calls::RETURNS;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::{Mutation, Variant};
 use quorate_checker::state::nobody_waits;
+use quorate_checker::variant::{Mutation, Variant};
 use quorate_checker::world::World;
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::consensus::pbft::{self, Pbft, Sizes, Watermarks};
@@ -35,10 +35,10 @@ use quorate_protocols::values::kv::{Operation, RequestId};
 use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry};
 
 use crate::pbft::Symbolic;
+use bugs::Bug;
 use history::{
     DRIFT, History, LINEARIZABLE, NOT_EARLY, NOT_LATE, STAYS_EXPIRED, TICK, TIME_TO_LIVE,
 };
-use mutants::Bug;
 use script::Op::{
     GetAt, GetBoth, LoggedGetAt, SetWithDeadline, Transfer, TransferIfUnchanged, Watch,
 };
@@ -328,9 +328,9 @@ fn leader_crash() -> Model<Server> {
 
 /// Seeds a bug only in the machines that run during recoveries.
 fn in_recoveries(world: Model<Server>, bug: Bug) -> Model<Server> {
-    let mutant = |it: &Variant<Server>| Variant::mutant(it.machine().clone(), bug);
-    let mutants = world.machines().map(mutant).collect();
-    world.recovery_machines(mutants)
+    let buggy = |it: &Variant<Server>| Variant::buggy(it.machine().clone(), bug);
+    let machines = world.machines().map(buggy).collect();
+    world.recovery_machines(machines)
 }
 
 /// The key is written at n0. The clock of n1 is ahead of that of n0 by `error`.
@@ -464,7 +464,7 @@ pub fn protocol() -> Suite {
                 )
             }),
         ],
-        mutants: vec![
+        bugs: vec![
             Check::violates(LINEARIZABLE, 6, move || {
                 watching()
                     .with_bug(Bug::HalfApplied)
@@ -568,11 +568,11 @@ pub fn protocol() -> Suite {
     };
     protocol.worlds.extend(commands::worlds());
     protocol.worlds.extend(memory::worlds());
-    protocol.mutants.extend(commands::mutants());
-    protocol.mutants.extend(memory::mutants());
+    protocol.bugs.extend(commands::bugs());
+    protocol.bugs.extend(memory::bugs());
     protocol.worlds.extend(clocks::worlds());
-    protocol.mutants.extend(clocks::mutants());
+    protocol.bugs.extend(clocks::bugs());
     protocol.worlds.extend(agreed_time::worlds());
-    protocol.mutants.extend(agreed_time::mutants());
+    protocol.bugs.extend(agreed_time::bugs());
     protocol
 }

@@ -3,7 +3,7 @@
 use quorate_checker::timed::TimedEvent;
 use quorate_protocols::membership::lease::{Call, Epoch, Event, Lease, Outcome, RequestId, Timer};
 
-use super::{AUTHORITY, Node, TERM};
+use super::{AUTHORITY, TERM, TimedLease};
 use crate::prelude::*;
 
 /// A term that both the authority and the holder are timing, with the ticks of each clock so far.
@@ -231,11 +231,11 @@ impl History {
 /// The ghost of the worlds without clocks.
 impl Ghost<Variant<Lease>> for History {
     fn call_id(call: &Call) -> Option<CallId> {
-        <Self as Ghost<Node>>::call_id(call)
+        <Self as Ghost<TimedLease>>::call_id(call)
     }
 
     fn finished(event: &Event) -> Option<CallId> {
-        <Self as Ghost<Node>>::finished(&TimedEvent::Event(event.clone()))
+        <Self as Ghost<TimedLease>>::finished(&TimedEvent::Event(event.clone()))
     }
 
     fn on_event(&mut self, node: NodeId, event: &Event) {
@@ -243,11 +243,11 @@ impl Ghost<Variant<Lease>> for History {
     }
 
     fn on_crash(&mut self, node: NodeId) {
-        <Self as Ghost<Node>>::on_crash(self, node);
+        <Self as Ghost<TimedLease>>::on_crash(self, node);
     }
 }
 
-impl Ghost<Node> for History {
+impl Ghost<TimedLease> for History {
     fn call_id(call: &Call) -> Option<CallId> {
         let (Call::Acquire { call_id } | Call::Renew { call_id } | Call::Write { call_id, .. }) =
             call;

@@ -9,13 +9,13 @@ use quorate_checker::state::Client;
 use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
 use quorate_protocols::membership::lease::{Call, Event, Lease, Timer};
 
+mod bugs;
 mod history;
-mod mutants;
 mod rules;
 mod script;
 
+use bugs::Bug;
 use history::History;
-use mutants::Mutant;
 pub(crate) use rules::timers_of;
 
 use crate::prelude::*;
@@ -40,8 +40,8 @@ const CALLS_RETURN: &str = "calls return";
 /// lease.
 const SERVES: &str = "serves while a cut lasts";
 
-type Node = Timed<Variant<Lease>, Terms>;
-type Model = World<Node, History>;
+type TimedLease = Timed<Variant<Lease>, Terms>;
+type Model = World<TimedLease, History>;
 
 const HOLDERS: usize = 2;
 const AUTHORITY: NodeId = NodeId(2);
@@ -278,7 +278,7 @@ pub fn protocol() -> Suite {
         name: "lease",
         summary: "leases and fencing: one holder while clocks are good, one writer always",
         worlds: worlds().into_iter().chain(rules::worlds()).collect(),
-        mutants: [mutants(), rules::mutants(), weakened()]
+        bugs: [bugs(), rules::bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
@@ -351,13 +351,13 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(mutant: Mutant, bounds: Bounds) -> Model {
-    world(&name_of(mutant), bounds, &with(mutant))
+fn buggy(bug: Bug, bounds: Bounds) -> Model {
+    world(&name_of(bug), bounds, &with(bug))
 }
 
 /// A world with a successor and a seeded bug.
-fn mutant_succession(mutant: Mutant) -> Model {
-    succession(&name_of(mutant), bounds(&[&[Acquire]], 2, 1), &with(mutant))
+fn bug_succession(bug: Bug) -> Model {
+    succession(&name_of(bug), bounds(&[&[Acquire]], 2, 1), &with(bug))
 }
 
 const ACQUIRE: Bounds = bounds(&[&[Acquire], &[Acquire]], 1, 0);
@@ -365,87 +365,86 @@ const ACQUIRE_CRASH: Bounds = bounds(&[&[Acquire], &[Acquire]], 1, 1);
 const WRITE: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 0);
 const WRITE_CRASH: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 1);
 
-fn mutants() -> Vec<Check> {
-    let mut all = safety_mutants();
-    all.extend(liveness_mutants());
+fn bugs() -> Vec<Check> {
+    let mut all = safety_bugs();
+    all.extend(liveness_bugs());
     all
 }
 
-fn safety_mutants() -> Vec<Check> {
+fn safety_bugs() -> Vec<Check> {
     vec![
         Check::violates(ONE_HOLDER, 12, || {
-            mutant(Mutant::IgnoresDrift, ACQUIRE)
+            buggy(Bug::IgnoresDrift, ACQUIRE)
                 .describe("the holder stops after T by its own clock, not after T(1 - ρ)")
         }),
         Check::violates(ONE_HOLDER, 13, || {
-            mutant(Mutant::NeverStops, ACQUIRE).describe("the holder does not stop by itself")
+            buggy(Bug::NeverStops, ACQUIRE).describe("the holder does not stop by itself")
         }),
         Check::violates(ONE_HOLDER, 12, || {
-            mutant(Mutant::CountsFromAnswer, ACQUIRE)
+            buggy(Bug::CountsFromAnswer, ACQUIRE)
                 .describe("the holder counts its term from the answer, not from the request")
         }),
         Check::violates(ONE_HOLDER, 13, || {
             let two_attempts = bounds(&[&[Acquire], &[Acquire]], 2, 0);
-            mutant(Mutant::AcceptsStaleReply, two_attempts)
+            buggy(Bug::AcceptsStaleReply, two_attempts)
                 .describe("an answer to the first attempt counts for the second")
         }),
         Check::violates(ONE_HOLDER, 12, || {
             let renew = bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0);
-            mutant(Mutant::RenewalNotExtended, renew)
+            buggy(Bug::RenewalNotExtended, renew)
                 .describe("the authority grants a renewal without a new term")
         }),
         Check::violates(ONE_HOLDER, 8, || {
-            mutant(Mutant::GrantForgotten, ACQUIRE_CRASH)
+            buggy(Bug::GrantForgotten, ACQUIRE_CRASH)
                 .describe("a restarted authority has lost its grant, and grants again at once")
         }),
         Check::violates(ONE_HOLDER, 13, || {
-            mutant(
-                Mutant::IncarnationForgotten,
+            buggy(
+                Bug::IncarnationForgotten,
                 bounds(&[&[Acquire, Acquire], &[Acquire]], 1, 1),
             )
             .describe("a restarted node reuses its request ids")
         }),
         Check::violates(LARGER, 10, || {
             let twice = bounds(&[&[Acquire, Acquire]], 1, 0);
-            mutant(Mutant::TokenReused, twice)
+            buggy(Bug::TokenReused, twice)
                 .describe("the last holder gets the token of its last lease again")
         }),
         Check::violates(LARGER, 8, || {
-            mutant(Mutant::TokenForgotten, ACQUIRE_CRASH)
+            buggy(Bug::TokenForgotten, ACQUIRE_CRASH)
                 .describe("a restarted authority has lost the last token")
         }),
         Check::violates(NO_INTERLEAVING, 15, || {
-            mutant(Mutant::NoFence, WRITE).describe("the resource accepts any token")
+            buggy(Bug::NoFence, WRITE).describe("the resource accepts any token")
         }),
         Check::violates(NEVER_FALL, 14, || {
-            mutant(Mutant::FenceForgotten, WRITE_CRASH)
+            buggy(Bug::FenceForgotten, WRITE_CRASH)
                 .describe("a restarted resource has lost the largest accepted token")
         }),
         Check::violates(ONLY_DEPOSED, 6, || {
             let two_writes = bounds(&[&[Acquire, Write, Write]], 1, 0);
-            mutant(Mutant::FenceTooStrict, two_writes)
-                .describe("the resource accepts each token once")
+            buggy(Bug::FenceTooStrict, two_writes).describe("the resource accepts each token once")
         }),
     ]
 }
 
-fn liveness_mutants() -> Vec<Check> {
+fn liveness_bugs() -> Vec<Check> {
     vec![
         Check::violates(PASSES_ON, 2, || {
-            mutant_succession(Mutant::NeverExpires)
+            bug_succession(Bug::NeverExpires)
                 .describe("the authority never ends a lease, not even that of a crashed node")
         }),
         Check::violates(PASSES_ON, 2, || {
-            mutant_succession(Mutant::DenialIsFinal)
+            bug_succession(Bug::DenialIsFinal)
                 .describe("a denied node does not ask again, although the lease is over soon")
         }),
         Check::violates(SERVES, 5, || {
-            lasting_cuts("waits-for-resource", &with(Mutant::WaitsForResource))
+            lasting_cuts("waits-for-resource", &with(Bug::WaitsForResource))
                 .describe("a holder does not stop while its write is unanswered")
         }),
         Check::violates(CALLS_RETURN, 1, || {
             let one_acquires = bounds(&[&[Acquire]], 1, 0);
-            mutant(Mutant::NoRetries, one_acquires)
+            buggy(Bug::NoRetries, one_acquires)
                 .describe("a request is sent once, and awaited for ever")
         }),
     ]

@@ -11,14 +11,14 @@ use quorate_protocols::membership::lease::{
 };
 use quorate_protocols::values::group::Group;
 
+use super::bugs::Bug;
 use super::history::History;
-use super::mutants::Mutant;
 use super::script::Op::{Acquire, Renew, Write};
 use super::{
     AUTHORITY, CALLS_RETURN, DRIFT, HOLDERS, LARGER, PASSES_ON, RESOURCE, ROUNDS, SUCCESSOR, script,
 };
 use crate::prelude::*;
-use crate::trials::steps::{Inputs, NodeState, Rule, with_rules};
+use crate::trials::steps::{Inputs, Rule, VariantState, with_rules};
 
 /// Each call is answered once, with the outcome that the documentation gives for its situation.
 const TRUTHFUL: &str = "outcomes are truthful";
@@ -55,7 +55,7 @@ const RULES: &[Rule<Lease>] = &[
 const OUTSIDER: NodeId = NodeId(4);
 
 /// Every kind of call, and every kind of message: current or stale, from the right node or not.
-fn extra_inputs(_: &Lease, state: &NodeState<Lease>) -> Vec<Input<Variant<Lease>>> {
+fn extra_inputs(_: &Lease, state: &VariantState<Lease>) -> Vec<Input<Variant<Lease>>> {
     let call_id = SUCCESSOR;
     let value = |bytes| "v".repeat(bytes);
     let write = |bytes| Call::Write {
@@ -503,22 +503,22 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(TRUTHFUL, 3, || {
-            renewing("holds-past-its-term", &with(Mutant::NeverStops))
+            renewing("holds-past-its-term", &with(Bug::NeverStops))
                 .describe("a holder keeps the lease when its term ends")
         }),
         Check::violates(REPEATED, 1, || {
-            renewing("request-sent-once", &with(Mutant::NoRetries))
+            renewing("request-sent-once", &with(Bug::NoRetries))
                 .describe("an unanswered request is not sent again")
         }),
         Check::violates(SPECIFIED, 5, || {
-            renewing("duplicate-fenced", &with(Mutant::FenceTooStrict))
+            renewing("duplicate-fenced", &with(Bug::FenceTooStrict))
                 .describe("the resource refuses a repeated write of the present holder")
         }),
         Check::violates(TIMERS, 2, || {
-            renewing("grant-without-timer", &with(Mutant::NeverExpires))
+            renewing("grant-without-timer", &with(Bug::NeverExpires))
                 .describe("a grant stays without a timer")
         }),
     ]

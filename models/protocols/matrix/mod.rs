@@ -300,7 +300,7 @@ pub fn matrix() -> Matrix {
     Matrix(cells.into_iter().map(|(_, cell)| cell).collect())
 }
 
-fn mutant_name(place: Place, property: Property) -> String {
+fn bug_name(place: Place, property: Property) -> String {
     format!("{place}-{}", property.name().replace(' ', "-"))
 }
 
@@ -322,8 +322,8 @@ fn describe(place: Place) -> String {
 /// The refuted cells, registered like seeded bugs so that each has a trace.
 pub fn protocol() -> Suite {
     let all = Place::all().flat_map(|place| PROPERTIES.map(|property| (place, property)));
-    let mutants = all.filter_map(|(place, property)| {
-        let name = mutant_name(place, property);
+    let bugs = all.filter_map(|(place, property)| {
+        let name = bug_name(place, property);
         let Refutation { script, steps, .. } = REFUTED.iter().find(|row| row.name == name)?;
         let (scripts, _) = SCRIPTS.get(*script)?;
         Some(Check::violates(property.name(), *steps, move || {
@@ -336,7 +336,7 @@ pub fn protocol() -> Suite {
         name: "matrix",
         summary: "the CAP matrix: what a store lacks, by the nodes that gets and puts need",
         worlds: Vec::new(),
-        mutants: mutants.collect(),
+        bugs: bugs.collect(),
         obligations: Vec::new(),
     }
 }
@@ -354,7 +354,7 @@ impl Matrix {
         let refuted = verdicts.filter_map(|(place, verdict)| {
             let Refuted { steps, script } = verdict.refuted?;
             Some(Refutation {
-                name: mutant_name(place, verdict.property).into(),
+                name: bug_name(place, verdict.property).into(),
                 script,
                 steps,
             })

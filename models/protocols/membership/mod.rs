@@ -8,8 +8,8 @@ use std::fmt;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Node, Snapshot, nobody_waits};
+use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
+use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::World;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::membership::lease::{self, Lease, Outcome};
@@ -21,10 +21,10 @@ use quorate_protocols::values::group::Group;
 
 use crate::singleton::{History as ServiceHistory, NEVER_FALL, ONE_WRITER, RUNS_AGAIN};
 
-mod mutants;
+mod bugs;
 mod served;
 
-use mutants::Mutant;
+use bugs::Bug;
 
 /// The singleton service sees the same live members as SWIM.
 const SEES: &str = "the service has the view of SWIM";
@@ -299,7 +299,7 @@ fn live_workers(swim: &swim::Volatile) -> NodeSet {
 }
 
 /// True if the service's view of this node has the members that SWIM believes alive.
-fn views_agree(node: &Node<Variant<Membership>>) -> bool {
+fn views_agree(node: &NodeState<Variant<Membership>>) -> bool {
     node.up().is_none_or(|state| {
         let view = state.volatile.singleton.view.as_ref();
         let seen = view.map(|(_, reports)| reports.keys().copied().collect::<NodeSet>());
@@ -323,7 +323,7 @@ fn lowest_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
     let count = snapshot.nodes().len() - 2;
     let authority = snapshot.nodes().nth(count);
     let last = authority
-        .and_then(Node::durable)
+        .and_then(NodeState::durable)
         .map(|disk| disk.lease.authority.epoch);
     let workers = snapshot.nodes().take(count);
     let mut services = workers.filter_map(|node| Some(&node.up()?.volatile.singleton));
@@ -349,7 +349,7 @@ pub fn protocol() -> Suite {
         name: "membership",
         summary: "membership: SWIM detects failures, and one of the live workers runs the service",
         worlds: worlds().into_iter().chain(served::worlds()).collect(),
-        mutants: mutants().into_iter().chain(served::mutants()).collect(),
+        bugs: bugs().into_iter().chain(served::bugs()).collect(),
         obligations: Vec::new(),
     }
 }
@@ -393,33 +393,31 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(mutant: Mutant, name: &str, writes: &'static [u64]) -> Model {
+fn buggy(bug: Bug, name: &str, writes: &'static [u64]) -> Model {
     let bounds = Bounds { writes, ..PROBED };
-    world(name, bounds, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+    world(name, bounds, &move |correct| Variant::buggy(correct, bug))
 }
 
-fn mutants() -> Vec<Check> {
+fn bugs() -> Vec<Check> {
     vec![
         Check::violates(SEES, 3, || {
-            mutant(Mutant::ViewsNotForwarded, "views-not-forwarded", &[1, 1])
+            buggy(Bug::ViewsNotForwarded, "views-not-forwarded", &[1, 1])
                 .describe("the service gets no views from SWIM")
         }),
         // One client writes twice. The first writes of two nodes with one token would look
         // identical to the resource.
         Check::violates(ONE_WRITER, 13, || {
-            mutant(Mutant::NoLease, "no-lease", &[1, 2])
+            buggy(Bug::NoLease, "no-lease", &[1, 2])
                 .describe("a worker that runs the service asks for no lease")
         }),
         Check::violates(NEVER_FALL, 15, || {
-            mutant(Mutant::NoFence, "no-fence", &[1, 2]).describe(
+            buggy(Bug::NoFence, "no-fence", &[1, 2]).describe(
                 "the resource accepts any token, so that an earlier holder writes after a later \
                  one",
             )
         }),
         Check::violates(RUNS_AGAIN, 4, || {
-            let make = |correct| Variant::mutant(correct, Mutant::OnlyFailuresForwarded);
+            let make = |correct| Variant::buggy(correct, Bug::OnlyFailuresForwarded);
             recovering("only-failures-forwarded", WITHOUT_WRITES, &make)
                 .describe("the service learns of deaths, and not of members that are alive again")
         }),

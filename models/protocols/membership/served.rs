@@ -5,11 +5,11 @@ use quorate_protocols::membership::split_brain::Roster;
 use quorate_protocols::membership::swim::{self, MemberState, Status};
 use quorate_protocols::membership::{Call, Event, Membership, Message, Timer, lease};
 
-use super::mutants::Mutant;
+use super::bugs::Bug;
 use super::{BELIEVED_DEAD, BOTH_RUN, Bounds, History, KEEP_LEASE, Model, RETRY, live_workers};
 use crate::prelude::*;
 use crate::singleton::{SERVES, has_its_timers, linked_workers, role_in};
-use crate::trials::steps::{Inputs, NodeState, Rule, with_rules};
+use crate::trials::steps::{Inputs, Rule, VariantState, with_rules};
 
 /// Once SWIM's view has settled, the lowest worker of a majority runs the service, and no other.
 const MAJORITY: &str = "the majority runs the service";
@@ -61,7 +61,10 @@ const THREE: Bounds = Bounds {
 };
 
 /// A call to read the view, and the news that a worker is dead, from every node.
-fn extra_inputs(node: &Membership, _: &NodeState<Membership>) -> Vec<Input<Variant<Membership>>> {
+fn extra_inputs(
+    node: &Membership,
+    _: &VariantState<Membership>,
+) -> Vec<Input<Variant<Membership>>> {
     let mut inputs = vec![Input::Call(Call::Members { call_id: 0 })];
     for from in (0..=node.singleton.lease.resource.0).map(NodeId) {
         let states = [(NodeId(0), MemberState::new(Status::Dead, 7))].into();
@@ -330,7 +333,7 @@ fn giving_way(name: &str) -> Model {
         .never(PING)
         .never(SILENCE)
         .sometimes("the second worker takes over", |state| {
-            let second = state.node(NodeId(1)).and_then(Node::up);
+            let second = state.node(NodeId(1)).and_then(NodeState::up);
             second.is_some_and(|it| it.volatile.singleton.lease.holding.is_some())
         })
 }
@@ -398,34 +401,34 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(MAJORITY, 0, || {
-            world("death-not-settled", TWO, &with(Mutant::ViewsNotForwarded))
+            world("death-not-settled", TWO, &with(Bug::ViewsNotForwarded))
                 .describe("a death in SWIM's view leads to no new decision")
         }),
         Check::violates(WORKERS_ONLY, 0, || {
-            world("trusts-non-workers", TWO, &with(Mutant::TrustsNonWorkers))
+            world("trusts-non-workers", TWO, &with(Bug::TrustsNonWorkers))
                 .describe("a worker takes news of SWIM from the authority")
         }),
         Check::violates(SERVES, 0, || {
-            let world = decided("never-gives-way", &with(Mutant::NeverGivesWay));
+            let world = decided("never-gives-way", &with(Bug::NeverGivesWay));
             serves_despite_cuts(world, vec![Cut::Link(NodeId(0), NodeId(3))])
                 .describe("the lowest worker stays chosen although it cannot reach the authority")
         }),
         Check::violates(SERVES, 0, || {
-            let world = decided("returns-unanswered", &with(Mutant::ReturnsUnanswered));
+            let world = decided("returns-unanswered", &with(Bug::ReturnsUnanswered));
             serves_despite_cuts(world, all_cuts()).describe(
                 "a worker that does not reach the resource takes the service back again and again",
             )
         }),
         Check::violates(WRITE_FREED, 3, || {
-            frees_writes(decided("ignores-resource", &with(Mutant::IgnoresResource))).describe(
+            frees_writes(decided("ignores-resource", &with(Bug::IgnoresResource))).describe(
                 "a worker that does not reach the resource renews its lease, and waits without end",
             )
         }),
         Check::violates(STABLE, 0, || {
-            healthy("never-renews", TWO, &with(Mutant::NeverRenews))
+            healthy("never-renews", TWO, &with(Bug::NeverRenews))
                 .describe("the running worker lets each lease run out before it asks again")
         }),
     ]

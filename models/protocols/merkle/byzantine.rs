@@ -4,8 +4,8 @@ use quorate_checker::world::Byzantine;
 use quorate_protocols::values::merkle::{Head, Inclusion};
 
 use super::LETTERS;
+use super::bugs::Tree;
 use super::follower::{self, Follower, empty_head};
-use super::mutants::Tree;
 use super::reader::{self, Reader};
 use super::specification::lists;
 use super::symbolic_hash::{Proven, Term, joined};

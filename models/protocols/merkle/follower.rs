@@ -6,8 +6,8 @@
 
 use quorate_protocols::values::merkle::{Consistency, Head, Log};
 
-pub use super::mutants::FollowerRules;
-use super::mutants::Relation;
+pub use super::bugs::FollowerRules;
+use super::bugs::Relation;
 use super::symbolic_hash::{SymbolicHash, Term};
 use crate::prelude::*;
 

@@ -2,8 +2,8 @@
 
 use quorate_protocols::values::merkle::Head;
 
+use super::bugs::Tree;
 use super::follower::{self, Follower};
-use super::mutants::Tree;
 use super::reader::{self, Reader};
 use super::specification::{is_prefix, lists};
 use super::symbolic_hash::Term;

@@ -6,18 +6,18 @@
 
 use quorate_protocols::values::merkle::Head;
 
+mod bugs;
 mod byzantine;
 pub mod follower;
 mod history;
-mod mutants;
 mod reader;
 pub mod specification;
 pub mod symbolic_hash;
 
+use bugs::Tree;
 use byzantine::{Accuser, ForkingLog, LyingLog};
 use follower::{Follower, FollowerRules, LOG, Role, Trust};
 use history::{Followed, Read};
-use mutants::Tree;
 use reader::Reader;
 use specification::is_prefix;
 use symbolic_hash::Term;
@@ -195,12 +195,12 @@ fn reading_from(
 
 /// The model, for the registry.
 pub fn protocol() -> Suite {
-    let mutants = [follower_mutants(), reader_mutants()];
+    let bugs = [follower_bugs(), reader_bugs()];
     Suite {
         name: "merkle",
         summary: "Merkle trees: a log that only grows, and proofs for those who know its root",
         worlds: worlds(),
-        mutants: mutants.into_iter().flatten().collect(),
+        bugs: bugs.into_iter().flatten().collect(),
         obligations: Vec::new(),
     }
 }
@@ -257,7 +257,7 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn follower_mutants() -> Vec<Check> {
+fn follower_bugs() -> Vec<Check> {
     let forked = |name: &str, rules| forking(name, 2, 2, rules);
     let honest = |name: &str, rules| honest(name, 2, &["a", "b"], rules);
     vec![
@@ -323,7 +323,7 @@ fn follower_mutants() -> Vec<Check> {
     ]
 }
 
-fn reader_mutants() -> Vec<Check> {
+fn reader_bugs() -> Vec<Check> {
     let reads = |name: &str, size_max, tree| reading(name, &LETTERS, size_max, tree);
     vec![
         Check::violates(IN_PLACE, 2, move || {

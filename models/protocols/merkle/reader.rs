@@ -3,7 +3,7 @@
 
 use quorate_protocols::values::merkle::Head;
 
-use super::mutants::Tree;
+use super::bugs::Tree;
 use super::symbolic_hash::{Proven, Term};
 use crate::prelude::*;
 

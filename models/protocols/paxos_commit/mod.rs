@@ -12,22 +12,22 @@ use crate::two_phase_commit::{
     AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, History, ONE_LOCK, ONE_ORDER, RECOVERY, UNDER_CUTS,
 };
 
+mod bugs;
 mod cluster;
-mod mutants;
 mod obsolete;
 mod properties;
 
 use crate::two_phase_commit::script::Op::Transact;
 use crate::two_phase_commit::script::Script;
+use bugs::Bug;
 use cluster::{
     ALL, Acceptors, Cluster, DUO, FIVE, FLEXIBLE, LONE, PAIR, QUARTET, THREE, TRIO, TWO_ACCEPTORS,
 };
-use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{VOTES_KEPT, is_alive, restarting, stopping, with_lasting_cuts};
 
 type Participant = Variant<PaxosCommit>;
-type Member = Node<Participant>;
+type Member = NodeState<Participant>;
 type Model = World<Participant, History>;
 
 /// The retry timer. It matters only in recoveries, because a retry repeats messages that are
@@ -64,15 +64,15 @@ fn stopped(name: &str, cluster: Cluster, tolerated: usize) -> Model {
     })
 }
 
-fn mutant(mutant: Mutant, cluster: Cluster, clients: &[Script]) -> Model {
-    restarting(&name_of(mutant), cluster, clients, &with(mutant))
+fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
+    restarting(&name_of(bug), cluster, clients, &with(bug))
 }
 
 /// A world with a seeded bug and with reductions, for traces that are too long to find otherwise.
 /// The network could have lost any dropped message, so each trace is a real run of the buggy
 /// machine.
-fn reduced_mutant(bug: Mutant, cluster: Cluster) -> Model {
-    let world = reduced(mutant(bug, cluster, &[&[Transact("A")]]), cluster);
+fn buggy_reduced(bug: Bug, cluster: Cluster) -> Model {
+    let world = reduced(buggy(bug, cluster, &[&[Transact("A")]]), cluster);
     world.drop_obsolete(obsolete_at_sender, |sent, to| {
         // A leader may count late answers.
         !matches!(sent.message, Message::Phase2b { .. }) && obsolete_at_receiver(sent, to)
@@ -81,11 +81,11 @@ fn reduced_mutant(bug: Mutant, cluster: Cluster) -> Model {
 
 /// Paxos Commit, its worlds and its seeded bugs.
 pub fn protocol() -> Suite {
-    let mutants = [
-        acceptor_mutants(),
-        leader_mutants(),
-        participant_mutants(),
-        lock_mutants(),
+    let bugs = [
+        acceptor_bugs(),
+        leader_bugs(),
+        participant_bugs(),
+        lock_bugs(),
         weakened(),
     ];
     Suite {
@@ -95,7 +95,7 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
-        mutants: mutants.into_iter().flatten().collect(),
+        bugs: bugs.into_iter().flatten().collect(),
         obligations: obligations(),
     }
 }
@@ -221,100 +221,99 @@ fn large_worlds() -> Vec<Check> {
     ]
 }
 
-fn acceptor_mutants() -> Vec<Check> {
+fn acceptor_bugs() -> Vec<Check> {
     vec![
         Check::violates(AC1, 12, || {
             let cluster = PAIR.with_crashes(1);
-            mutant(Mutant::AcceptorForgets, cluster, &[&[Transact("A")]])
+            buggy(Bug::AcceptorForgets, cluster, &[&[Transact("A")]])
                 .describe("an acceptor forgets its promises and values in a crash")
         }),
         Check::violates(AC1, 11, || {
-            mutant(Mutant::AcceptsLowerBallot, PAIR, &[&[Transact("A")]])
+            buggy(Bug::AcceptsLowerBallot, PAIR, &[&[Transact("A")]])
                 .describe("an acceptor accepts values in lower ballots than it has promised")
         }),
         Check::violates(AC1, 12, || {
-            mutant(Mutant::BallotsShared, PAIR, &[&[Transact("A")]])
+            buggy(Bug::BallotsShared, PAIR, &[&[Transact("A")]])
                 .describe("two leaders of one round have the same ballot")
         }),
         Check::violates(RECOVERY, 4, || {
-            mutant(Mutant::RefusesSilently, PAIR, &[&[Transact("A")]])
+            buggy(Bug::RefusesSilently, PAIR, &[&[Transact("A")]])
                 .describe("an acceptor does not answer a preempted leader, which waits for ever")
         }),
     ]
 }
 
-fn leader_mutants() -> Vec<Check> {
+fn leader_bugs() -> Vec<Check> {
     vec![
         Check::violates(AC1, 7, || {
-            mutant(Mutant::NoPhaseOne, TRIO, &[&[Transact("A")]])
+            buggy(Bug::NoPhaseOne, TRIO, &[&[Transact("A")]])
                 .describe("a leader proposes without asking for accepted values")
         }),
         Check::violates(AC1, 9, || {
-            mutant(Mutant::AbortsWhatWasChosen, TRIO, &[&[Transact("A")]])
+            buggy(Bug::AbortsWhatWasChosen, TRIO, &[&[Transact("A")]])
                 .describe("a leader proposes to abort whatever values were accepted before")
         }),
         Check::violates(AC2, 6, || {
-            mutant(Mutant::PreparedWithoutVote, TRIO, &[&[Transact("A")]])
+            buggy(Bug::PreparedWithoutVote, TRIO, &[&[Transact("A")]])
                 .describe("a leader proposes \"prepared\" for participants that have not voted")
         }),
         Check::violates(AC1, 12, || {
-            mutant(Mutant::LowestBallot, PAIR, &[&[Transact("A")]])
+            buggy(Bug::LowestBallot, PAIR, &[&[Transact("A")]])
                 .describe("a leader proposes the value accepted in the lowest ballot")
         }),
         Check::violates(AC1, 11, || {
-            mutant(Mutant::CountedTwice, LONE, &[&[Transact("A")]])
+            buggy(Bug::CountedTwice, LONE, &[&[Transact("A")]])
                 .describe("a leader counts each acceptance for two acceptors")
         }),
         Check::violates(AC1, 27, || {
-            reduced_mutant(Mutant::CountsEarlierBallots, LONE.with_rounds(2))
+            buggy_reduced(Bug::CountsEarlierBallots, LONE.with_rounds(2))
                 .describe("a leader counts acceptances of its earlier ballots")
         }),
         Check::violates(AC2, 7, || {
-            mutant(Mutant::OneInstance, DUO, &[&[Transact("A")]])
+            buggy(Bug::OneInstance, DUO, &[&[Transact("A")]])
                 .describe("a leader commits when one participant is prepared")
         }),
         Check::violates(AC1, 23, || {
-            reduced_mutant(Mutant::BallotsReused, FLEXIBLE.with_crashes(1))
+            buggy_reduced(Bug::BallotsReused, FLEXIBLE.with_crashes(1))
                 .describe("a leader that restarts uses the ballots of its last incarnation again")
         }),
         Check::violates(RECOVERY, 4, || {
-            mutant(Mutant::NeverRaisesBallot, PAIR, &[&[Transact("A")]])
+            buggy(Bug::NeverRaisesBallot, PAIR, &[&[Transact("A")]])
                 .describe("a leader that was preempted tries the same ballot again")
         }),
         Check::violates(RECOVERY, 2, || {
             let cluster = THREE.with_crashes(1);
-            mutant(Mutant::OneLeader, cluster, &[&[Transact("A")]])
+            buggy(Bug::OneLeader, cluster, &[&[Transact("A")]])
                 .named("one-leader-restarts")
                 .describe("only the coordinator leads, and it forgets the transaction in a crash")
         }),
         Check::violates(UNDER_CUTS, 2, || {
-            with_lasting_cuts(mutant(Mutant::OneLeader, PAIR, &[&[Transact("A")]]))
+            with_lasting_cuts(buggy(Bug::OneLeader, PAIR, &[&[Transact("A")]]))
                 .only(&[UNDER_CUTS])
                 .named("one-leader-cut-off")
                 .describe("only the coordinator leads, and a participant cannot hear it")
         }),
         Check::violates(CALLS_RETURN, 2, || {
-            mutant(Mutant::NoRetries, PAIR, &[&[Transact("A")]])
-                .describe("no message is sent again")
+            buggy(Bug::NoRetries, PAIR, &[&[Transact("A")]]).describe("no message is sent again")
         }),
     ]
 }
 
-fn participant_mutants() -> Vec<Check> {
+fn participant_bugs() -> Vec<Check> {
     vec![
         Check::violates(AC1, 6, || {
-            mutant(Mutant::AbortInDoubt, PAIR, &[&[Transact("A")]])
+            buggy(Bug::AbortInDoubt, PAIR, &[&[Transact("A")]])
                 .describe("a participant aborts after a time-out although it voted yes")
         }),
         Check::violates(AC1, 16, || {
-            mutant(Mutant::ProposesTwice, LONE, &[&[Transact("A")]]).describe(
+            buggy(Bug::ProposesTwice, LONE, &[&[Transact("A")]]).describe(
                 "a participant proposes both values in ballot 0: to abort, after a time-out",
             )
         }),
         Check::violates(AC1, 10, || {
             let cluster = DUO.with_crashes(1);
-            mutant(
-                Mutant::VoteForgotten,
+            buggy(
+                Bug::VoteForgotten,
                 cluster,
                 &[&[Transact("A")], &[Transact("B")]],
             )
@@ -322,12 +321,12 @@ fn participant_mutants() -> Vec<Check> {
         }),
         Check::violates(RECOVERY, 2, || {
             let cluster = PAIR.with_crashes(1);
-            mutant(Mutant::NoTimerAfterRestart, cluster, &[&[Transact("A")]])
+            buggy(Bug::NoTimerAfterRestart, cluster, &[&[Transact("A")]])
                 .describe("a participant that restarts in doubt sets no timer")
         }),
         Check::violates(VOTES_KEPT, 3, || {
-            mutant(
-                Mutant::VoteForgotten,
+            buggy(
+                Bug::VoteForgotten,
                 PAIR.with_crashes(1),
                 &[&[Transact("A")]],
             )
@@ -335,39 +334,39 @@ fn participant_mutants() -> Vec<Check> {
             .describe("a participant does not write its yes vote to disk")
         }),
         Check::violates(RECOVERY, 0, || {
-            mutant(Mutant::DuplicateResetsTimer, PAIR, &[&[Transact("A")]]).describe(
+            buggy(Bug::DuplicateResetsTimer, PAIR, &[&[Transact("A")]]).describe(
                 "each repeated request to prepare restarts the timer of a participant in doubt",
             )
         }),
         Check::violates(AC2, 8, || {
             let cluster = DUO.with_crashes(1);
-            mutant(
-                Mutant::IncarnationForgotten,
+            buggy(
+                Bug::IncarnationForgotten,
                 cluster,
                 &[&[Transact("A"), Transact("B")]],
             )
             .describe("a coordinator that restarts uses earlier transaction ids again")
         }),
         Check::violates(AC4, 8, || {
-            mutant(Mutant::PreparesAgain, DUO, &[&[Transact("A")]])
+            buggy(Bug::PreparesAgain, DUO, &[&[Transact("A")]])
                 .describe("a participant that has aborted votes again when it is asked again")
         }),
     ]
 }
 
-fn lock_mutants() -> Vec<Check> {
+fn lock_bugs() -> Vec<Check> {
     vec![
         Check::violates(AC3, 6, || {
-            mutant(
-                Mutant::AbortByKey,
+            buggy(
+                Bug::AbortByKey,
                 DUO.open(),
                 &[&[Transact("A")], &[Transact("B")]],
             )
             .describe("an abort names a key, and ends whichever transaction holds it")
         }),
         Check::violates(ONE_LOCK, 3, || {
-            mutant(
-                Mutant::LocksNothing,
+            buggy(
+                Bug::LocksNothing,
                 PAIR.open(),
                 &[&[Transact("A")], &[Transact("B")]],
             )
@@ -375,8 +374,8 @@ fn lock_mutants() -> Vec<Check> {
         }),
         Check::violates(ONE_ORDER, 12, || {
             let cluster = PAIR.open().with_rounds(0);
-            mutant(
-                Mutant::LocksNothing,
+            buggy(
+                Bug::LocksNothing,
                 cluster,
                 &[&[Transact("A")], &[Transact("B")]],
             )
@@ -440,7 +439,7 @@ fn weakened() -> Vec<Check> {
 }
 
 fn one_leader(correct: PaxosCommit) -> Participant {
-    Variant::mutant(correct, Mutant::OneLeader)
+    Variant::buggy(correct, Bug::OneLeader)
 }
 
 fn obligations() -> Vec<Obligation> {
@@ -476,7 +475,7 @@ fn obligations() -> Vec<Obligation> {
             "late acceptances are obsolete to a leader that counts them",
             || {
                 reduced(
-                    mutant(Mutant::CountsEarlierBallots, TRIO, &[&[Transact("A")]]),
+                    buggy(Bug::CountsEarlierBallots, TRIO, &[&[Transact("A")]]),
                     TRIO,
                 )
             },

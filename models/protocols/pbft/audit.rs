@@ -4,8 +4,8 @@
 //! condition on states, a panic also ends a recovery. So the long runs of the recoveries are
 //! audited too, with their view changes, checkpoints and retransmissions.
 
-use quorate_checker::mutant::{Mutation, Variant};
-use quorate_checker::state::{Bug, Failure};
+use quorate_checker::state::{Failure, FailureKind};
+use quorate_checker::variant::{Mutation, Variant};
 use quorate_machine::{Input, Machine as _, Outbox, Output, State, handle};
 use quorate_protocols::consensus::pbft::{Durable, Volatile};
 
@@ -18,7 +18,8 @@ pub(super) struct Audit(pub(super) Variant<Replica>);
 
 /// True if the failure comes from an audit, and names this property.
 pub(super) fn violates(failure: Option<&Failure>, property: &str) -> bool {
-    failure.is_some_and(|it| matches!(&it.bug, Bug::Panic(words) if words.contains(property)))
+    failure
+        .is_some_and(|it| matches!(&it.bug, FailureKind::Panic(words) if words.contains(property)))
 }
 
 impl Mutation<Replica> for Audit {

@@ -1,7 +1,7 @@
 //! Bounds of the worlds. Every world has a last view, and worlds about safety contain only the part
 //! of a replica on which safety depends.
 
-use quorate_checker::mutant::Mutation;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Map, Outbox, Output, State};
 use quorate_protocols::consensus::pbft::{Durable, Message, Timer, View, ViewStatus, Volatile};
 

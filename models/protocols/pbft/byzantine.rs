@@ -24,8 +24,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_checker::mutant::Variant;
 use quorate_checker::state::Envelope;
+use quorate_checker::variant::Variant;
 use quorate_checker::world::Byzantine;
 use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{

@@ -1,8 +1,8 @@
 //! Worlds with correct clients, which wait for their replies.
 
-use quorate_checker::mutant::Variant;
 use quorate_checker::property::Recovery;
 use quorate_checker::state::{Envelope, nobody_waits};
+use quorate_checker::variant::Variant;
 use quorate_checker::world::{Byzantine, World};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{

@@ -5,8 +5,8 @@
 //! that was never made. That is more than a Byzantine node can do. It is sound here because none of
 //! these messages may have an effect, and it makes the lists independent of the run.
 
-use quorate_checker::mutant::Variant;
 use quorate_checker::state::Envelope;
+use quorate_checker::variant::Variant;
 use quorate_checker::world::Byzantine;
 use quorate_machine::{Map, NodeId};
 use quorate_protocols::consensus::pbft::{

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use quorate_checker::ghost::{Ghost, Violations};
-use quorate_checker::mutant::Variant;
 use quorate_checker::symmetry::Permutation;
+use quorate_checker::variant::Variant;
 use quorate_machine::{CallId, Map, NodeId};
 use quorate_protocols::consensus::pbft::{
     Assignment, Batch, Call, Client, Digest, Event, Sequence, View,

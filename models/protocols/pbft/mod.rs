@@ -14,9 +14,9 @@
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::Variant;
 use quorate_checker::obsolete as reduction;
 use quorate_checker::state::nobody_waits;
+use quorate_checker::variant::Variant;
 use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{
@@ -27,11 +27,11 @@ use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 
 mod audit;
 mod bounds;
+mod bugs;
 mod byzantine;
 mod clients;
 mod forgeries;
 mod history;
-mod mutants;
 mod obsolete;
 mod properties;
 mod rules;
@@ -42,9 +42,9 @@ mod validity;
 mod violations;
 
 use bounds::{Bounds, Scope};
+use bugs::Bug;
 use byzantine::Forger;
 use clients::{Behaviour, clients, optimistic_reader};
-use mutants::Mutant;
 use obsolete::Obsolete;
 use properties::{check, reduced, safety};
 use script::Op;
@@ -123,7 +123,7 @@ struct Config {
     clients_max: u32,
     reads: Reads,
     keys: Symbolic,
-    mutant: Option<Mutant>,
+    bug: Option<Bug>,
     /// The requests of Byzantine clients.
     requests: Vec<Signed<Request>>,
     /// Byzantine replicas also send what correct ones refuse: [`Forger::forges`].
@@ -195,7 +195,7 @@ impl Config {
             clients_max: u32::MAX,
             reads: Reads::Ordered,
             keys: Symbolic::Checked,
-            mutant: None,
+            bug: None,
             requests: vec![put(client, "A"), put(client + 1, "B")],
             forges: false,
             behaviour: Behaviour::All,
@@ -234,9 +234,9 @@ impl Config {
         self
     }
 
-    fn with(self, mutant: Mutant) -> Self {
+    fn with(self, bug: Bug) -> Self {
         Self {
-            mutant: Some(mutant),
+            bug: Some(bug),
             ..self
         }
     }
@@ -264,8 +264,8 @@ impl Config {
     }
 
     fn machine(&self, me: NodeId) -> Variant<Replica> {
-        match self.mutant {
-            Some(mutant) => Variant::mutant(self.replica(me), mutant),
+        match self.bug {
+            Some(bug) => Variant::buggy(self.replica(me), bug),
             None => Variant::correct(self.replica(me)),
         }
     }
@@ -379,7 +379,7 @@ pub fn protocol() -> Suite {
         name: "pbft",
         summary: "Practical Byzantine fault tolerance: a replicated store with Byzantine replicas",
         worlds: worlds.into_iter().flatten().collect(),
-        mutants: violations::checks()
+        bugs: violations::checks()
             .into_iter()
             .chain(served::bugs())
             .collect(),

@@ -4,8 +4,8 @@
 //! accepted orders and their stages; the stable checkpoint; and, if no replica crashes, the counted
 //! votes.
 
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::{Envelope, Node};
+use quorate_checker::state::{Envelope, NodeState};
+use quorate_checker::variant::Variant;
 use quorate_machine::NodeSet;
 use quorate_protocols::consensus::pbft::{
     Answer, Assignment, Durable, Message, Sizes, Slot, Stage, View, ViewStatus, Volatile, Waiting,
@@ -63,12 +63,12 @@ impl Obsolete {
     pub(super) fn holds(
         &self,
         envelope: &Envelope<'_, Message>,
-        to: &Node<Variant<Replica>>,
+        to: &NodeState<Variant<Replica>>,
     ) -> bool {
         let (durable, volatile) = match to {
-            Node::Byzantine => return self.is_useless_to_byzantine(envelope.message),
-            Node::Down { durable, .. } => (durable, None),
-            Node::Up { state, .. } => (&state.durable, Some(&state.volatile)),
+            NodeState::Byzantine => return self.is_useless_to_byzantine(envelope.message),
+            NodeState::Down { durable, .. } => (durable, None),
+            NodeState::Up { state, .. } => (&state.durable, Some(&state.volatile)),
         };
         let counted = volatile.filter(|_| self.keeps_votes);
         let votes =

@@ -2,8 +2,8 @@
 //! replicas.
 
 use quorate_checker::check::Check;
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::{Node, Snapshot};
+use quorate_checker::state::{NodeState, Snapshot};
+use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
 use quorate_machine::NodeSet;
 use quorate_protocols::consensus::pbft::{Durable, Sequence, View, ViewStatus};
@@ -15,7 +15,7 @@ use super::{
 };
 
 type Model = World<Variant<Replica>, History>;
-type Nodes<'a> = [&'a Node<Variant<Replica>>];
+type Nodes<'a> = [&'a NodeState<Variant<Replica>>];
 
 /// A world with every message kept, and without symmetry.
 pub(super) fn safety(name: &str, config: &Config) -> Model {

@@ -13,8 +13,8 @@ use std::collections::VecDeque;
 
 use quorate_checker::check::Check;
 use quorate_checker::ghost::Ghost as _;
-use quorate_checker::mutant::{Mutation, Variant};
-use quorate_checker::state::{Bug, Node, Snapshot as Now, nobody_waits};
+use quorate_checker::state::{FailureKind, NodeState, Snapshot as Now, nobody_waits};
+use quorate_checker::variant::{Mutation, Variant};
 use quorate_checker::world::{NO_PANIC, World};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State, handle};
 use quorate_protocols::consensus::pbft::{
@@ -24,9 +24,9 @@ use quorate_protocols::consensus::pbft::{
 };
 
 use super::audit::{self, Audit};
+use super::bugs::Bug;
 use super::forgeries::{self, Forgeries, OUTSIDER, UNKNOWN, signed};
 use super::history::History;
-use super::mutants::Mutant;
 use super::properties::{have_one_state, is_bounded, is_supported};
 use super::validity::digest;
 use super::{
@@ -80,7 +80,7 @@ struct Scenario {
     happens: fn(NodeId, &State<Replica>, &Input<Replica>) -> bool,
     /// The Byzantine replica, and its messages with their receivers.
     byzantine: Option<(NodeId, Vec<(NodeId, Message)>)>,
-    bug: Option<Mutant>,
+    bug: Option<Bug>,
     /// False for a seeded bug that a recovery must show. The audit would end that recovery at the
     /// first wrong step, before the bug has done its harm.
     is_audited: bool,
@@ -199,7 +199,7 @@ impl Scenario {
     /// Four correct replicas without a past.
     fn four(
         happens: fn(NodeId, &State<Replica>, &Input<Replica>) -> bool,
-        bug: Option<Mutant>,
+        bug: Option<Bug>,
     ) -> Self {
         Self {
             nodes: NodeSet::first(4).iter().map(|me| scaled(me, 4)).collect(),
@@ -221,7 +221,7 @@ impl Scenario {
 
     fn audited(&self, node: &Replica) -> Variant<Replica> {
         let inner = match self.bug {
-            Some(bug) => Variant::mutant(node.clone(), bug),
+            Some(bug) => Variant::buggy(node.clone(), bug),
             None => Variant::correct(node.clone()),
         };
         if self.is_audited {
@@ -308,13 +308,13 @@ fn with_history_and_audit(mut world: Model) -> Model {
     // rule instead.
     world.except(NO_PANIC).always_observed(NO_PANIC, |seen| {
         seen.failure
-            .is_none_or(|it| !matches!(it.bug, Bug::Panic(_)))
+            .is_none_or(|it| !matches!(it.bug, FailureKind::Panic(_)))
     })
 }
 
 /// True if all calls have returned, and the recovery has kept the properties of the history.
 fn has_ended_well(now: &Now<'_, Variant<Replica>, History>) -> bool {
-    let nodes: Vec<&Node<Variant<Replica>>> = now.nodes().collect();
+    let nodes: Vec<&NodeState<Variant<Replica>>> = now.nodes().collect();
     nobody_waits(now.clients)
         && now.ghost.clients.0.linearizable
         && !OF_HISTORY.iter().any(|it| now.ghost.violates(it))
@@ -404,7 +404,7 @@ fn without(world: Model, kinds: &[&'static str]) -> Model {
     kinds.iter().copied().fold(world, World::never)
 }
 
-fn false_votes(name: &str, bug: Option<Mutant>) -> Model {
+fn false_votes(name: &str, bug: Option<Bug>) -> Model {
     let calls = [call(0, 1, increment("x")), since(1, call(0, 2, get("x")))];
     let batch = Batch(vec![request(N1, &calls[0])]);
     let mut scenario = Scenario::four(|_, state, input| is_in_turn(state, input), bug);
@@ -489,7 +489,7 @@ fn three_puts() -> [Call; 3] {
     ]
 }
 
-fn false_views(name: &str, bug: Option<Mutant>) -> Model {
+fn false_views(name: &str, bug: Option<Bug>) -> Model {
     let happens = |_, state: &State<Replica>, input: &Input<Replica>| match input {
         Input::Timer(timer) => {
             matches!(timer, Timer::Suspect { .. }) && state.durable.view < View(2)
@@ -544,7 +544,7 @@ fn false_views(name: &str, bug: Option<Mutant>) -> Model {
     )
 }
 
-fn false_state(name: &str, bug: Option<Mutant>) -> Model {
+fn false_state(name: &str, bug: Option<Bug>) -> Model {
     let happens = |me, _: &State<Replica>, input: &Input<Replica>| match input {
         Input::Timer(timer) => me == N2 && !matches!(timer, Timer::Suspect { .. }),
         Input::Message { from, message } => {
@@ -617,7 +617,7 @@ fn false_state(name: &str, bug: Option<Mutant>) -> Model {
     )
 }
 
-fn overtaken_transfer(name: &str, bug: Option<Mutant>) -> Model {
+fn overtaken_transfer(name: &str, bug: Option<Bug>) -> Model {
     let happens = |me, state: &State<Replica>, input: &Input<Replica>| {
         let executed = state.durable.service.executed;
 
@@ -896,7 +896,7 @@ fn batches(name: &str) -> Model {
     )
 }
 
-fn limits(name: &str, bug: Option<Mutant>) -> Model {
+fn limits(name: &str, bug: Option<Bug>) -> Model {
     // Node 2 is not a replica, and only has clients.
     let mut scenario = Scenario {
         nodes: NodeSet::first(3).iter().map(|me| scaled(me, 2)).collect(),
@@ -962,35 +962,35 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn bugs() -> Vec<Check> {
     let mut bugs = vec![
         Check::violates(REFUSES, 1, || {
-            false_views("orders-left-out", Some(Mutant::OrdersLeftOut))
+            false_views("orders-left-out", Some(Bug::OrdersLeftOut))
                 .describe("a backup accepts a new view that leaves out the prepared requests")
         }),
         Check::violates(SENDS_VALID, 1, || {
-            false_views("short-proof-sent", Some(Mutant::ShortProofSent))
+            false_views("short-proof-sent", Some(Bug::ShortProofSent))
                 .describe("the proof of the checkpoint in a view change lacks a signature")
         }),
         Check::violates(PROMPT, 5, || {
-            false_votes("commits-withheld", Some(Mutant::CommitsWithheld))
+            false_votes("commits-withheld", Some(Bug::CommitsWithheld))
                 .describe("a replica that has prepared a batch sends no commit")
         }),
         Check::violates(REPAIRS, 2, || {
-            false_state("status-never-sent", Some(Mutant::NoRetransmission))
+            false_state("status-never-sent", Some(Bug::NoRetransmission))
                 .describe("a replica that lags does not say so")
         }),
         Check::violates(TIDY, 7, || {
             overtaken_transfer(
                 "transfer-never-abandoned",
-                Some(Mutant::TransferNeverAbandoned),
+                Some(Bug::TransferNeverAbandoned),
             )
             .describe("a replica goes on fetching a state that it has reached by execution")
         }),
         Check::violates(TIMERS, 1, || {
-            false_views("timer-before-quorum", Some(Mutant::TimesOutAlone)).describe(
+            false_views("timer-before-quorum", Some(Bug::TimesOutAlone)).describe(
                 "a replica watches the next primary before a quorum has left for its view",
             )
         }),
         Check::violates(REASONS, 3, || {
-            limits("calls-unlimited", Some(Mutant::CallsUnlimited))
+            limits("calls-unlimited", Some(Bug::CallsUnlimited))
                 .describe("a node takes more calls than its limit")
         }),
     ];

@@ -6,8 +6,8 @@ use quorate_checker::state::nobody_waits;
 use quorate_checker::world::AnyWorld;
 use quorate_protocols::consensus::pbft::Sizes;
 
+use super::bugs::Bug;
 use super::clients::{Behaviour, clients, optimistic_reader};
-use super::mutants::Mutant;
 use super::properties::{check, unreduced};
 use super::script::Op::{Get, Increment, Put};
 use super::symbolic::{Symbolic, forged};
@@ -106,30 +106,27 @@ fn signatures() -> Vec<Check> {
 }
 
 fn votes() -> Vec<Check> {
-    let one_view = |mutant| Config::four(0, 1).with(mutant);
+    let one_view = |bug| Config::four(0, 1).with(bug);
     let crash = Config {
         crashes: 1,
-        ..one_view(Mutant::OrdersForgotten)
+        ..one_view(Bug::OrdersForgotten)
     };
     // Five replicas need three prepares, of which a Byzantine one sends two.
     let five = Config::new(Sizes::of(5), &[0], 1);
     vec![
-        unreduced("primary-prepares", one_view(Mutant::PrimaryPrepares))
+        unreduced("primary-prepares", one_view(Bug::PrimaryPrepares))
             .describe("the primary's own prepare counts besides its pre-prepare")
             .violates(UNIQUE, 4),
-        unreduced("votes-count-twice", five.with(Mutant::VotesCountTwice))
+        unreduced("votes-count-twice", five.with(Bug::VotesCountTwice))
             .describe("a repeated vote counts again")
             .violates(UNIQUE, 8),
-        unreduced("votes-without-digest", one_view(Mutant::VotesWithoutDigest))
+        unreduced("votes-without-digest", one_view(Bug::VotesWithoutDigest))
             .describe("a vote counts for any batch at its sequence number")
             .violates(UNIQUE, 4),
-        unreduced(
-            "second-order-replaces",
-            one_view(Mutant::SecondOrderReplaces),
-        )
-        .describe("a second pre-prepare for a sequence number replaces the first")
-        .violates(UNIQUE, 6),
-        unreduced("stale-orders", Config::four(0, 2).with(Mutant::StaleOrders))
+        unreduced("second-order-replaces", one_view(Bug::SecondOrderReplaces))
+            .describe("a second pre-prepare for a sequence number replaces the first")
+            .violates(UNIQUE, 6),
+        unreduced("stale-orders", Config::four(0, 2).with(Bug::StaleOrders))
             .describe("a pre-prepare of an earlier view is accepted in this view")
             .violates(UNIQUE, 10),
         unreduced("orders-forgotten", crash)
@@ -139,48 +136,45 @@ fn votes() -> Vec<Check> {
 }
 
 fn view_changes() -> Vec<Check> {
-    let two_views = |mutant| Config::four(0, 2).with(mutant);
-    let forging = |mutant| Config {
+    let two_views = |bug| Config::four(0, 2).with(bug);
+    let forging = |bug| Config {
         forges: true,
-        ..Config::four(1, 2).with(mutant)
+        ..Config::four(1, 2).with(bug)
     };
     vec![
-        check("nothing-carried", two_views(Mutant::NothingCarried))
+        check("nothing-carried", two_views(Bug::NothingCarried))
             .describe("view changes contain no certificates")
             .violates(AGREEMENT, 18),
         check(
             "only-committed-carried",
-            two_views(Mutant::OnlyCommittedCarried),
+            two_views(Bug::OnlyCommittedCarried),
         )
         .describe("view changes contain certificates of committed batches only")
         .violates(AGREEMENT, 18),
-        check(
-            "executed-not-carried",
-            two_views(Mutant::ExecutedNotCarried),
-        )
-        .describe("view changes contain no certificates of executed batches")
-        .violates(AGREEMENT, 18),
-        check("stays-after-leaving", two_views(Mutant::StaysAfterLeaving))
+        check("executed-not-carried", two_views(Bug::ExecutedNotCarried))
+            .describe("view changes contain no certificates of executed batches")
+            .violates(AGREEMENT, 18),
+        check("stays-after-leaving", two_views(Bug::StaysAfterLeaving))
             .describe("a replica continues in a view after its view change")
             .violates(AGREEMENT, 18),
         check(
             "certificates-unchecked",
-            forging(Mutant::CertificatesUnchecked),
+            forging(Bug::CertificatesUnchecked),
         )
         .describe("certificates are not verified")
         .violates(AGREEMENT, 17),
-        check("orders-trusted", forging(Mutant::OrdersTrusted))
+        check("orders-trusted", forging(Bug::OrdersTrusted))
             .describe("the orders of a new view are not compared with its certificates")
             .violates(AGREEMENT, 17),
         check(
             "one-view-carried",
-            Config::four(2, 3).with(Mutant::OneViewCarried),
+            Config::four(2, 3).with(Bug::OneViewCarried),
         )
         .describe("view changes contain certificates of the previous view only")
         .violates(AGREEMENT, 19),
         check(
             "oldest-certificate-wins",
-            Config::four(0, 3).with(Mutant::OldestCertificateWins),
+            Config::four(0, 3).with(Bug::OldestCertificateWins),
         )
         .describe("of two certificates for a sequence number the one of the earlier view wins")
         .violates(AGREEMENT, 24)
@@ -224,10 +218,10 @@ pub(super) fn obligations() -> Vec<Obligation> {
         (203_285, 1_108_231),
         (261_944, 1_577_423),
     ];
-    let holds = |name, mutant| {
+    let holds = |name, bug| {
         Obligation::new(name, move || {
             for (byzantine, (unique, generated)) in (0..).zip(counts) {
-                let config = Config::four(byzantine, 2).with(mutant);
+                let config = Config::four(byzantine, 2).with(bug);
                 // Recoveries are not bounded by the last view, so they would hit the bug in the
                 // third view.
                 let world = check(name, config).holds(unique, generated).world();
@@ -241,38 +235,36 @@ pub(super) fn obligations() -> Vec<Obligation> {
         })
     };
     vec![
-        holds("one-view-carried needs three views", Mutant::OneViewCarried),
+        holds("one-view-carried needs three views", Bug::OneViewCarried),
         holds(
             "oldest-certificate-wins needs three views",
-            Mutant::OldestCertificateWins,
+            Bug::OldestCertificateWins,
         ),
     ]
 }
 
 fn execution() -> Vec<Check> {
-    let two_sequences = |mutant| Config::four(0, 1).sequences(2).with(mutant);
+    let two_sequences = |bug| Config::four(0, 1).sequences(2).with(bug);
     let forging = Config {
         forges: true,
-        ..Config::four(3, 1)
-            .checkpoints(1)
-            .with(Mutant::StateUnchecked)
+        ..Config::four(3, 1).checkpoints(1).with(Bug::StateUnchecked)
     };
     vec![
         unreduced(
             "executes-out-of-order",
-            two_sequences(Mutant::ExecutesOutOfOrder),
+            two_sequences(Bug::ExecutesOutOfOrder),
         )
         .describe("a committed batch is executed before earlier ones")
         .violates(IN_ORDER, 6),
         unreduced(
             "requests-forgotten",
-            two_sequences(Mutant::RequestsForgotten).one_request(),
+            two_sequences(Bug::RequestsForgotten).one_request(),
         )
         .describe("a request that is ordered twice is executed twice")
         .violates(IN_ORDER, 12),
         unreduced(
             "no-watermarks",
-            Config::four(0, 1).checkpoints(2).with(Mutant::NoWatermarks),
+            Config::four(0, 1).checkpoints(2).with(Bug::NoWatermarks),
         )
         .describe("pre-prepares are accepted for any sequence number")
         .violates(BOUNDED, 1),
@@ -283,15 +275,15 @@ fn execution() -> Vec<Check> {
 }
 
 fn request_ids() -> Vec<Check> {
-    let shared = |mutant| Config {
+    let shared = |bug| Config {
         request_ids: RequestIds::Shared,
-        ..last_backup(Behaviour::Silent).with(mutant)
+        ..last_backup(Behaviour::Silent).with(bug)
     };
     vec![
         Check::violates(LINEARIZABLE, 20, move || {
             clients(
                 "id-conflict-ignored",
-                &shared(Mutant::IdConflictIgnored),
+                &shared(Bug::IdConflictIgnored),
                 &[&[Increment, Put("A")]],
             )
             .describe("a second request with the same id gets the reply to the first")
@@ -299,7 +291,7 @@ fn request_ids() -> Vec<Check> {
         Check::violates(LINEARIZABLE, 17, move || {
             clients(
                 "answers-without-digest",
-                &shared(Mutant::AnswersWithoutDigest),
+                &shared(Bug::AnswersWithoutDigest),
                 &[&[Increment, Put("A")]],
             )
             .describe("a client accepts an answer to another request with the same id")
@@ -318,7 +310,7 @@ fn request_ids() -> Vec<Check> {
             .describe("a client retries at another node, which signs the request as its own")
         }),
         Check::violates(LINEARIZABLE, 15, || {
-            let config = Config::one_session().with(Mutant::ExpiredSessionAccepted);
+            let config = Config::one_session().with(Bug::ExpiredSessionAccepted);
             clients(
                 "expired-session-accepted",
                 &config,
@@ -345,7 +337,7 @@ fn reads() -> Vec<Check> {
                 .describe("a client accepts f + 1 equal answers to an optimistic read")
         }),
         Check::violates(LINEARIZABLE, 18, || {
-            let config = replying(sum(1)).with(Mutant::ReadsAtOnce);
+            let config = replying(sum(1)).with(Bug::ReadsAtOnce);
             optimistic_reader("reads-at-once", &config, &[Increment, Get])
                 .describe("an optimistic read does not wait for prepared batches")
         }),
@@ -356,19 +348,19 @@ fn progress() -> Vec<Check> {
     let correct = || Config::new(Sizes::of(4), &[], 2);
     vec![
         Check::violates(EXECUTED, 0, move || {
-            let config = correct().with(Mutant::ReceiverIsPrimary);
+            let config = correct().with(Bug::ReceiverIsPrimary);
             clients("receiver-is-primary", &config, &[&[Increment]])
                 .describe("a replica accepts pre-prepares only if it is the primary itself")
         }),
         Check::violates(EXECUTED, 0, || {
-            let config = first_primary(Behaviour::Silent).with(Mutant::NoViewChange);
+            let config = first_primary(Behaviour::Silent).with(Bug::NoViewChange);
             clients("no-view-change", &config, &[&[Increment]])
                 .describe("nobody suspects the primary")
         }),
         Check::violates(SERVES, 7, || {
             clients(
                 "times-out-alone",
-                &isolated().with(Mutant::TimesOutAlone),
+                &isolated().with(Bug::TimesOutAlone),
                 &[&[Increment]],
             )
             .describe(
@@ -377,13 +369,13 @@ fn progress() -> Vec<Check> {
             )
         }),
         Check::violates(FAIR_RUNS, 5, || {
-            let config = first_primary(Behaviour::Silent).with(Mutant::NoViewChange);
+            let config = first_primary(Behaviour::Silent).with(Bug::NoViewChange);
             clients("silent-primary-stays", &config, &[&[Increment]])
                 .eventually_for_clients(FAIR_RUNS, nobody_waits)
                 .describe("a silent primary is never replaced, though every message arrives")
         }),
         Check::violates(EXECUTED, 9, || {
-            let config = first_primary(Behaviour::Votes).with(Mutant::LateBatchUnnoticed);
+            let config = first_primary(Behaviour::Votes).with(Bug::LateBatchUnnoticed);
             let world = clients("late-batch-unnoticed", &config, &[&[Increment]]).describe(
                 "a new primary that lacks a carried batch orders it again, and leaves the first \
                  order open",
@@ -395,7 +387,7 @@ fn progress() -> Vec<Check> {
             Config::four(3, 1)
                 .checkpoints(1)
                 .one_request()
-                .with(Mutant::CheckpointVoteForgotten),
+                .with(Bug::CheckpointVoteForgotten),
         )
         .describe(
             "replicas that restart do not count their own checkpoints, and stop at the high \
@@ -403,12 +395,12 @@ fn progress() -> Vec<Check> {
         )
         .violates(SERVES, 13),
         Check::violates(EXECUTED, 5, move || {
-            let config = correct().with(Mutant::NoRetransmission);
+            let config = correct().with(Bug::NoRetransmission);
             clients("no-retransmission", &config, &[&[Increment]])
                 .describe("replicas do not request retransmission")
         }),
         Check::violates(EXECUTED, 9, || {
-            let config = first_primary(Behaviour::All).with(Mutant::IgnoresLaterViews);
+            let config = first_primary(Behaviour::All).with(Bug::IgnoresLaterViews);
             clients("ignores-later-views", &config, &[&[Increment]])
                 .describe("a replica that waits for nothing ignores replicas in later views")
         }),

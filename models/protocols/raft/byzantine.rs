@@ -2,8 +2,8 @@
 //! away.
 
 use quorate_checker::check::Check;
-use quorate_checker::mutant::Variant;
 use quorate_checker::state::Envelope;
+use quorate_checker::variant::Variant;
 use quorate_checker::world::Byzantine;
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::Message;
@@ -30,7 +30,7 @@ impl Byzantine<Member> for VotesForAll {
     }
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![Check::violates(ELECTION_SAFETY, 4, || {
         let world: Model = world("byzantine-voter", ONE_TERM, &[], &Variant::correct);
         world

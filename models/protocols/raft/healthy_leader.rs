@@ -6,13 +6,13 @@
 //! partitioned, crash, restart or be removed, and its election timer may fire at any time.
 
 use quorate_checker::check::Check;
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::Node;
+use quorate_checker::state::NodeState;
+use quorate_checker::variant::{Make, Variant};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Elections, MemberChange, MemberChanges, Raft, Role};
 
+use super::bugs::{Bug, make};
 use super::members::{CHANGED, changing};
-use super::mutants::{Mutant, make};
 use super::properties::{NOT_DEPOSED, is_leader};
 use super::{
     Candidates, Cluster, INDIRECTLY, Member, Model, NO_OPS, OVERWRITTEN, TWO_LEADERS, drop_obsolete,
@@ -66,7 +66,7 @@ fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_
 }
 
 /// True if node 0 leads and node 1 is in its term.
-fn is_led_by_first(nodes: &[&Node<Member>]) -> bool {
+fn is_led_by_first(nodes: &[&NodeState<Member>]) -> bool {
     let [Some(leader), Some(follower)] = [0, 1].map(|place| nodes.get(place)?.up()) else {
         return false;
     };
@@ -98,7 +98,7 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(NOT_DEPOSED, 3, || {
             let cluster = Cluster {
@@ -110,7 +110,7 @@ pub(super) fn mutants() -> Vec<Check> {
             )
         }),
         Check::violates(NOT_DEPOSED, 5, || {
-            let make = make(Mutant::PreVotesForAnyone);
+            let make = make(Bug::PreVotesForAnyone);
             healthy("pre-votes-for-anyone", HEALTHY, &[], &make)
                 .describe("a member that follows a leader would vote for another all the same")
         }),

@@ -16,24 +16,24 @@ use std::time::Duration;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::Check;
 use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::{Make, Variant};
 use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
+use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::World;
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::{
     Application, Call, ELECTION_MIN_MS, Elections, Message, Raft, Reads, Role, Timer,
 };
 
-use super::mutants::make;
+use super::bugs::make;
 use super::properties::{ELECTION_SAFETY, LEASE_EXCLUSIVE, LINEARIZABLE, a_leader_committed};
 use super::{Cluster, Member, NO_OPS, Terms, calls, is_new_reply, recovering};
 
+mod bugs;
 mod history;
-mod mutants;
 
 use super::script::Op::{Get, Put};
+use bugs::Bug;
 pub(super) use history::LeaseHistory;
-use mutants::Mutant;
 
 /// The shortest election timeout, in ticks.
 const TIMEOUT: u64 = 3;
@@ -323,46 +323,38 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(LEASE_EXCLUSIVE, 8, || {
-            leased(
-                "lease-without-promises",
-                RIVAL,
-                &make(Mutant::PromisesNothing),
-            )
-            .describe("a member that follows a leader votes for another all the same")
+            leased("lease-without-promises", RIVAL, &make(Bug::PromisesNothing))
+                .describe("a member that follows a leader votes for another all the same")
         }),
         Check::violates(LEASE_EXCLUSIVE, 14, || {
-            leased(
-                "lease-from-answer",
-                ONE_ROUND,
-                &make(Mutant::CountsFromAnswer),
-            )
-            .describe("a lease begins with the answer to its round, not with the round")
+            leased("lease-from-answer", ONE_ROUND, &make(Bug::CountsFromAnswer))
+                .describe("a lease begins with the answer to its round, not with the round")
         }),
         Check::violates(LEASE_EXCLUSIVE, 11, || {
             leased(
                 "lease-from-stale-reply",
                 TWO_ROUNDS,
-                &make(Mutant::AcceptsStaleReply),
+                &make(Bug::AcceptsStaleReply),
             )
             .describe("an answer to an earlier round counts for the latest")
         }),
         Check::violates(LEASE_EXCLUSIVE, 10, || {
-            leased("promise-forgotten", CRASH, &make(Mutant::PromiseForgotten))
+            leased("promise-forgotten", CRASH, &make(Bug::PromiseForgotten))
                 .describe("a member that restarts votes at once, whatever it promised before")
         }),
         Check::violates(LEASE_EXCLUSIVE, 7, || {
             leased(
                 "lease-kept-during-transfer",
                 TRANSFER,
-                &make(Mutant::KeepsLease),
+                &make(Bug::KeepsLease),
             )
             .describe("a leader keeps its lease after it has asked the transferee to campaign")
         }),
         Check::violates(LEASE_EXCLUSIVE, 8, || {
-            leased("lease-after-transfer", TRANSFER, &make(Mutant::LeasesAgain)).describe(
+            leased("lease-after-transfer", TRANSFER, &make(Bug::LeasesAgain)).describe(
                 "a leader obtains leases after a transfer timed out, and the transferee campaigns \
                  late",
             )

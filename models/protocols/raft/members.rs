@@ -1,15 +1,15 @@
 //! Membership changes (§6; thesis chapter 4).
 
 use quorate_checker::check::{Check, Obligation};
-use quorate_checker::mutant::{Make, Mutation, Variant};
+use quorate_checker::variant::{Make, Mutation, Variant};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
     MemberChanges, Membership, Message, Raft, Reads, Role, Timer, Volatile,
 };
 
+use super::bugs::{change_progress, make};
 use super::history::History;
-use super::mutants::{change_progress, make};
 use super::properties::{self, A_LEADER_COMMITS, SECOND_MAJORITY, SURVIVES, is_leader};
 use super::script::Op::Get;
 use super::{
@@ -272,7 +272,7 @@ fn corner_cases() -> Vec<Check> {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     let one_term = Cluster { terms: 1, ..SPARE };
     let no_crash = Cluster {
         crashes: 0,
@@ -284,7 +284,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 first_entry: FirstEntry::Client,
                 ..APART
             };
-            let make = make(Mutant::ChangesTooEarly);
+            let make = make(Bug::ChangesTooEarly);
             let world = changing("changes-too-early", cluster, &CHANGES_APART, &make);
             drop_obsolete(world, cluster).describe(
                 "a leader changes the members before it commits an entry of its term: the bug of \
@@ -296,7 +296,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 "removed-never-campaigns",
                 DEPLOYED,
                 &[&REMOVE_FIRST],
-                &make(Mutant::RemovedNeverCampaigns),
+                &make(Bug::RemovedNeverCampaigns),
             )
             .describe(
                 "a node whose removal is not committed does not campaign, and refuses its vote to \
@@ -306,7 +306,7 @@ pub(super) fn mutants() -> Vec<Check> {
         Check::violates(A_LEADER_COMMITS, 11, || {
             leader_of_four(
                 "removed-of-four-never-campaigns",
-                &make(Mutant::RemovedNeverCampaigns),
+                &make(Bug::RemovedNeverCampaigns),
             )
             .describe(
                 "a leader of four removes itself, restarts and does not campaign, while another \
@@ -319,14 +319,14 @@ pub(super) fn mutants() -> Vec<Check> {
                 "learner-hides-its-term",
                 SPARE,
                 &[&changes],
-                &make(Mutant::LearnerHidesTerm),
+                &make(Bug::LearnerHidesTerm),
             )
             .describe("a learner with a later term ignores the leader, and never tells it so")
         }),
         Check::violates(A_LEADER_COMMITS, 2, || {
             rejoining(
                 "answer-from-before-removal",
-                &make(Mutant::AcceptsAnswerFromBefore),
+                &make(Bug::AcceptsAnswerFromBefore),
             )
             .describe(
                 "an answer from before a node was removed counts after it was added again \
@@ -334,19 +334,19 @@ pub(super) fn mutants() -> Vec<Check> {
             )
         }),
         Check::violates(SECOND_MAJORITY, 15, || {
-            let make = make(Mutant::CountsFromCommit);
+            let make = make(Bug::CountsFromCommit);
             changing("counts-from-commit", SHRINKING, &[&SHRINK], &make).describe(
                 "a change takes effect when it is known to be committed, which a restart forgets",
             )
         }),
         Check::violates(SECOND_MAJORITY, 7, move || {
-            let make = make(Mutant::OverlappingChanges);
+            let make = make(Bug::OverlappingChanges);
             changing("overlapping-changes", no_crash, &[&SHRINK], &make)
                 .describe("a change begins before the previous one is committed")
         }),
         Check::violates(SURVIVES, 6, move || {
             let remove = [MemberChange::Remove(NodeId(0))];
-            let make = make(Mutant::RemovedLeaderCounts);
+            let make = make(Bug::RemovedLeaderCounts);
             changing("removed-leader-counts", one_term, &[&remove], &make)
                 .describe("a leader that is no longer a member counts its own copy")
         }),
@@ -355,7 +355,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 "learner-counts",
                 one_term,
                 &[&ADD],
-                &make(Mutant::LearnerCounts),
+                &make(Bug::LearnerCounts),
             )
             .describe("the copy of a learner counts")
         }),
@@ -365,7 +365,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 ..no_crash
             };
             let replace = [MemberChange::Replace(NodeSet::first(1))];
-            let make = make(Mutant::NewMajorityAlone);
+            let make = make(Bug::NewMajorityAlone);
             changing("new-majority-alone", cluster, &[&replace], &make)
                 .describe("during joint consensus, a majority of the new members is enough")
         }),
@@ -384,7 +384,7 @@ pub(super) fn obligations() -> Vec<Obligation> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     ChangesTooEarly,
     /// The entry of the change is sent with the next heartbeat.
     CountsFromCommit,
@@ -397,7 +397,7 @@ enum Mutant {
     LearnerHidesTerm,
 }
 
-impl Mutation<Raft> for Mutant {
+impl Mutation<Raft> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
@@ -501,7 +501,7 @@ impl Mutation<Raft> for Mutant {
     }
 }
 
-impl Mutant {
+impl Bug {
     /// True if the node begins a change that the correct machine would refuse, or would let take
     /// effect sooner.
     fn begins_change(self, correct: &Raft, state: &State<Raft>) -> bool {

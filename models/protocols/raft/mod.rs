@@ -11,9 +11,9 @@ use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::{Make, Variant};
-use quorate_checker::state::{Node, Snapshot};
+use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::timed::Timed;
+use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::obsolete::{Rules, View};
@@ -23,12 +23,12 @@ use quorate_protocols::consensus::raft::{
 };
 
 mod all_options;
+mod bugs;
 mod byzantine;
 mod healthy_leader;
 mod history;
 mod leases;
 mod members;
-mod mutants;
 mod pipelining;
 mod properties;
 mod request_ids;
@@ -39,8 +39,8 @@ mod snapshots;
 mod transfer;
 mod write_behind;
 
+use bugs::Bug;
 use history::{ClientHistory, History, call_id};
-use mutants::Mutant;
 use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
 use script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 use script::Script;
@@ -282,7 +282,7 @@ fn serving(
 }
 
 fn drop_obsolete<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G> {
-    fn view(node: &Node<Member>) -> View<'_, KeyValues> {
+    fn view(node: &NodeState<Member>) -> View<'_, KeyValues> {
         (node.durable(), node.up().map(|state| &state.volatile))
     }
     let rules = Rules::new(&cluster.raft(NodeId(0)), cluster.crashes);
@@ -372,18 +372,18 @@ pub fn protocol() -> Suite {
         .into_iter()
         .flatten()
         .collect(),
-        mutants: [
-            mutants::checks(),
-            byzantine::mutants(),
-            request_ids::mutants(),
-            pipelining::mutants(),
-            snapshots::mutants(),
-            transfer::mutants(),
-            members::mutants(),
-            write_behind::mutants(),
-            healthy_leader::mutants(),
-            leases::mutants(),
-            served::mutants(),
+        bugs: [
+            bugs::checks(),
+            byzantine::bugs(),
+            request_ids::bugs(),
+            pipelining::bugs(),
+            snapshots::bugs(),
+            transfer::bugs(),
+            members::bugs(),
+            write_behind::bugs(),
+            healthy_leader::bugs(),
+            leases::bugs(),
+            served::bugs(),
         ]
         .into_iter()
         .flatten()
@@ -759,7 +759,7 @@ fn obligations() -> Vec<Obligation> {
             correct_serving("", one_term(TWO_READ), &[&[Get]])
         }),
         Obligation::obsolete("obsolete with commits on conflict", || {
-            let world = mutants::mutant(Mutant::CommitsOnConflict, "", TWO, &[&[Put("A")]]);
+            let world = bugs::buggy(Bug::CommitsOnConflict, "", TWO, &[&[Put("A")]]);
             drop_obsolete(world, TWO)
         }),
         // A crash loses the commit index, so messages that advance it are not obsolete.

@@ -1,11 +1,11 @@
 //! Pipelining: a leader sends entries before earlier ones are acknowledged (thesis §10.2.2).
 
 use quorate_checker::check::{Check, Obligation};
-use quorate_checker::mutant::Mutation;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{FirstEntry, Flow, Message, Raft};
 
-use super::mutants::{change_progress, leader_mut, mutant};
+use super::bugs::{buggy, change_progress, leader_mut};
 use super::properties::{A_LEADER_COMMITS, MATCH_INDEX};
 use super::script::Op::Put;
 use super::{Cluster, THREE, correct, obsolete, symmetric};
@@ -40,15 +40,15 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(MATCH_INDEX, 4, || {
             let cluster = Cluster {
                 terms: 1,
                 ..TWO_PIPELINED
             };
-            mutant(
-                Mutant::InFlightCountsAsAcked,
+            buggy(
+                Bug::InFlightCountsAsAcked,
                 "in-flight-counts-as-acked",
                 cluster,
                 &[&[Put("A")]],
@@ -61,8 +61,8 @@ pub(super) fn mutants() -> Vec<Check> {
 
                 ..TWO_PIPELINED
             };
-            let bug = Mutant::InFlightNeverReset;
-            mutant(bug, "in-flight-never-reset", cluster, &[])
+            let bug = Bug::InFlightNeverReset;
+            buggy(bug, "in-flight-never-reset", cluster, &[])
                 .describe("lost messages count as in flight for ever, and nothing more is sent")
         }),
     ]
@@ -84,12 +84,12 @@ pub(super) fn obligations() -> Vec<Obligation> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     InFlightCountsAsAcked,
     InFlightNeverReset,
 }
 
-impl Mutation<Raft> for Mutant {
+impl Mutation<Raft> for Bug {
     fn mutate_input(
         &self,
         _: &Raft,

@@ -1,7 +1,7 @@
 //! The properties of Raft: Figure 3 of the paper, and those of replication, clients and extensions.
 
 use quorate_checker::ghost::Ghost;
-use quorate_checker::state::{Node, Observed, Snapshot};
+use quorate_checker::state::{NodeState, Observed, Snapshot};
 use quorate_checker::timed::{Timed, Timing};
 use quorate_checker::world::World;
 use quorate_machine::{Machine, NodeId, NodeSet};
@@ -142,7 +142,7 @@ pub(super) fn two_leaders<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>
         > 1
 }
 
-fn log_matching<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
+fn log_matching<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
     let logs = nodes.iter().filter_map(|node| Some(&node.durable()?.log));
     every_pair(&logs.collect::<Vec<_>>(), |one, other| {
         are_matching(one, other)
@@ -163,7 +163,7 @@ fn are_matching<A: Application>(one: &Log<A>, other: &Log<A>) -> bool {
     })
 }
 
-fn match_index_is_sound<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
+fn match_index_is_sound<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
     nodes.iter().filter_map(|node| node.up()).all(|state| {
         let Role::Leader(leader) = &M::raft(&state.volatile).role else {
             return true;
@@ -188,7 +188,7 @@ fn has<A: Application>(disk: &Durable<A>, position: Position) -> bool {
     position.index < disk.log.base().index || disk.log.contains(position)
 }
 
-fn survives<M: HasRaft>(nodes: &[&Node<M>], first: NodeSet) -> bool {
+fn survives<M: HasRaft>(nodes: &[&NodeState<M>], first: NodeSet) -> bool {
     let disks: Vec<_> = nodes.iter().map(|node| node.durable()).collect();
     let mut running = nodes.iter().filter_map(|node| node.up());
     running.all(|state| {
@@ -313,8 +313,8 @@ pub(super) fn stores<M: HasRaft, G: HasHistory<M>>(
 /// This condition is stronger than "two leaders never decide independently", so a bug violates it
 /// sooner. A node that the other members have left behind is harmless: no majority of the
 /// membership that it knows would vote for it.
-pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&Node<M>]) -> bool {
-    let last = |node: &&Node<M>| node.durable().map(|disk| disk.log.last());
+pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
+    let last = |node: &&NodeState<M>| node.durable().map(|disk| disk.log.last());
     let ends: Vec<_> = nodes
         .iter()
         .map(|node| last(node).unwrap_or_default())

@@ -1,12 +1,12 @@
 //! Request ids: a second command with the id of another, and commands that the store has forgotten.
 
 use quorate_checker::check::Check;
-use quorate_checker::mutant::{Make, Mutation};
+use quorate_checker::variant::{Make, Mutation};
 use quorate_machine::{Input, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Call, Event, Message, Raft};
 
+use super::bugs::make;
 use super::history::ClientHistory;
-use super::mutants::make;
 use super::properties::{LINEARIZABLE, STORES};
 use super::script::Op::{Increment, Put, Retry, ReuseRequestId, Since};
 use super::script::Script;
@@ -98,43 +98,43 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     let expiring = Cluster {
         clients_max: 1,
         ..PAIR
     };
     vec![
         Check::violates(LINEARIZABLE, 9, || {
-            mutant(
+            buggy(
                 "id-conflict-ignored",
                 PAIR,
                 &[&[Increment, ReuseRequestId, Put("A")]],
-                &make(Mutant::IdConflictIgnored),
+                &make(Bug::IdConflictIgnored),
             )
             .describe("a second command with the request id of another gets the reply to that")
         }),
         Check::violates(LINEARIZABLE, 10, move || {
-            mutant(
+            buggy(
                 "expired-session-accepted",
                 expiring,
                 &[&[Increment, Retry], &[Increment]],
-                &make(Mutant::ExpiredSessionAccepted),
+                &make(Bug::ExpiredSessionAccepted),
             )
             .describe("a forgotten client is taken for a new one")
         }),
         Check::violates(LINEARIZABLE, 10, move || {
-            mutant(
+            buggy(
                 "retry-marked-fresh",
                 expiring,
                 &[&[Increment, Retry], &[Increment]],
-                &make(Mutant::RetryMarkedFresh),
+                &make(Bug::RetryMarkedFresh),
             )
             .describe("a command that is sent again claims to have a request id of this moment")
         }),
         Check::violates(STORES, 11, || {
-            let bug = Mutant::SnapshotOmitsExpiry;
+            let bug = Bug::SnapshotOmitsExpiry;
             let name = "snapshot-omits-expiry";
-            let world = mutant(
+            let world = buggy(
                 name,
                 EXPIRING_SNAPSHOTS,
                 &[&[Increment], &[Increment]],
@@ -146,7 +146,7 @@ pub(super) fn mutants() -> Vec<Check> {
 }
 
 /// A world with reductions, which these bugs do not affect.
-fn mutant(
+fn buggy(
     name: &str,
     cluster: Cluster,
     clients: &[Script],
@@ -156,14 +156,14 @@ fn mutant(
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     IdConflictIgnored,
     ExpiredSessionAccepted,
     RetryMarkedFresh,
     SnapshotOmitsExpiry,
 }
 
-impl Mutation<Raft> for Mutant {
+impl Mutation<Raft> for Bug {
     fn mutate_input(
         &self,
         _: &Raft,

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::Variant;
+use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
 use quorate_machine::{Input, Machine, NodeId};
 use quorate_protocols::consensus::raft::{

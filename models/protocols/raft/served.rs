@@ -5,10 +5,10 @@
 //! decides which features are exercised, since no search can exhaust all at once with three
 //! members. [`large`] is the world with five members and nearly all features, for random walks.
 
+mod bugs;
 mod cuts;
 mod history;
 mod impossible;
-mod mutants;
 mod progress;
 mod properties;
 mod refusals;
@@ -19,8 +19,8 @@ mod worlds;
 use std::time::Duration;
 
 use quorate_checker::bounded::Bound;
-use quorate_checker::mutant::{Make, Mutation, Variant};
 use quorate_checker::timed::{Timed, TimedEvent};
+use quorate_checker::variant::{Make, Mutation, Variant};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
@@ -41,8 +41,8 @@ use super::script::Script;
 use super::snapshots::INSTALLED;
 use super::transfer::TRANSFERRED;
 use super::{COMMITTED, NEW_CLIENT};
+pub(super) use bugs::bugs;
 use history::ServerHistory;
-pub(super) use mutants::mutants;
 use properties::HasServer;
 pub use worlds::large;
 pub(super) use worlds::worlds;

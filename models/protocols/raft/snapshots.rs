@@ -3,15 +3,15 @@
 
 use quorate_checker::check::{Check, Obligation};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::{Mutation, Variant};
+use quorate_checker::variant::{Mutation, Variant};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{
     Durable, Flow, Index, Message, Raft, Role, Snapshots, Store, Volatile,
 };
 use quorate_protocols::values::kv::Records;
 
+use super::bugs::{buggy, buggy_serving, change_progress};
 use super::history::History;
-use super::mutants::{change_progress, mutant, serving_mutant};
 use super::properties::{self, LINEARIZABLE, STORES, SURVIVES};
 use super::script::Op::{Increment, Put, Retry};
 use super::{
@@ -184,11 +184,11 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 14, || {
-            let bug = Mutant::SnapshotForgetsSessions;
-            serving_mutant(
+            let bug = Bug::SnapshotForgetsSessions;
+            buggy_serving(
                 bug,
                 "snapshot-forgets-sessions",
                 TWO_AND_CRASH,
@@ -203,8 +203,8 @@ pub(super) fn mutants() -> Vec<Check> {
             )
         }),
         Check::violates(STORES, 13, || {
-            let world = mutant(
-                Mutant::MixesSnapshots,
+            let world = buggy(
+                Bug::MixesSnapshots,
                 "mixes-snapshots",
                 ONE_TERM,
                 &[&[Put("A"), Put("B")]],
@@ -213,8 +213,8 @@ pub(super) fn mutants() -> Vec<Check> {
                 .describe("a chunk of one snapshot is added to those of another")
         }),
         Check::violates(SURVIVES, 16, || {
-            mutant(
-                Mutant::InstallsOlder,
+            buggy(
+                Bug::InstallsOlder,
                 "installs-older",
                 ONE_TERM,
                 &[&[Put("A"), Put("B")]],
@@ -222,8 +222,8 @@ pub(super) fn mutants() -> Vec<Check> {
             .describe("a follower installs a snapshot that is older than its commit index")
         }),
         Check::violates(SURVIVES, 10, || {
-            let world = mutant(
-                Mutant::KeepsTheLog,
+            let world = buggy(
+                Bug::KeepsTheLog,
                 "keeps-the-log",
                 COMPACTED,
                 &[&[Put("A"), Put("B")]],
@@ -232,8 +232,8 @@ pub(super) fn mutants() -> Vec<Check> {
                 .describe("a follower that installs a snapshot keeps its log, whatever is in it")
         }),
         Check::violates(SURVIVES, 10, || {
-            let bug = Mutant::CompactedIsAConflict;
-            mutant(
+            let bug = Bug::CompactedIsAConflict;
+            buggy(
                 bug,
                 "compacted-is-a-conflict",
                 ONE_TERM,
@@ -246,8 +246,8 @@ pub(super) fn mutants() -> Vec<Check> {
                 terms: 1,
                 ..TWO_AND_CRASH
             };
-            let world = mutant(
-                Mutant::RestartsEmpty,
+            let world = buggy(
+                Bug::RestartsEmpty,
                 "restarts-empty",
                 cluster,
                 &[&[Put("A")]],
@@ -270,7 +270,7 @@ pub(super) fn obligations() -> Vec<Obligation> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     SnapshotForgetsSessions,
     /// A leader switches to the latest snapshot but keeps its offset from an older snapshot, and
     /// followers do not notice.
@@ -281,7 +281,7 @@ enum Mutant {
     RestartsEmpty,
 }
 
-impl Mutation<Raft> for Mutant {
+impl Mutation<Raft> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,

@@ -1,12 +1,12 @@
 //! Transfers of the leadership (thesis §3.10), to node 2.
 
 use quorate_checker::check::{Check, Obligation};
-use quorate_checker::mutant::{Make, Mutation, Variant};
+use quorate_checker::variant::{Make, Mutation, Variant};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Call, Message, Raft, Timer};
 
+use super::bugs::make;
 use super::history::History;
-use super::mutants::make;
 use super::properties::{self, ELECTION_SAFETY, TRANSFER_ENDS};
 use super::script::Op::Put;
 use super::script::Script;
@@ -46,14 +46,14 @@ pub(super) fn worlds() -> Vec<Check> {
     })]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(ELECTION_SAFETY, 8, || {
             transferring(
                 "transfer-skips-election",
                 THREE,
                 &[],
-                &make(Mutant::TransferSkipsElection),
+                &make(Bug::TransferSkipsElection),
             )
             .describe("the transferee leads as soon as it is asked to, without an election")
         }),
@@ -62,7 +62,7 @@ pub(super) fn mutants() -> Vec<Check> {
                 "transfer-never-times-out",
                 ONE_TERM,
                 &[],
-                &make(Mutant::TransferNeverTimesOut),
+                &make(Bug::TransferNeverTimesOut),
             )
             .describe("a leader asks the transferee once, and waits for it without end")
         }),
@@ -76,12 +76,12 @@ pub(super) fn obligations() -> Vec<Obligation> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     TransferSkipsElection,
     TransferNeverTimesOut,
 }
 
-impl Mutation<Raft> for Mutant {
+impl Mutation<Raft> for Bug {
     fn mutate_input(
         &self,
         correct: &Raft,

@@ -16,8 +16,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker::check::Check;
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::Node;
+use quorate_checker::state::NodeState;
+use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Call, Durable, Event, Message, Timer, Volatile};
@@ -202,7 +202,7 @@ impl Machine for WriteBehind {
 
 /// True if every entry that a running node knows to be committed is on a majority of disks. Copies
 /// that are only in memory do not count.
-fn survives(nodes: &[&Node<WriteBehind>], first: NodeSet) -> bool {
+fn survives(nodes: &[&NodeState<WriteBehind>], first: NodeSet) -> bool {
     let disks: Vec<_> = nodes.iter().map(|node| node.durable()).collect();
     let mut running = nodes.iter().filter_map(|node| node.up());
     running.all(|state| {
@@ -273,7 +273,7 @@ pub(super) fn worlds() -> Vec<Check> {
     })]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(ELECTION_SAFETY, 8, || {
             let cluster = Cluster {

@@ -3,9 +3,9 @@
 use quorate_checker::action::Action;
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 
-use super::mutants::Mutant;
-pub use super::mutants::{Ablation, Rule};
-use super::worlds::{WRITE_AND_READ_TWICE, mutant};
+use super::bugs::Bug;
+pub use super::bugs::{Ablation, Rule};
+use super::worlds::{WRITE_AND_READ_TWICE, buggy};
 use super::{Change, Model, Scenario, scenario};
 use crate::database::History;
 use crate::database::properties::{MONOTONIC, REGULAR};
@@ -57,7 +57,7 @@ fn world(factor: u32, without: Ablation) -> Model<History> {
         factor,
         ..scenario(Change::Join, WRITE_AND_READ_TWICE)
     };
-    mutant("ablation", join, Mutant::Without(without)).only(&[REGULAR, MONOTONIC])
+    buggy("ablation", join, Bug::Without(without)).only(&[REGULAR, MONOTONIC])
 }
 
 /// The property that this trace violates, and in how many steps.

@@ -5,7 +5,7 @@ use quorate_protocols::storage::rebalance::{
     Call, Durable, Log, Message, Proposal, Rebalance, Step, Timer, View, Volatile,
 };
 
-use super::mutants::Mutant;
+use super::bugs::Bug;
 use super::script::Op::{Read, Write};
 use super::script::Script;
 use super::{
@@ -128,7 +128,7 @@ fn world(
         .always_without_messages(TRUE, move |state| {
             (FIRST_CHANGE..).zip(&proposals).all(|(call_id, proposal)| {
                 (state.ghost.answers.get(&call_id)).is_none_or(|answer| {
-                    let disk = state.node(answer.node).and_then(Node::durable);
+                    let disk = state.node(answer.node).and_then(NodeState::durable);
                     answer.is_chosen
                         == (disk.and_then(|disk| disk.changes.get(&answer.stage)) == Some(proposal))
                 })
@@ -136,7 +136,7 @@ fn world(
         })
 }
 
-pub(super) fn agree(nodes: &[&Node<Variant<Rebalance>>]) -> bool {
+pub(super) fn agree(nodes: &[&NodeState<Variant<Rebalance>>]) -> bool {
     let disks = || nodes.iter().filter_map(|node| node.durable());
     disks()
         .flat_map(|disk| disk.changes.iter())
@@ -254,7 +254,7 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(CAN_CHANGE, 0, || {
             let single = Scenario {
@@ -265,19 +265,19 @@ pub(super) fn mutants() -> Vec<Check> {
                 .describe("the first member alone orders the steps")
         }),
         Check::violates(CAN_ABORT, 1, || {
-            dead_spare("no-abort", &with(Mutant::NoAbort))
+            dead_spare("no-abort", &with(Bug::NoAbort))
                 .describe("an announced change cannot be aborted")
         }),
         Check::violates(TRUE, 1, || {
-            dead_spare("answered-at-once", &with(Mutant::AnsweredAtOnce))
+            dead_spare("answered-at-once", &with(Bug::AnsweredAtOnce))
                 .describe("a change is acknowledged when it is proposed")
         }),
         Check::violates(AGREE, 12, || {
-            race("accepted-ignored", 1, 0, &with(Mutant::AcceptedIgnored))
+            race("accepted-ignored", 1, 0, &with(Bug::AcceptedIgnored))
                 .describe("a proposer ignores the steps that others have accepted")
         }),
         Check::violates(AGREE, 14, || {
-            race("vote-forgotten", 1, 1, &with(Mutant::VoteForgotten))
+            race("vote-forgotten", 1, 1, &with(Bug::VoteForgotten))
                 .describe("an acceptor that restarts has promised and accepted nothing")
         }),
     ]

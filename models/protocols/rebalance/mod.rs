@@ -24,17 +24,17 @@ use crate::database::{KEY, is_served, new_write};
 use crate::prelude::*;
 
 pub mod ablation;
+mod bugs;
 mod history;
 mod log;
-mod mutants;
 mod obsolete;
 mod script;
 mod served;
 mod transactions;
 mod worlds;
 
+use bugs::Bug;
 use history::History;
-use mutants::Mutant;
 use obsolete::Droppable;
 use script::Script;
 
@@ -269,24 +269,24 @@ impl Scenario {
     }
 
     /// Drops obsolete messages in a world with a seeded bug.
-    fn reduce_mutant<G: Ghost<Variant<Database>>>(self, world: Model<G>, bug: Mutant) -> Model<G> {
+    fn reduce_bug<G: Ghost<Variant<Database>>>(self, world: Model<G>, bug: Bug) -> Model<G> {
         let droppable = match bug {
-            Mutant::OlderStep | Mutant::ViewForgotten => Droppable::Database,
-            Mutant::Without(_)
-            | Mutant::NoAbort
-            | Mutant::AnsweredAtOnce
-            | Mutant::AcceptedIgnored
-            | Mutant::VoteForgotten
-            | Mutant::NothingStreamed
-            | Mutant::PromisesNotStreamed
-            | Mutant::UnfencedBallots
-            | Mutant::OldMajorityAlone
-            | Mutant::HintsNotRedirected
-            | Mutant::NotHandedOver
-            | Mutant::DropsOnlyCopy
-            | Mutant::StreamNotRestarted
-            | Mutant::NoPolls
-            | Mutant::NoRetries => Droppable::with_crashes(self.crashes),
+            Bug::OlderStep | Bug::ViewForgotten => Droppable::Database,
+            Bug::Without(_)
+            | Bug::NoAbort
+            | Bug::AnsweredAtOnce
+            | Bug::AcceptedIgnored
+            | Bug::VoteForgotten
+            | Bug::NothingStreamed
+            | Bug::PromisesNotStreamed
+            | Bug::UnfencedBallots
+            | Bug::OldMajorityAlone
+            | Bug::HintsNotRedirected
+            | Bug::NotHandedOver
+            | Bug::DropsOnlyCopy
+            | Bug::StreamNotRestarted
+            | Bug::NoPolls
+            | Bug::NoRetries => Droppable::with_crashes(self.crashes),
         };
         droppable.drop_from(world, false)
     }
@@ -402,11 +402,11 @@ fn only_replicas_have_it<G: Ghost<Variant<Database>>>(
 
 /// Ring changes, their worlds and their seeded bugs.
 pub fn protocol() -> Suite {
-    let mutants = [
-        worlds::mutants(),
-        transactions::mutants(),
-        log::mutants(),
-        served::mutants(),
+    let bugs = [
+        worlds::bugs(),
+        transactions::bugs(),
+        log::bugs(),
+        served::bugs(),
     ];
     Suite {
         name: "rebalance",
@@ -420,7 +420,7 @@ pub fn protocol() -> Suite {
         .into_iter()
         .flatten()
         .collect(),
-        mutants: mutants.into_iter().flatten().collect(),
+        bugs: bugs.into_iter().flatten().collect(),
         obligations: vec![
             worlds::obligation(),
             transactions::obligation(),

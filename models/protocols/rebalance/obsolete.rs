@@ -1,7 +1,6 @@
 //! Obsolete messages of a ring change: see
 //! [`World::drop_obsolete`](quorate_checker::world::World::drop_obsolete).
 
-use quorate_checker::state::{self};
 use quorate_protocols::storage::database::{self, Database};
 use quorate_protocols::storage::rebalance::{Message, Rebalance, Round, Stage, Step, Stream};
 
@@ -9,7 +8,7 @@ use super::{Model, stage_on};
 use crate::database::obsolete::Replica;
 use crate::prelude::*;
 
-type Node = state::Node<Variant<Rebalance>>;
+type RebalanceNode = NodeState<Variant<Rebalance>>;
 
 /// The kinds of messages that can become obsolete. They depend on the world's faults and its seeded
 /// bug.
@@ -62,12 +61,12 @@ impl Droppable {
     }
 }
 
-fn stage_of(node: &Node) -> Option<Stage> {
+fn stage_of(node: &RebalanceNode) -> Option<Stage> {
     node.durable().map(stage_on)
 }
 
 /// True if a pending replica has its keys. After a crash it streams them again.
-fn has_streamed(node: &Node, stage: Stage) -> bool {
+fn has_streamed(node: &RebalanceNode, stage: Stage) -> bool {
     stage_of(node) > Some(stage)
         || (node.up()).is_some_and(|state| state.volatile.stream == Stream::Done)
 }
@@ -76,7 +75,7 @@ fn has_streamed(node: &Node, stage: Stage) -> bool {
 fn as_database<'a>(
     sent: &Envelope<'_, Message>,
     message: &'a database::Message,
-    node: &'a Node,
+    node: &'a RebalanceNode,
 ) -> (Envelope<'a, database::Message>, Replica<'a>) {
     let Envelope { to, from, .. } = *sent;
     let replica = Replica {
@@ -87,7 +86,7 @@ fn as_database<'a>(
 }
 
 /// True if nobody waits for the effect of the message.
-fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> bool {
+fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &RebalanceNode) -> bool {
     match sent.message {
         Message::Database { stage, message } => {
             let (inner, database) = as_database(sent, message, from);
@@ -108,7 +107,7 @@ fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> bool {
 }
 
 /// True if the receiver ignores the message forever, or only answers it.
-fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node, is_fenced: bool) -> bool {
+fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &RebalanceNode, is_fenced: bool) -> bool {
     let known = stage_of(to);
     match sent.message {
         Message::Database { stage, message } => {

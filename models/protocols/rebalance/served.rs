@@ -29,25 +29,25 @@ use crate::database::properties::{
 use crate::database::{is_served, new_write, transactions};
 use crate::prelude::*;
 
+mod bugs;
 mod calls;
 mod cleanup;
 mod cuts;
 mod deployment;
 mod ledger;
 mod members_down;
-mod mutants;
 mod placement;
 mod probes;
 mod properties;
 mod steps;
 
+use bugs::Bug;
 use calls::{
     at_time, batch_of, change, command, compare_and_set, delete, numbered, read, read_in_session,
     serial_read, write,
 };
 use deployment::{Deployment, Stored, join, nodes, stamp, stored};
 use ledger::Ledger;
-use mutants::Mutant;
 use placement::{PLACED, is_placed};
 use probes::{IGNORED, LIMITED, Probed, REFUSED};
 use properties::{AS_ONE_MAP, KEPT, PROMPT, RESTS, TIMED};
@@ -250,7 +250,7 @@ fn logged(world: Model<Ledger>) -> Model<Ledger> {
         .always_without_messages(TRUE, move |state| {
             let mut answers = state.ghost.answers.iter();
             answers.all(|(call_id, answer)| {
-                let disk = state.node(answer.node).and_then(Node::durable);
+                let disk = state.node(answer.node).and_then(NodeState::durable);
                 let chosen = disk.and_then(|disk| disk.changes.get(&answer.stage));
                 answer.is_chosen == (chosen == proposals.get(call_id))
             })
@@ -1014,7 +1014,7 @@ pub(super) fn worlds() -> Vec<Check> {
 /// A check that `bug` violates `property` with a trace of `steps` steps. The world checks no other
 /// property, since most of these bugs violate several.
 fn seeded<G: Ghost<Variant<Database>>>(
-    bug: Mutant,
+    bug: Bug,
     property: &'static str,
     steps: usize,
     world: fn(&str, Make<'_, Rebalance>) -> Model<G>,
@@ -1027,73 +1027,73 @@ fn seeded<G: Ghost<Variant<Database>>>(
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
-        seeded(Mutant::ConditionIgnored, AS_ONE_MAP, 20, commands),
-        seeded(Mutant::DroppedUnfenced, KEPT, 2, two_tombstones),
+        seeded(Bug::ConditionIgnored, AS_ONE_MAP, 20, commands),
+        seeded(Bug::DroppedUnfenced, KEPT, 2, two_tombstones),
         seeded(
-            Mutant::CollectedChangeRepeated,
+            Bug::CollectedChangeRepeated,
             LINEARIZABLE,
             32,
             collected_change,
         ),
-        seeded(Mutant::SweepNotRepeated, RESTS, 6, two_tombstones),
-        seeded(Mutant::NoDescent, CONVERGE, 2, anti_entropy),
-        seeded(Mutant::FirstChunkOnly, VISIBLE, 11, streams),
-        seeded(Mutant::SentOnRetry, PROMPT, 0, commands),
-        seeded(Mutant::TimersNotCancelled, TIMED, 1, hints),
-        seeded(Mutant::NoBackpressure, REFUSED, 2, hints),
-        seeded(Mutant::HintsAllAtOnce, LIMITED, 2, hints),
-        seeded(Mutant::StrangerBelieved, IGNORED, 0, hints),
-        seeded(Mutant::OneToken, PLACED, 1, one_member),
+        seeded(Bug::SweepNotRepeated, RESTS, 6, two_tombstones),
+        seeded(Bug::NoDescent, CONVERGE, 2, anti_entropy),
+        seeded(Bug::FirstChunkOnly, VISIBLE, 11, streams),
+        seeded(Bug::SentOnRetry, PROMPT, 0, commands),
+        seeded(Bug::TimersNotCancelled, TIMED, 1, hints),
+        seeded(Bug::NoBackpressure, REFUSED, 2, hints),
+        seeded(Bug::HintsAllAtOnce, LIMITED, 2, hints),
+        seeded(Bug::StrangerBelieved, IGNORED, 0, hints),
+        seeded(Bug::OneToken, PLACED, 1, one_member),
         seeded(
-            Mutant::OrphanLeft,
+            Bug::OrphanLeft,
             cleanup::TOMBSTONES_FREED,
             5,
             cleanup::orphan,
         ),
         seeded(
-            Mutant::OnlyOwnOrphans,
+            Bug::OnlyOwnOrphans,
             cleanup::FINISHED,
             6,
             cleanup::orphan_of_outsider,
         ),
         seeded(
-            Mutant::PromisesKept,
+            Bug::PromisesKept,
             cleanup::PROMISES_FREED,
             3,
             cleanup::superseded,
         ),
         seeded(
-            Mutant::DisplacedForgotten,
+            Bug::DisplacedForgotten,
             LINEARIZABLE,
             10,
             cleanup::displaced,
         ),
-        seeded(Mutant::DisplacedLeft, RESTS, 3, cleanup::superseded),
-        seeded(Mutant::CollectedValueRead, RESTS, 11, cleanup::displaced),
-        seeded(Mutant::RejectedCommitCounted, VISIBLE, 5, cleanup::hidden),
+        seeded(Bug::DisplacedLeft, RESTS, 3, cleanup::superseded),
+        seeded(Bug::CollectedValueRead, RESTS, 11, cleanup::displaced),
+        seeded(Bug::RejectedCommitCounted, VISIBLE, 5, cleanup::hidden),
         seeded(
-            Mutant::LateAnswerIgnored,
+            Bug::LateAnswerIgnored,
             members_down::HINTS_FREED,
             1,
             members_down::leave,
         ),
         seeded(
-            Mutant::SilenceIgnored,
+            Bug::SilenceIgnored,
             members_down::LACKING,
             0,
             members_down::join,
         ),
-        seeded(Mutant::WritesWaitForAll, SERVES_UNDER_CUTS, 0, cuts::writes),
+        seeded(Bug::WritesWaitForAll, SERVES_UNDER_CUTS, 0, cuts::writes),
         seeded(
-            Mutant::FirstReplicaCollects,
+            Bug::FirstReplicaCollects,
             cuts::CLEANS_UP,
             1,
             cuts::transactions,
         ),
         seeded(
-            Mutant::FirstMemberAnswersPolls,
+            Bug::FirstMemberAnswersPolls,
             cuts::CHANGE_ENDS,
             1,
             cuts::join,

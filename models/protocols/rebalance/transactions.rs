@@ -3,7 +3,7 @@
 
 use quorate_protocols::storage::rebalance::{Log, Rebalance};
 
-use super::mutants::Mutant;
+use super::bugs::Bug;
 use super::{Change, Model, Scenario, changing, scenario};
 use crate::database::properties::{LINEARIZABLE, SETTLED};
 use crate::database::script::TransactionOp::{SerialRead, SetIfAbsent};
@@ -123,9 +123,9 @@ impl Contention {
             .never("call Change")
     }
 
-    fn mutant(self, name: &str, bug: Mutant) -> Model<History> {
+    fn buggy(self, name: &str, bug: Bug) -> Model<History> {
         let scenario = self.scenario();
-        let world = scenario.reduce_mutant(world(name, scenario, self.clients, &with(bug)), bug);
+        let world = scenario.reduce_bug(world(name, scenario, self.clients, &with(bug)), bug);
         world.begins_after(&self.prefix.concat())
     }
 }
@@ -179,23 +179,23 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 11, || {
             OVERTAKEN
-                .mutant("promises-not-streamed", Mutant::PromisesNotStreamed)
+                .buggy("promises-not-streamed", Bug::PromisesNotStreamed)
                 .describe("a pending replica gets the cell of each key, and no acceptor state")
         }),
         Check::violates(LINEARIZABLE, 16, || {
             GOES_ON
-                .mutant("unfenced-ballots", Mutant::UnfencedBallots)
+                .buggy("unfenced-ballots", Bug::UnfencedBallots)
                 .describe(
                     "a replica that knows of the change takes part in ballots of an earlier stage",
                 )
         }),
         Check::violates(LINEARIZABLE, 14, || {
             MEANWHILE
-                .mutant("old-majority-alone", Mutant::OldMajorityAlone)
+                .buggy("old-majority-alone", Bug::OldMajorityAlone)
                 .describe(
                     "until reads switch, a transaction needs a majority of the old replicas alone",
                 )

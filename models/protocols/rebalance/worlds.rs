@@ -3,7 +3,7 @@
 use quorate_protocols::storage::database::{self, Level};
 use quorate_protocols::storage::rebalance::{Durable, Log, Rebalance, Timer, WriteQuorum};
 
-use super::mutants::{Ablation, Mutant, Rule};
+use super::bugs::{Ablation, Bug, Rule};
 use super::script::Op::{Read, Write};
 use super::script::Script;
 use super::{
@@ -126,14 +126,14 @@ fn correct(name: &str, scenario: Scenario) -> Model<History> {
     scenario.reduce(world).never("fire Database Deliver")
 }
 
-pub(super) fn mutant(name: &str, scenario: Scenario, bug: Mutant) -> Model<History> {
-    scenario.reduce_mutant(world(name, scenario, &with(bug)), bug)
+pub(super) fn buggy(name: &str, scenario: Scenario, bug: Bug) -> Model<History> {
+    scenario.reduce_bug(world(name, scenario, &with(bug)), bug)
 }
 
 /// A join without one rule.
 fn without(rule: Rule, name: &str, clients: &'static [Script]) -> Model<History> {
-    let bug = Mutant::Without(Ablation::of(rule));
-    mutant(name, scenario(Change::Join, clients), bug)
+    let bug = Bug::Without(Ablation::of(rule));
+    buggy(name, scenario(Change::Join, clients), bug)
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
@@ -224,7 +224,7 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     [ablations(), steps(), cleanup()]
         .into_iter()
         .flatten()
@@ -264,7 +264,7 @@ fn ablations() -> Vec<Check> {
         }),
         Check::violates(REGULAR, 13, || {
             let join = scenario(Change::Join, WRITE_AND_READ);
-            mutant("nothing-streamed", join, Mutant::NothingStreamed)
+            buggy("nothing-streamed", join, Bug::NothingStreamed)
                 .describe("the ring has one more node, and no keys are streamed to it")
         }),
     ]
@@ -276,11 +276,11 @@ fn steps() -> Vec<Check> {
     vec![
         Check::violates(IN_ORDER, 12, || {
             let join = scenario(Change::Join, NOTHING);
-            mutant("older-step", join, Mutant::OlderStep)
+            buggy("older-step", join, Bug::OlderStep)
                 .describe("a node goes back to an earlier step that arrives again")
         }),
         Check::violates(REGULAR, 24, move || {
-            mutant("view-forgotten", crash.at(1), Mutant::ViewForgotten)
+            buggy("view-forgotten", crash.at(1), Bug::ViewForgotten)
                 .describe("a node that restarts knows the initial ring, and stores writes by it")
         }),
         Check::violates(REGULAR, 9, move || {
@@ -290,16 +290,16 @@ fn steps() -> Vec<Check> {
         }),
         Check::violates(ENDS, 4, || {
             let crash = scenario(Change::Join, NOTHING).with_crash(node(3));
-            mutant("stream-not-restarted", crash, Mutant::StreamNotRestarted)
+            buggy("stream-not-restarted", crash, Bug::StreamNotRestarted)
                 .describe("a pending replica that crashed does not stream again")
         }),
         Check::violates(ENDS, 2, || {
             let join = scenario(Change::Join, NOTHING);
-            mutant("no-polls", join, Mutant::NoPolls).describe("nodes do not poll for lost steps")
+            buggy("no-polls", join, Bug::NoPolls).describe("nodes do not poll for lost steps")
         }),
         Check::violates(CALLS_RETURN, 2, || {
             let join = scenario(Change::Join, WRITE).with_retries();
-            mutant("no-retries", join, Mutant::NoRetries)
+            buggy("no-retries", join, Bug::NoRetries)
                 .describe("lost messages of the database are not sent again")
         }),
     ]
@@ -309,33 +309,29 @@ fn steps() -> Vec<Check> {
 fn cleanup() -> Vec<Check> {
     vec![
         Check::violates(HINTED, 6, || {
-            let (hints, bug) = (true, Mutant::HintsNotRedirected);
+            let (hints, bug) = (true, Bug::HintsNotRedirected);
             let hints = Scenario {
                 hints,
                 ..level_one(0)
             };
             let world = repairing("hints-not-redirected", HINTED, hints, &with(bug));
             hints
-                .reduce_mutant(world, bug)
+                .reduce_bug(world, bug)
                 .describe("a hint stays addressed to the replicas of its time")
         }),
         Check::violates(ENDS, 2, || {
-            mutant(
-                "not-handed-over",
-                two_replicas(WRITE),
-                Mutant::NotHandedOver,
-            )
-            .describe("a node keeps the cells that it no longer replicates")
+            buggy("not-handed-over", two_replicas(WRITE), Bug::NotHandedOver)
+                .describe("a node keeps the cells that it no longer replicates")
         }),
         Check::violates(CONVERGE, 6, || {
-            let (anti_entropy, bug) = (true, Mutant::DropsOnlyCopy);
+            let (anti_entropy, bug) = (true, Bug::DropsOnlyCopy);
             let compared = Scenario {
                 anti_entropy,
                 ..level_one(1)
             };
             let world = repairing("drops-only-copy", CONVERGE, compared, &with(bug));
             compared
-                .reduce_mutant(world, bug)
+                .reduce_bug(world, bug)
                 .fires_only_in_recovery(|_| true)
                 .describe(
                     "a node drops a write that no other node has, since it no longer replicates it",

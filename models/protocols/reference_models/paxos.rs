@@ -24,7 +24,7 @@ pub enum Proposers {
     /// The last value accepted by any acceptor of the quorum.
     Correct,
     /// A seeded bug: a proposer always chooses its own value.
-    Mutant,
+    Bug,
 }
 
 /// The proposer of a round. The value of a proposer is its id, too.
@@ -162,7 +162,7 @@ pub fn paxos(count: usize, acceptors: usize, proposers: Proposers) -> World<Paxo
 }
 
 /// True if a message never again changes its receiver.
-pub fn is_obsolete(envelope: &Envelope<'_, Message>, to: &Node<Paxos>) -> bool {
+pub fn is_obsolete(envelope: &Envelope<'_, Message>, to: &NodeState<Paxos>) -> bool {
     let Some(state) = to.up() else {
         return false;
     };

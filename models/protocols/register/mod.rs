@@ -6,14 +6,14 @@ use quorate_protocols::storage::register::{
     Call, Event, Message, Reads, Register, Tag, Timeouts, Version,
 };
 
+mod bugs;
 mod history;
-mod mutants;
 mod obsolete;
 mod script;
 mod served;
 
+use bugs::Bug;
 pub use history::History;
-use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_receiver_except_stores, obsolete_at_sender};
 
 use crate::prelude::*;
@@ -191,8 +191,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
 
 /// A world with a seeded bug. It keeps every message: the conditions for obsolete ones assume the
 /// correct machine.
-fn mutant(mutant: Mutant, cluster: Cluster, clients: &[Script]) -> Model {
-    world(&name_of(mutant), cluster, clients, &with(mutant))
+fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
+    world(&name_of(bug), cluster, clients, &with(bug))
 }
 
 fn everyone(cluster: Cluster) -> NodeSet {
@@ -205,7 +205,7 @@ pub fn protocol() -> Suite {
         name: "register",
         summary: "A quorum register: linearizable reads and writes while a majority is up",
         worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
-        mutants: [mutants(), weakened(), served::mutants()]
+        bugs: [bugs(), weakened(), served::bugs()]
             .into_iter()
             .flatten()
             .collect(),
@@ -315,11 +315,11 @@ fn worlds() -> Vec<Check> {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn mutants() -> Vec<Check> {
+fn bugs() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 9, || {
-            mutant(
-                Mutant::RepairAfterTheAnswer,
+            buggy(
+                Bug::RepairAfterTheAnswer,
                 THREE,
                 &[&[Put("A")], &[Get, Get]],
             )
@@ -327,8 +327,8 @@ fn mutants() -> Vec<Check> {
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(
-                Mutant::StoreUnconditionally,
+            buggy(
+                Bug::StoreUnconditionally,
                 THREE,
                 &[&[Put("A"), Put("B"), Get]],
             )
@@ -337,13 +337,13 @@ fn mutants() -> Vec<Check> {
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
         }),
         Check::violates(LINEARIZABLE, 9, || {
-            mutant(Mutant::NoQueryPhase, THREE, &[&[Put("A"), Put("B"), Get]])
+            buggy(Bug::NoQueryPhase, THREE, &[&[Put("A"), Put("B"), Get]])
                 .describe("a put chooses its tag without a query")
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 13, || {
-            mutant(
-                Mutant::VersionNotIncremented,
+            buggy(
+                Bug::VersionNotIncremented,
                 THREE,
                 &[&[Put("A"), Put("B"), Get]],
             )
@@ -351,17 +351,13 @@ fn mutants() -> Vec<Check> {
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 16, || {
-            mutant(
-                Mutant::NoTieBreak,
-                TWO,
-                &[&[Put("A"), Get], &[Put("B"), Get]],
-            )
-            .describe("tags with equal numbers are equal, whoever wrote them")
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            buggy(Bug::NoTieBreak, TWO, &[&[Put("A"), Get], &[Put("B"), Get]])
+                .describe("tags with equal numbers are equal, whoever wrote them")
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(ONE_VALUE, 6, || {
-            mutant(
-                Mutant::CoordinatorSkipsStore,
+            buggy(
+                Bug::CoordinatorSkipsStore,
                 THREE,
                 &[&[Put("A")], &[Put("B")]],
             )
@@ -369,22 +365,18 @@ fn mutants() -> Vec<Check> {
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(
-                Mutant::LateReplyCounted,
-                THREE,
-                &[&[Put("A"), Put("B"), Get]],
-            )
-            .named("late-reply")
-            .describe("an answer to an earlier operation counts for the present one")
+            buggy(Bug::LateReplyCounted, THREE, &[&[Put("A"), Put("B"), Get]])
+                .named("late-reply")
+                .describe("an answer to an earlier operation counts for the present one")
         }),
         Check::violates(RETURN_ONCE, 4, || {
-            mutant(Mutant::AnswerTwice, TWO, &[&[Get]])
+            buggy(Bug::AnswerTwice, TWO, &[&[Get]])
                 .named("answered-twice")
                 .describe("a call is answered again by every late reply")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(
-                Mutant::IncarnationForgotten,
+            buggy(
+                Bug::IncarnationForgotten,
                 THREE,
                 &[&[Put("A"), Get], &[Get]],
             )
@@ -396,15 +388,15 @@ fn mutants() -> Vec<Check> {
                 coordinators: 1,
                 ..THREE
             };
-            mutant(Mutant::ReplyCountedTwice, cluster, &[&[Put("A"), Get]])
+            buggy(Bug::ReplyCountedTwice, cluster, &[&[Put("A"), Get]])
                 .describe("a repeated answer counts again")
         }),
         Check::violates(LINEARIZABLE, 6, || {
-            mutant(Mutant::MajorityOfTheReachable, THREE, &[&[Put("A"), Get]])
+            buggy(Bug::MajorityOfTheReachable, THREE, &[&[Put("A"), Get]])
                 .describe("a majority of the replicas that answer in time is enough")
         }),
         Check::violates(FAIR_RUNS, 3, || {
-            mutant(Mutant::IgnoresEmptyReplies, THREE, &[&[Get]])
+            buggy(Bug::IgnoresEmptyReplies, THREE, &[&[Get]])
                 .named("get-of-no-value-starves")
                 .eventually_for_clients(FAIR_RUNS, nobody_waits)
                 .describe(
@@ -412,11 +404,11 @@ fn mutants() -> Vec<Check> {
                 )
         }),
         Check::violates(CALLS_RETURN, 0, || {
-            mutant(Mutant::IgnoresEmptyReplies, THREE, &[&[Get]])
+            buggy(Bug::IgnoresEmptyReplies, THREE, &[&[Get]])
                 .describe("an answer without a value does not count")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(Mutant::NoRetries, THREE, &[&[Put("A")]])
+            buggy(Bug::NoRetries, THREE, &[&[Put("A")]])
                 .describe("lost messages are not sent again")
         }),
     ]
@@ -474,7 +466,7 @@ fn obligations() -> Vec<Obligation> {
 fn obsolescence_obligations() -> Vec<Obligation> {
     let obsolete = |name, bug, clients: &'static [Script]| {
         Obligation::obsolete(name, move || {
-            mutant(bug, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            buggy(bug, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
     vec![
@@ -487,46 +479,34 @@ fn obsolescence_obligations() -> Vec<Obligation> {
         }),
         obsolete(
             "obsolete repair",
-            Mutant::RepairAfterTheAnswer,
+            Bug::RepairAfterTheAnswer,
             &[&[Put("A")], &[Get]],
         ),
         obsolete(
             "obsolete without a query",
-            Mutant::NoQueryPhase,
+            Bug::NoQueryPhase,
             &[&[Put("A")], &[Get]],
         ),
         obsolete(
             "obsolete old version",
-            Mutant::VersionNotIncremented,
+            Bug::VersionNotIncremented,
             &[&[Put("A")], &[Get]],
         ),
-        obsolete(
-            "obsolete tie",
-            Mutant::NoTieBreak,
-            &[&[Put("A")], &[Put("B")]],
-        ),
+        obsolete("obsolete tie", Bug::NoTieBreak, &[&[Put("A")], &[Put("B")]]),
         obsolete(
             "obsolete forgotten version",
-            Mutant::CoordinatorSkipsStore,
+            Bug::CoordinatorSkipsStore,
             &[&[Put("A")], &[Put("B")]],
         ),
         Obligation::obsolete("obsolete unconditional store", || {
-            mutant(
-                Mutant::StoreUnconditionally,
-                TWO,
-                &[&[Put("A")], &[Put("B")]],
-            )
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
+            buggy(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
         }),
         // If a replica stores every version that it receives, no store message is obsolete.
         Obligation::new("unconditional stores are obsolete", || {
             let world = || {
-                mutant(
-                    Mutant::StoreUnconditionally,
-                    TWO,
-                    &[&[Put("A")], &[Put("B")]],
-                )
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+                buggy(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
+                    .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             };
             reduction::obligations(world)?;
             Ok(())

@@ -5,7 +5,11 @@ use quorate_protocols::storage::register::{Message, Operation, Phase, Register};
 use crate::prelude::*;
 
 /// True if the coordinator waits for the member's answer to a query.
-fn awaits_answer(node: &Node<Variant<Register>>, operation: Operation, member: NodeId) -> bool {
+fn awaits_answer(
+    node: &NodeState<Variant<Register>>,
+    operation: Operation,
+    member: NodeId,
+) -> bool {
     matches!(
         phase(node, operation),
         Some(Phase::Query { answered, .. }) if !answered.contains(member)
@@ -13,11 +17,11 @@ fn awaits_answer(node: &Node<Variant<Register>>, operation: Operation, member: N
 }
 
 /// True if the coordinator waits for the member to store.
-fn awaits_store(node: &Node<Variant<Register>>, operation: Operation, member: NodeId) -> bool {
+fn awaits_store(node: &NodeState<Variant<Register>>, operation: Operation, member: NodeId) -> bool {
     matches!(phase(node, operation), Some(Phase::Store { stored }) if !stored.contains(member))
 }
 
-fn phase(node: &Node<Variant<Register>>, operation: Operation) -> Option<Phase> {
+fn phase(node: &NodeState<Variant<Register>>, operation: Operation) -> Option<Phase> {
     let state = node.up()?;
     let present = state.durable.incarnation == operation.incarnation;
     let pending = state.volatile.pending.get(&operation.number)?;
@@ -28,7 +32,7 @@ fn phase(node: &Node<Variant<Register>>, operation: Operation) -> Option<Phase> 
 /// and so that disks keep what they acknowledged.
 pub(super) fn obsolete_at_sender(
     envelope: &Envelope<'_, Message>,
-    from: &Node<Variant<Register>>,
+    from: &NodeState<Variant<Register>>,
 ) -> bool {
     match envelope.message {
         Message::Query { operation, .. } => !awaits_answer(from, *operation, envelope.to),
@@ -40,7 +44,7 @@ pub(super) fn obsolete_at_sender(
 /// True if the message does not change the receiver, which at most answers it.
 pub(super) fn obsolete_at_receiver(
     envelope: &Envelope<'_, Message>,
-    to: &Node<Variant<Register>>,
+    to: &NodeState<Variant<Register>>,
 ) -> bool {
     match envelope.message {
         Message::Query { .. } => true,
@@ -55,7 +59,7 @@ pub(super) fn obsolete_at_receiver(
 /// Like [`obsolete_at_receiver`], for a replica that stores every version that it receives.
 pub(super) fn obsolete_at_receiver_except_stores(
     envelope: &Envelope<'_, Message>,
-    to: &Node<Variant<Register>>,
+    to: &NodeState<Variant<Register>>,
 ) -> bool {
     !matches!(envelope.message, Message::Store { .. }) && obsolete_at_receiver(envelope, to)
 }

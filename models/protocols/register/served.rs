@@ -8,10 +8,10 @@ use quorate_protocols::storage::register::{
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::script::Op::{Get, Put};
 use super::script::Script;
-use super::{Cluster, FAIR_RUNS, Model, Mutant, world};
+use super::{Bug, Cluster, FAIR_RUNS, Model, world};
 use crate::prelude::*;
 use crate::trials::{
-    self, BUSY, Bug, CALL_ID, Entry, INVALID, OUTSIDER, PROMPT, REFUSALS, TIMERS, Trial,
+    self, BUSY, CALL_ID, Entry, INVALID, OUTSIDER, PROMPT, REFUSALS, TIMERS, Trial,
 };
 
 /// Under every cut of one node or one link, each node that is connected to a majority ends its
@@ -132,25 +132,25 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
-    let seeded = |bug: Bug| bug.label(served(2, &[&[Put("A")]], &with(bug)));
+pub(super) fn bugs() -> Vec<Check> {
+    let seeded = |bug: trials::Bug| bug.label(served(2, &[&[Put("A")]], &with(bug)));
     vec![
-        Check::violates(REFUSALS, 0, move || seeded(Bug::SilentRefusals)),
+        Check::violates(REFUSALS, 0, move || seeded(trials::Bug::SilentRefusals)),
         Check::violates(BUSY, 0, move || {
-            trials::always(seeded(Bug::SilentlyBusy), BUSY, is_busy_when_full)
+            trials::always(seeded(trials::Bug::SilentlyBusy), BUSY, is_busy_when_full)
         }),
-        Check::violates(INVALID, 1, move || seeded(Bug::OutsiderAdmitted)),
-        Check::violates(TIMERS, 5, move || seeded(Bug::TimersNotCancelled)),
-        Check::violates(PROMPT, 0, move || seeded(Bug::SentOnlyByTimers)),
+        Check::violates(INVALID, 1, move || seeded(trials::Bug::OutsiderAdmitted)),
+        Check::violates(TIMERS, 5, move || seeded(trials::Bug::TimersNotCancelled)),
+        Check::violates(PROMPT, 0, move || seeded(trials::Bug::SentOnlyByTimers)),
         Check::violates(UNDER_CUTS, 0, || {
-            let bug = Mutant::AsksOneQuorum;
+            let bug = Bug::AsksOneQuorum;
             with_lasting_cuts(served(3, &[&[Put("A")]], &with(bug)))
                 .only(&[UNDER_CUTS])
                 .named(&name_of(bug))
                 .describe("a coordinator asks only the next replica, with which it has a quorum")
         }),
         Check::violates(FREED, 0, || {
-            let bug = Mutant::AnsweredOperationKept;
+            let bug = Bug::AnsweredOperationKept;
             with_lasting_cuts(served(3, &[&[Put("A")]], &with(bug)))
                 .only(&[FREED])
                 .named(&name_of(bug))

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use quorate_checker::mutant::Variant;
+use quorate_checker::variant::Variant;
 use quorate_machine::{CallId, Data, Machine, NodeId, Outbox, Output, State, Value};
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,7 @@ use super::stores::{Replica, Reply};
 pub(super) const LOST: NodeId = NodeId(0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Mutant {
+pub(super) enum Bug {
     NothingCopied,
     OneCopy,
     NoRestart,
@@ -37,7 +37,7 @@ pub(super) struct Host<M: Machine> {
     /// The node that the operator asks after this one; n0 after the last.
     pub(super) next: NodeId,
     pub(super) store: Variant<M>,
-    pub(super) mutant: Option<Mutant>,
+    pub(super) bug: Option<Bug>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -143,7 +143,7 @@ impl<M: Replica> Machine for Host<M> {
         message: Self::Message,
         out: &mut Outbox<Self>,
     ) {
-        if Self::ignores(self.mutant, &state.durable, (from, self.me), &message) {
+        if Self::ignores(self.bug, &state.durable, (from, self.me), &message) {
             return;
         }
         match message {
@@ -169,7 +169,7 @@ impl<M: Replica> Machine for Host<M> {
                 self.restart(state, out);
             }
             Message::Copy(journal, mut copies) => {
-                if self.mutant == Some(Mutant::OneRound) {
+                if self.bug == Some(Bug::OneRound) {
                     self.fence(state, journal, out);
                 }
                 state.durable.copied = journal;
@@ -182,11 +182,11 @@ impl<M: Replica> Machine for Host<M> {
     fn on_timer(&self, state: &mut State<Self>, timer: Self::Timer, out: &mut Outbox<Self>) {
         let Timer::Store(timer) = timer else {
             state.durable.journal += 1;
-            if self.mutant != Some(Mutant::NeverRepeated) {
+            if self.bug != Some(Bug::NeverRepeated) {
                 out.set_timer(Timer::Replace);
             }
-            return match (self.mutant, state.durable.journal) {
-                (Some(Mutant::OneRound), journal) => {
+            return match (self.bug, state.durable.journal) {
+                (Some(Bug::OneRound), journal) => {
                     out.send(self.next, Message::Copy(journal, Vec::new()));
                 }
                 (_, journal) => out.send(self.next, Message::Fence(journal)),
@@ -221,20 +221,16 @@ impl<M: Replica> Machine for Host<M> {
 impl<M: Replica> Host<M> {
     /// True if the receiver, with this disk, drops the message, now and ever after.
     pub(super) fn ignores(
-        mutant: Option<Mutant>,
+        bug: Option<Bug>,
         disk: &Disk<M::Durable>,
         (from, to): (NodeId, NodeId),
         message: &<Self as Machine>::Message,
     ) -> bool {
         match *message {
-            Message::Session(..) if from == LOST && mutant == Some(Mutant::LostJournalHeard) => {
-                false
-            }
+            Message::Session(..) if from == LOST && bug == Some(Bug::LostJournalHeard) => false,
             Message::Session(journal, _) if from == LOST || to == LOST => journal < disk.journal,
             // Without a second round, no session between the others ends.
-            Message::Session(journal, _) => {
-                journal < disk.copied && mutant != Some(Mutant::OneRound)
-            }
+            Message::Session(journal, _) => journal < disk.copied && bug != Some(Bug::OneRound),
             Message::Fence(journal) => journal <= disk.journal,
             Message::Copy(journal, _) => journal <= disk.copied || journal < disk.journal,
         }
@@ -242,26 +238,29 @@ impl<M: Replica> Host<M> {
 
     fn fence(&self, state: &mut State<Self>, journal: u8, out: &mut Outbox<Self>) {
         state.durable.journal = journal;
-        if self.mutant != Some(Mutant::NoRestart) {
+        if self.bug != Some(Bug::NoRestart) {
             self.restart(state, out);
         }
     }
 
     fn rebuild(&self, mut copies: Vec<(NodeId, M::Durable)>) -> Option<M::Durable> {
-        let used = match self.mutant {
-            Some(Mutant::NothingCopied) => 0,
-            Some(Mutant::OneCopy) => 1,
+        let used = match self.bug {
+            Some(Bug::NothingCopied) => 0,
+            Some(Bug::OneCopy) => 1,
             _ => copies.len(),
         };
         copies[used..]
             .iter_mut()
             .for_each(|(_, disk)| *disk = M::Durable::default());
-        let mut disk = self.store.machine().rebuild(&copies).ok().or_else(|| {
-            (self.mutant == Some(Mutant::RefusalIgnored)).then(|| copies[0].1.clone())
-        })?;
-        if self.mutant == Some(Mutant::Forgets) {
+        let mut disk = self
+            .store
+            .machine()
+            .rebuild(&copies)
+            .ok()
+            .or_else(|| (self.bug == Some(Bug::RefusalIgnored)).then(|| copies[0].1.clone()))?;
+        if self.bug == Some(Bug::Forgets) {
             M::forget(&mut disk);
-        } else if self.mutant == Some(Mutant::ForgetsVote) {
+        } else if self.bug == Some(Bug::ForgetsVote) {
             M::forget_vote(&mut disk);
         }
         Some(disk)

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Suite};
-use quorate_checker::mutant::Variant;
 use quorate_checker::state::{Snapshot, nobody_waits};
+use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
 use quorate_machine::{Machine, NodeId, NodeSet, Quorums, State};
 use quorate_protocols::storage::cap::{self, Cap, Setting};
@@ -27,7 +27,7 @@ mod script;
 mod stores;
 
 use history::History;
-use host::{Call, Host, LOST, Mutant};
+use host::{Bug, Call, Host, LOST};
 use roster::{ADMITTED, REJECTED, Roster};
 use script::Op::{Delete, FireTimer, Get, Join, Put};
 use script::{Op, Script};
@@ -60,7 +60,7 @@ struct Plan {
     clients: Vec<Client>,
     /// The links that lose every message until the recovery, each as the set of its two ends.
     cuts: Vec<NodeSet>,
-    mutant: Option<Mutant>,
+    bug: Option<Bug>,
 }
 
 #[derive(Clone, Copy)]
@@ -89,8 +89,8 @@ impl Plan {
         self
     }
 
-    fn with_bug(mut self, mutant: Mutant) -> Self {
-        self.mutant = Some(mutant);
+    fn with_bug(mut self, bug: Bug) -> Self {
+        self.bug = Some(bug);
         self
     }
 
@@ -127,7 +127,7 @@ fn world<M: Replica>(
     store: &dyn Fn(NodeId, NodeSet) -> M,
     history: History,
 ) -> Model<M> {
-    let Plan { name, mutant, .. } = plan;
+    let Plan { name, bug, .. } = plan;
     // A fourth node exists if a client uses it as a coordinator, or if it joins.
     let is_contacted = plan
         .clients
@@ -142,7 +142,7 @@ fn world<M: Replica>(
             me,
             next: NodeId((me.0 + 1) % count),
             store,
-            mutant,
+            bug,
         }
     };
     let mut world = World::new(name, (0..count).map(NodeId).map(host).collect(), history);
@@ -165,7 +165,7 @@ fn world<M: Replica>(
             |_, _| true,
             move |sent, node| {
                 node.durable().is_some_and(|disk| {
-                    Host::<M>::ignores(mutant, disk, (sent.from, sent.to), sent.message)
+                    Host::<M>::ignores(bug, disk, (sent.from, sent.to), sent.message)
                 })
             },
         )
@@ -591,13 +591,13 @@ pub fn protocol() -> Suite {
                     .describe("three sessions; the journal is swapped for a new one")
             }),
         ],
-        mutants: vec![
+        bugs: vec![
             Check::violates(LINEARIZABLE, 21, || {
                 let plan = Plan::new("empty-disk")
                     .client_at(&[1], &[FireTimer(0), Put("A")])
                     .client_at(&[2], &[FireTimer(0), Get])
                     .cut(1, 2)
-                    .with_bug(Mutant::NothingCopied);
+                    .with_bug(Bug::NothingCopied);
                 store(plan).describe("a member takes part with an empty disk")
             }),
             Check::violates(LINEARIZABLE, 15, || {
@@ -605,7 +605,7 @@ pub fn protocol() -> Suite {
                     .client_at(&[2], &[Put("A")])
                     .client_at(&[1], &[Get])
                     .cut(1, 2)
-                    .with_bug(Mutant::OneCopy);
+                    .with_bug(Bug::OneCopy);
                 register(plan).describe("the disk is copied from one other replica")
             }),
             Check::violates(LINEARIZABLE, 18, || {
@@ -615,7 +615,7 @@ pub fn protocol() -> Suite {
                     .client_at(&[2], &[Get])
                     .cut(2, 3)
                     .cut(1, 2)
-                    .with_bug(Mutant::NoRestart);
+                    .with_bug(Bug::NoRestart);
                 database(plan).describe("a coordinator keeps an acknowledgement of the lost disk")
             }),
             Check::violates(LINEARIZABLE, 14, || {
@@ -624,14 +624,14 @@ pub fn protocol() -> Suite {
                     .client_at(&[2], &[Get])
                     .cut(2, 3)
                     .cut(1, 2)
-                    .with_bug(Mutant::OneRound);
+                    .with_bug(Bug::OneRound);
                 database(plan).describe("a node is copied before the next is fenced")
             }),
             Check::violates(CONVERGE, 11, || {
                 let plan = Plan::new("held-update")
                     .client_at(&[0], &[Put("A"), Put("B"), Put("C")])
                     .cut(0, 2)
-                    .with_bug(Mutant::NoRestart);
+                    .with_bug(Bug::NoRestart);
                 causal(plan).describe(
                     "an update of the lost disk waits in memory while its dot is used again",
                 )
@@ -639,19 +639,19 @@ pub fn protocol() -> Suite {
             Check::violates(CONVERGE, 9, || {
                 let plan = Plan::new("lost-journal-heard")
                     .client_at(&[0], &[Put("A"), Put("B")])
-                    .with_bug(Mutant::LostJournalHeard);
+                    .with_bug(Bug::LostJournalHeard);
                 causal(plan).describe("messages of the lost journal arrive after the fence")
             }),
             Check::violates(CONVERGE, 2, || {
                 let plan = Plan::new("origin-unknown")
                     .client_at(&[1], &[Put("A")])
-                    .with_bug(Mutant::Forgets);
+                    .with_bug(Bug::Forgets);
                 causal(plan).describe("the new disk does not know that a node has its own updates")
             }),
             Check::violates(CONVERGE, 11, || {
                 let plan = Plan::new("tag-reused")
                     .client_at(&[0], &[Put("A"), FireTimer(1), Put("B"), FireTimer(2)])
-                    .with_bug(Mutant::NothingCopied);
+                    .with_bug(Bug::NothingCopied);
                 cap_ap(plan).describe(
                     "anti-entropy alone is to fill an empty disk, whose clock starts again",
                 )
@@ -659,14 +659,14 @@ pub fn protocol() -> Suite {
             Check::violates(CONVERGE, 11, || {
                 let plan = Plan::new("dot-reused")
                     .client_at(&[0], &[Put("A"), FireTimer(1), Put("B")])
-                    .with_bug(Mutant::NothingCopied);
+                    .with_bug(Bug::NothingCopied);
                 gossip(plan)
                     .describe("gossip alone is to fill an empty disk, whose dots start again")
             }),
             Check::violates(SERVES, 2, || {
                 let plan = Plan::new("never-repeated")
                     .client_at(&[1], &[Put("A")])
-                    .with_bug(Mutant::NeverRepeated);
+                    .with_bug(Bug::NeverRepeated);
                 register(plan).describe("an interrupted replacement is not run again")
             }),
             Check::violates(ONE_LEADER, 13, || {
@@ -674,7 +674,7 @@ pub fn protocol() -> Suite {
                     .client_at(&[1], &[FireTimer(0)])
                     .client_at(&[2], &[FireTimer(0)])
                     .cut(1, 2)
-                    .with_bug(Mutant::ForgetsVote);
+                    .with_bug(Bug::ForgetsVote);
                 store(plan).describe("the new disk may vote in the latest term")
             }),
             Check::violates(ONE_LEADER, 13, || {
@@ -682,14 +682,14 @@ pub fn protocol() -> Suite {
                     .client_at(&[1], &[FireTimer(0)])
                     .client_at(&[2], &[FireTimer(0)])
                     .cut(1, 2)
-                    .with_bug(Mutant::Forgets);
+                    .with_bug(Bug::Forgets);
                 store(plan).describe("the new disk begins in the first term")
             }),
             Check::violates(SERVES, 4, || {
                 let plan = Plan::new("epoch-forgotten")
                     .client_at(&[2], &[Put("A")])
                     .cut(1, 2)
-                    .with_bug(Mutant::ForgetsVote);
+                    .with_bug(Bug::ForgetsVote);
                 cap_cp(plan)
                     .describe("the new disk has versions of an epoch that it has not promised")
             }),
@@ -701,7 +701,7 @@ pub fn protocol() -> Suite {
                     .cut(0, 3)
                     .cut(1, 3)
                     .cut(2, 3)
-                    .with_bug(Mutant::ForgetsVote);
+                    .with_bug(Bug::ForgetsVote);
                 join(plan).describe("the new disk has promised nothing about the next ring")
             }),
             Check::violates(AGREE, 19, || {
@@ -712,7 +712,7 @@ pub fn protocol() -> Suite {
                     .cut(0, 3)
                     .cut(1, 3)
                     .cut(2, 3)
-                    .with_bug(Mutant::RefusalIgnored);
+                    .with_bug(Bug::RefusalIgnored);
                 join(plan).describe("if the copies know different rings, the first is taken")
             }),
             Check::violates(CONVERGE, 4, || {

@@ -5,11 +5,11 @@ use quorate_protocols::clients::service::{
     Service, Stage, Tenant, Timeouts,
 };
 
+mod bugs;
 mod history;
-mod mutants;
 
+use bugs::Bug;
 use history::{Breaker, History, Reached};
-use mutants::Mutant;
 
 use crate::prelude::*;
 
@@ -310,12 +310,12 @@ fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
     world.sometimes_observed(name, move |seen| seen.ghost.reached.contains(&what))
 }
 
-fn is_pending(node: &Node<Variant<Service>>, call_id: CallId) -> bool {
+fn is_pending(node: &NodeState<Variant<Service>>, call_id: CallId) -> bool {
     (node.up()).is_some_and(|state| state.volatile.pending.contains_key(&call_id))
 }
 
 /// True if the sender does not need the message's effect.
-fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Variant<Service>>) -> bool {
+fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Variant<Service>>) -> bool {
     match sent.message {
         Message::Try { call_id, .. } => !is_pending(from, *call_id),
         Message::Tried { .. } => true,
@@ -323,7 +323,7 @@ fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Variant<Service>
 }
 
 /// True if the receiver ignores the message, or only answers it.
-fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node<Variant<Service>>) -> bool {
+fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Service>>) -> bool {
     match sent.message {
         Message::Try { request, .. } => (to.durable()).is_some_and(|disk| {
             disk.sessions.knows(request.request_id) && request.acknowledged == 0
@@ -337,8 +337,8 @@ fn correct(name: &str, setup: Setup, scripts: Scripts) -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-fn mutant(mutant: Mutant, setup: Setup, scripts: Scripts) -> Model {
-    world(&name_of(mutant), setup, scripts, &with(mutant))
+fn buggy(bug: Bug, setup: Setup, scripts: Scripts) -> Model {
+    world(&name_of(bug), setup, scripts, &with(bug))
 }
 
 /// The service, its worlds and its seeded bugs.
@@ -347,7 +347,7 @@ pub fn protocol() -> Suite {
         name: "service",
         summary: "exactly-once execution, and callers with retries, circuit breaker and bulkhead",
         worlds: worlds(),
-        mutants: [server_mutants(), caller_mutants(), weakened()]
+        bugs: [server_bugs(), caller_bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
@@ -441,57 +441,57 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn server_mutants() -> Vec<Check> {
+fn server_bugs() -> Vec<Check> {
     vec![
         Check::violates(DONE_ONCE, 3, || {
-            mutant(Mutant::NoDeduplication, SESSIONS, TWO)
+            buggy(Bug::NoDeduplication, SESSIONS, TWO)
                 .describe("the server executes every copy of a request")
         }),
         Check::violates(DONE_ONCE, 5, || {
-            mutant(Mutant::RecordsNotPersisted, SESSIONS, TWO)
+            buggy(Bug::RecordsNotPersisted, SESSIONS, TWO)
                 .describe("the records are in memory, and the effects on disk")
                 .crashes(NodeSet::first(1), 1)
         }),
         Check::violates(ONE_RESULT, 5, || {
-            mutant(Mutant::BySerialAlone, SESSIONS, TWO)
+            buggy(Bug::BySerialAlone, SESSIONS, TWO)
                 .describe("request ids do not contain the client")
         }),
         Check::violates(ONE_REQUEST, 5, || {
-            mutant(Mutant::IdConflictIgnored, SESSIONS, ONE_NAME)
+            buggy(Bug::IdConflictIgnored, SESSIONS, ONE_NAME)
                 .describe("the server does not compare the operations of requests with one id")
         }),
         Check::violates(DONE_ONCE, 6, || {
-            mutant(Mutant::CollectedIsFresh, SESSIONS, COLLECTED)
+            buggy(Bug::CollectedIsFresh, SESSIONS, COLLECTED)
                 .describe("the server takes a request whose record was collected for a new one")
         }),
         Check::violates(DECLINED, 9, || {
-            declines(mutant(Mutant::DeclinedIsFresh, SESSIONS, TOO_MUCH)).describe(
+            declines(buggy(Bug::DeclinedIsFresh, SESSIONS, TOO_MUCH)).describe(
                 "the server keeps no record of a declined request, and executes a late copy of it",
             )
         }),
         Check::violates(ONE_RESULT, 6, || {
-            mutant(Mutant::LatestResult, SESSIONS, TWO)
+            buggy(Bug::LatestResult, SESSIONS, TWO)
                 .describe("the server answers a repeated request with the present sum")
         }),
     ]
 }
 
-fn caller_mutants() -> Vec<Check> {
+fn caller_bugs() -> Vec<Check> {
     vec![
         Check::violates(DONE_ONCE, 3, || {
-            mutant(Mutant::NewIdPerAttempt, SESSIONS, TWO)
+            buggy(Bug::NewIdPerAttempt, SESSIONS, TWO)
                 .describe("each attempt has a request id of its own")
         }),
         Check::violates(FEW_PROBES, 5, || {
-            mutant(Mutant::UnlimitedProbes, BREAKER, THREE)
+            buggy(Bug::UnlimitedProbes, BREAKER, THREE)
                 .describe("a half-open breaker admits every call")
         }),
         Check::violates(NOTHING_LEFT, 4, || {
-            mutant(Mutant::LostProbe, BREAKER, TWO)
+            buggy(Bug::LostProbe, BREAKER, TWO)
                 .describe("a lost probe counts as in progress for ever")
         }),
         Check::violates(CLOSED_BY, 5, || {
-            mutant(Mutant::StaleReplyCloses, BREAKER, TWO)
+            buggy(Bug::StaleReplyCloses, BREAKER, TWO)
                 .describe("the answer to an attempt from before the breaker opened closes it")
         }),
         Check::violates(OPEN, 2, || {
@@ -499,36 +499,35 @@ fn caller_mutants() -> Vec<Check> {
                 failures_max: 1,
                 ..ONE_CALLER
             };
-            mutant(Mutant::RetriesBypassBreaker, setup, TWO)
+            buggy(Bug::RetriesBypassBreaker, setup, TWO)
                 .describe("a retry does not need the breaker's permit")
         }),
         Check::violates(NOTHING_LEFT, 1, || {
-            mutant(Mutant::PermitLeaks, TENANTED, TWO)
+            buggy(Bug::PermitLeaks, TENANTED, TWO)
                 .describe("a call without an answer stays in the bulkhead")
         }),
         Check::violates(SHARES, 6, || {
-            mutant(Mutant::PermitReleasedTwice, TENANTED, TENANTS)
+            buggy(Bug::PermitReleasedTwice, TENANTED, TENANTS)
                 .describe("a late answer frees a place in the bulkhead a second time")
         }),
         Check::violates(NOBODY_SHED, 2, || {
-            mutant(Mutant::OnePool, TENANTED, TENANTS)
-                .describe("all tenants have one share in common")
+            buggy(Bug::OnePool, TENANTED, TENANTS).describe("all tenants have one share in common")
         }),
         Check::violates(PAID, 3, || {
-            mutant(Mutant::NoBudget, BUDGET, TWO)
+            buggy(Bug::NoBudget, BUDGET, TWO)
                 .describe("every call is tried three times, however many fail")
         }),
         Check::violates(PAID, 5, || {
-            mutant(Mutant::RepeatedCallIsFree, GRANTED, CALLED_AGAIN)
+            buggy(Bug::RepeatedCallIsFree, GRANTED, CALLED_AGAIN)
                 .describe("a repeated call costs no retry")
         }),
         Check::violates(SERVES, 1, || {
-            under_cuts(mutant(Mutant::PermitLeaks, COMPOSED, TWO).except(NOTHING_LEFT))
+            under_cuts(buggy(Bug::PermitLeaks, COMPOSED, TWO).except(NOTHING_LEFT))
                 .named("permit-leaks-under-a-cut")
                 .describe("the calls of a caller that is cut off stay in its bulkhead")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(Mutant::NoTimeout, PLAIN, TWO).describe("an attempt has no time-out")
+            buggy(Bug::NoTimeout, PLAIN, TWO).describe("an attempt has no time-out")
         }),
     ]
 }
@@ -575,7 +574,7 @@ fn obligations() -> Vec<Obligation> {
             correct("", setup, TWO)
         }),
         Obligation::obsolete("requests are obsolete without records", || {
-            mutant(Mutant::NoDeduplication, SESSIONS, TWO)
+            buggy(Bug::NoDeduplication, SESSIONS, TWO)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),

@@ -11,18 +11,18 @@ use quorate_protocols::membership::singleton::{
 use quorate_protocols::membership::split_brain::{Alone, Roster, Strategy};
 use quorate_protocols::values::group::Group;
 
+mod bugs;
 mod history;
-mod mutants;
 mod rules;
 
+use bugs::Bug;
 pub use history::History;
-use mutants::Mutant;
 use rules::{ASKS, ROLES, RULES};
 pub(crate) use rules::{has_its_timers, role_in};
 
 use crate::prelude::*;
 use crate::trials::steps::{Inputs, with_rules};
-pub(crate) use mutants::hold_without_lease;
+pub(crate) use bugs::hold_without_lease;
 
 /// All accepted writes with the same token come from the same node.
 pub const ONE_WRITER: &str = "one writer per epoch";
@@ -156,7 +156,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
 }
 
 /// True if the node runs the service, and holds the lease.
-fn runs(node: &Node<Variant<Singleton>>) -> bool {
+fn runs(node: &NodeState<Variant<Singleton>>) -> bool {
     node.up().is_some_and(|state| {
         state.volatile.role == Role::Runs && state.volatile.lease.holding.is_some()
     })
@@ -327,7 +327,7 @@ pub fn protocol() -> Suite {
         name: "singleton",
         summary: "a singleton service: one writer per epoch, whatever its detectors believe",
         worlds: worlds().into_iter().chain(strategy_worlds()).collect(),
-        mutants: mutants(),
+        bugs: bugs(),
         obligations: Vec::new(),
     }
 }
@@ -372,9 +372,9 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(mutant: Mutant, crashes: u32) -> Model {
+fn buggy(bug: Bug, crashes: u32) -> Model {
     let bounds = Bounds { crashes, ..TWICE };
-    world(&name_of(mutant), bounds, &with(mutant))
+    world(&name_of(bug), bounds, &with(bug))
 }
 
 /// One client writes twice. The first writes of two nodes with one token would look identical to
@@ -384,50 +384,49 @@ const TWICE: Bounds = Bounds {
     ..SPLIT
 };
 
-fn mutants() -> Vec<Check> {
+fn bugs() -> Vec<Check> {
     vec![
         Check::violates(ONE_WRITER, 12, || {
-            mutant(Mutant::NoLease, 0).describe(
+            buggy(Bug::NoLease, 0).describe(
                 "a node that runs the service asks for no lease: each side has the first token",
             )
         }),
         Check::violates(ONE_WRITER, 19, || {
-            mutant(Mutant::TokenForgotten, 1)
-                .describe("a restarted authority has lost the last token")
+            buggy(Bug::TokenForgotten, 1).describe("a restarted authority has lost the last token")
         }),
         Check::violates(NEVER_FALL, 14, || {
-            mutant(Mutant::NoFence, 0).describe("the resource accepts any token")
+            buggy(Bug::NoFence, 0).describe("the resource accepts any token")
         }),
         Check::violates(NEVER_FALL, 16, || {
-            mutant(Mutant::FenceForgotten, 1)
+            buggy(Bug::FenceForgotten, 1)
                 .describe("a restarted resource has lost the largest accepted token")
         }),
         Check::violates(ASIDE, 8, || {
-            mutant(Mutant::WritesAfterSteppingAside, 0)
+            buggy(Bug::WritesAfterSteppingAside, 0)
                 .describe("a node that has stepped aside writes while it holds the lease")
         }),
         Check::violates(TAKES_OVER, 3, || {
-            let make = with(Mutant::AsksOnce);
+            let make = with(Bug::AsksOnce);
             world("survivor-asks-once", SPLIT, &make)
                 .describe("a node that is denied the lease of a dead holder does not ask again")
         }),
         Check::violates(RUNS_AGAIN, 6, || {
-            let make = with(Mutant::AsksOnce);
+            let make = with(Bug::AsksOnce);
             healing("asks-once", &make).describe("a node asks for the lease once")
         }),
         Check::violates(SERVES, 0, || {
-            let make = with(Mutant::WaitsToBeToldToGiveWay);
+            let make = with(Bug::WaitsToBeToldToGiveWay);
             lasting_cuts("waits-to-be-told-to-give-way", &make).describe(
                 "a node that does not hear the authority keeps asking, and so keeps the lease",
             )
         }),
         Check::violates(ROLES, 0, || {
-            let make = with(Mutant::RunsOnAnyView);
+            let make = with(Bug::RunsOnAnyView);
             four_workers("runs-on-any-view", &Strategy::KeepMajority, &make)
                 .describe("the lowest node of every side runs the service")
         }),
         Check::violates(ASKS, 2, || {
-            let make = with(Mutant::AsksOnce);
+            let make = with(Bug::AsksOnce);
             four_workers("timer-asks-nothing", &Strategy::LeaseMajority, &make)
                 .describe("the timer of a running node makes no request")
         }),

@@ -8,7 +8,7 @@ use quorate_protocols::membership::split_brain::{Alone, CHANGES_MAX, Roster, Str
 
 use crate::lease::timers_of;
 use crate::prelude::*;
-use crate::trials::steps::{NodeState, Rule};
+use crate::trials::steps::{Rule, VariantState};
 
 /// A role changes only when a view has settled, and then to what the strategy gives.
 pub(super) const ROLES: &str = "roles follow the view";
@@ -32,7 +32,7 @@ pub(super) const RULES: &[Rule<Singleton>] = &[
 /// A write, and the views in which the node reaches any of the other workers.
 pub(super) fn extra_inputs(
     singleton: &Singleton,
-    _: &NodeState<Singleton>,
+    _: &VariantState<Singleton>,
 ) -> Vec<Input<Variant<Singleton>>> {
     let (me, workers) = (singleton.lease.me, singleton.lease.holders);
     let last = NodeSet::from(NodeId(workers.len() as u64 - 1));

@@ -11,7 +11,7 @@ use crate::prelude::*;
 pub struct Row {
     name: &'static str,
     /// The seeded bug with this mistake, if the resolver is a wrong one.
-    mutant: Option<&'static str>,
+    bug: Option<&'static str>,
     cells: [Cell; 4],
 }
 
@@ -36,7 +36,7 @@ struct Decision {
 
 pub fn rows() -> Vec<Row> {
     let right = |name, strategy| row(name, None, &by(&strategy));
-    let wrong = |name, mutant, rule: Rule<'_>| row(name, Some(mutant), rule);
+    let wrong = |name, bug, rule: Rule<'_>| row(name, Some(bug), rule);
     let oldest = |alone| Strategy::KeepOldest((0..4).map(NodeId).collect(), alone);
     vec![
         right("static quorum of two", Strategy::StaticQuorum(2)),
@@ -65,7 +65,7 @@ pub fn rows() -> Vec<Row> {
     ]
 }
 
-fn row(name: &'static str, mutant: Option<&'static str>, rule: Rule<'_>) -> Row {
+fn row(name: &'static str, bug: Option<&'static str>, rule: Rule<'_>) -> Row {
     let families: [fn(usize, &[Rule<'_>]) -> Vec<Tally>; 4] = [
         |count, rules| views::partitions(count, 0, rules),
         |count, rules| views::partitions(count, 1, rules),
@@ -93,9 +93,5 @@ fn row(name: &'static str, mutant: Option<&'static str>, rule: Rule<'_>) -> Row 
         }
         cell
     });
-    Row {
-        name,
-        mutant,
-        cells,
-    }
+    Row { name, bug, cells }
 }

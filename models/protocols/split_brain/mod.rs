@@ -7,15 +7,15 @@ use quorate_protocols::membership::split_brain::{
     Alone, Durable, SplitBrain, Stage, Status, Strategy, Timing, Verdict, resolve,
 };
 
+mod bugs;
 pub mod comparison;
 mod history;
-mod mutants;
 mod synchronous;
 pub mod views;
 
+use bugs::Bug;
 use history::History;
-use mutants::Mutant;
-use synchronous::{Change, Cluster, NodeState, Synchronous};
+use synchronous::{Change, Cluster, Synchronous, TimedState};
 
 use crate::prelude::*;
 
@@ -175,7 +175,7 @@ fn has_rejoined(cluster: &Cluster) -> bool {
         return false;
     };
     let roster = first.durable.roster();
-    let is_right = |(id, node): (NodeId, &NodeState)| {
+    let is_right = |(id, node): (NodeId, &TimedState)| {
         if roster.up.contains(id) {
             node.volatile.status == Status::Whole && node.durable == first.durable
         } else {
@@ -204,13 +204,13 @@ fn has_settled(machine: &Synchronous, strategy: &Strategy, cluster: &Cluster) ->
 
 /// Split-brain prevention, its worlds and its seeded bugs.
 pub fn protocol() -> Suite {
-    let mutants = [mutants_of_sides(), mutants_of_time(), mutants_of_status()];
+    let bugs = [bugs_of_sides(), bugs_of_time(), bugs_of_status()];
     Suite {
         name: "split_brain",
         summary: "split-brain prevention: each node decides alone which side of a partition goes \
             on",
         worlds: worlds(),
-        mutants: mutants.into_iter().flatten().collect(),
+        bugs: bugs.into_iter().flatten().collect(),
         obligations: Vec::new(),
     }
 }
@@ -284,61 +284,60 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(mutant: Mutant, bounds: Bounds) -> Model {
-    world(&name_of(mutant), bounds, &with(mutant))
+fn buggy(bug: Bug, bounds: Bounds) -> Model {
+    world(&name_of(bug), bounds, &with(bug))
 }
 
 /// Seeded bugs that misjudge which side stays active, or which nodes are members.
-fn mutants_of_sides() -> Vec<Check> {
+fn bugs_of_sides() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, 13, || {
             let halves = Bounds {
                 cuts: vec![Cut::Split(NodeSet::first(2))],
                 ..majority(4, 1)
             };
-            mutant(Mutant::AnyQuorum, halves)
+            buggy(Bug::AnyQuorum, halves)
                 .describe("two nodes are a quorum, although there are four")
         }),
         Check::violates(ONE_SIDE, 13, || {
-            mutant(Mutant::MajorityOfTheReachable, majority(3, 1))
+            buggy(Bug::MajorityOfTheReachable, majority(3, 1))
                 .describe("a side is a majority of the reachable nodes, not of the members")
         }),
         Check::violates(ONE_SIDE, 12, || {
-            mutant(Mutant::TieUndecided, majority(2, 1)).describe("each of two halves goes on")
+            buggy(Bug::TieUndecided, majority(2, 1)).describe("each of two halves goes on")
         }),
         Check::violates(ONE_SIDE, 13, || {
-            mutant(Mutant::AssumesSymmetricLinks, majority(3, 1))
+            buggy(Bug::AssumesSymmetricLinks, majority(3, 1))
                 .describe("a node that sends heartbeats counts as one that receives them")
         }),
         Check::violates(GOES_ON, 1, || {
-            mutant(Mutant::MajorityStepsAside, majority(3, 1))
+            buggy(Bug::MajorityStepsAside, majority(3, 1))
                 .describe("a node with an incomplete view steps aside, even in a majority")
         }),
         Check::violates(ONE_SIDE, 18, || {
-            mutant(Mutant::CountsAtOnce, changing(Stage::Joining))
+            buggy(Bug::CountsAtOnce, changing(Stage::Joining))
                 .describe("a new member counts at once, although other nodes do not know of it yet")
         }),
         Check::violates(ONE_SIDE, 19, || {
             let joins = changing(Stage::Joining).crashing();
-            mutant(Mutant::MembersForgotten, joins)
+            buggy(Bug::MembersForgotten, joins)
                 .describe("a restarted node has only its initial members")
         }),
     ]
 }
 
 /// Seeded bugs that wait for too short a time, and a margin that is too short.
-fn mutants_of_time() -> Vec<Check> {
+fn bugs_of_time() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, 9, || {
-            mutant(Mutant::NoMargin, majority(2, 1))
-                .describe("a node that stays takes over at once")
+            buggy(Bug::NoMargin, majority(2, 1)).describe("a node that stays takes over at once")
         }),
         Check::violates(ONE_SIDE, 8, || {
-            mutant(Mutant::NoSettling, majority(3, 2))
+            buggy(Bug::NoSettling, majority(3, 2))
                 .describe("a node decides at once, and takes over at once")
         }),
         Check::violates(ONE_SIDE, 14, || {
-            mutant(Mutant::OldDecision, majority(2, 2))
+            buggy(Bug::OldDecision, majority(2, 2))
                 .describe("a changed view does not withdraw the decision to stay")
         }),
         Check::violates(ONE_SIDE, 23, || {
@@ -355,7 +354,7 @@ fn mutants_of_time() -> Vec<Check> {
                 },
                 ..majority(2, 6)
             };
-            mutant(Mutant::NoLimit, flapping)
+            buggy(Bug::NoLimit, flapping)
                 .describe("a node serves as long as its view does not settle")
         }),
         Check::violates(ONE_SIDE, 17, || {
@@ -366,25 +365,25 @@ fn mutants_of_time() -> Vec<Check> {
 }
 
 /// Seeded bugs that serve, or stay aside, against their status.
-fn mutants_of_status() -> Vec<Check> {
+fn bugs_of_status() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, 13, || {
             let crash = majority(2, 1).crashing();
-            mutant(Mutant::ServesAsItBoots, crash)
+            buggy(Bug::ServesAsItBoots, crash)
                 .describe("a restarted node serves before it has a view")
         }),
         Check::violates(ASIDE, 10, || {
-            mutant(Mutant::ServesAfterSteppingAside, majority(2, 1))
+            buggy(Bug::ServesAfterSteppingAside, majority(2, 1))
                 .describe("a node that has stepped aside serves")
         }),
         Check::violates(REJOIN, 2, || {
-            mutant(Mutant::SilentAfterSteppingAside, majority(2, 1))
+            buggy(Bug::SilentAfterSteppingAside, majority(2, 1))
                 .describe("a node that has stepped aside sends no more heartbeats")
         }),
         Check::violates(REJOIN, 1, || {
             let make = |correct: SplitBrain| {
-                let bug = Mutant::HeartbeatsOnlyToReachable(correct.me);
-                Variant::mutant(correct, bug)
+                let bug = Bug::HeartbeatsOnlyToReachable(correct.me);
+                Variant::buggy(correct, bug)
             };
             world("heartbeats-only-to-reachable", majority(2, 1), &make).describe(
                 "a node sends heartbeats only to nodes that it receives them from, so that two \

@@ -76,12 +76,12 @@ pub(super) struct NodeEvent {
     pub(super) event: Event,
 }
 
-pub(super) type NodeState = TimedNode<Durable, Volatile, Timer>;
+pub(super) type TimedState = TimedNode<Durable, Volatile, Timer>;
 
 /// The state of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Cluster {
-    pub(super) nodes: Vec<NodeState>,
+    pub(super) nodes: Vec<TimedState>,
     /// The index of the cut that is in force.
     pub(super) cut: Option<u64>,
     /// The number of cuts that may still happen.
@@ -241,7 +241,7 @@ impl Synchronous {
     }
 
     /// Boots a node. It sends nothing yet: heartbeats are sent by a timer.
-    fn boot_node(&self, node: NodeId, durable: Durable, out: &mut Outbox<Self>) -> NodeState {
+    fn boot_node(&self, node: NodeId, durable: Durable, out: &mut Outbox<Self>) -> TimedState {
         let (state, outputs) = TimedNode::boot(&self.nodes[place(node.0)], durable);
         for output in outputs {
             if let Output::Event(event) = output {

@@ -1,7 +1,7 @@
 //! Bounds of the strong store: a last term, crashes without a restart, and instant pre-votes.
 
 use quorate_checker::bounded::Bound;
-use quorate_checker::mutant::Mutation;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::store::server::Server;
 use quorate_protocols::storage::store::{Durable, Message, Role, Store, Term, Timer, Volatile};

@@ -186,7 +186,7 @@ impl Mutation<Server> for Bug {
     }
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     let seeded = |world: Model, bug| world.with_bug(bug).named(&name_of(bug));
     vec![
         Check::violates(LINEARIZABLE, 21, move || {
@@ -209,10 +209,10 @@ pub(super) fn mutants() -> Vec<Check> {
         }),
         Check::violates(RETURNS, 2, move || {
             let world = world(2, &[Put("A"), Get], false);
-            let mutant =
-                |it: &Variant<Server>| Variant::mutant(it.machine().clone(), Bug::ForwardedOnce);
-            let mutants = world.machines().map(mutant).collect();
-            (world.recovery_machines(mutants).named("forwarded-once"))
+            let buggy =
+                |it: &Variant<Server>| Variant::buggy(it.machine().clone(), Bug::ForwardedOnce);
+            let machines = world.machines().map(buggy).collect();
+            (world.recovery_machines(machines).named("forwarded-once"))
                 .describe("a call is forwarded to each leader only once")
         }),
     ]

@@ -77,9 +77,9 @@ pub(super) fn worlds() -> Vec<Check> {
     })]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![Check::violates(SHRINK, 1, || {
-        let bug = Mutant::TimeoutNeverShrinks;
+        let bug = Bug::TimeoutNeverShrinks;
         world()
             .with_bug(bug)
             .named(&name_of(bug))
@@ -88,11 +88,11 @@ pub(super) fn mutants() -> Vec<Check> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     TimeoutNeverShrinks,
 }
 
-impl Mutation<Server> for Mutant {
+impl Mutation<Server> for Bug {
     fn mutate_input(
         &self,
         _: &Server,

@@ -240,23 +240,23 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     let seeded = |world: Model, bug| world.with_bug(bug).only(&[UNDER_CUTS]).named(&name_of(bug));
     vec![
         Check::violates(UNDER_CUTS, 0, move || {
-            seeded(with_a_put(), Mutant::NoQuorumCheck)
+            seeded(with_a_put(), Bug::NoQuorumCheck)
                 .describe("a leader that no member answers keeps sending heartbeats")
         }),
         Check::violates(UNDER_CUTS, 0, move || {
-            seeded(with_a_put(), Mutant::NoPreVotes)
+            seeded(with_a_put(), Bug::NoPreVotes)
                 .describe("a member that has lost its leader campaigns without pre-votes")
         }),
         Check::violates(UNDER_CUTS, 0, move || {
-            seeded(with_a_put(), Mutant::PreVotesDespiteLeader)
+            seeded(with_a_put(), Bug::PreVotesDespiteLeader)
                 .describe("a member grants pre-votes although it has a leader")
         }),
         Check::violates(ALL_FOLLOW, 3, || {
-            let bug = Mutant::LaterTermUnreported;
+            let bug = Bug::LaterTermUnreported;
             with_a_campaign()
                 .with_bug(bug)
                 .named(&name_of(bug))
@@ -266,14 +266,14 @@ pub(super) fn mutants() -> Vec<Check> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     NoQuorumCheck,
     NoPreVotes,
     PreVotesDespiteLeader,
     LaterTermUnreported,
 }
 
-impl Mutation<Server> for Mutant {
+impl Mutation<Server> for Bug {
     fn mutate_input(
         &self,
         correct: &Server,

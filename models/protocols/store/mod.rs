@@ -12,11 +12,11 @@ use quorate_protocols::storage::store::{
 };
 
 mod bounds;
+mod bugs;
 mod forwarding;
 mod growth;
 mod history;
 mod lasting_cuts;
-mod mutants;
 mod obsolete;
 mod properties;
 mod request_ids;
@@ -27,8 +27,8 @@ mod served;
 use crate::kv::RETRY;
 use crate::prelude::*;
 use bounds::{CrashStop, LastTerm};
+use bugs::{Bug, MemberBug};
 use history::History;
-use mutants::{Bug, Mutant};
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
     ABORTED, FENCED, FENCED_CALLED, FINISHED, LINEARIZABLE, MISMATCHED, ONE_LEADER, ONE_VALUE,
@@ -228,16 +228,16 @@ fn crash_stop(correct: Store) -> Variant<Store> {
     Variant::correct(correct).bounded(CrashStop(me))
 }
 
-fn make(mutant: Mutant) -> impl Fn(Store) -> Variant<Store> {
+fn make(bug: Bug) -> impl Fn(Store) -> Variant<Store> {
     move |correct| {
         let me = correct.me;
-        Variant::mutant(correct, Bug { me, mutant })
+        Variant::buggy(correct, MemberBug { me, bug })
     }
 }
 
 /// A world with a seeded bug. It has no reductions, because they could hide the bug.
-fn mutant(mutant: Mutant, cluster: Cluster, scripts: &[Script]) -> Model {
-    world(cluster, scripts, &make(mutant)).named(&name_of(mutant))
+fn buggy(bug: Bug, cluster: Cluster, scripts: &[Script]) -> Model {
+    world(cluster, scripts, &make(bug)).named(&name_of(bug))
 }
 
 /// The strong store, its worlds and its seeded bugs.
@@ -250,18 +250,18 @@ pub fn protocol() -> Suite {
         .chain(lasting_cuts::worlds())
         .chain(growth::worlds())
         .chain(large_worlds());
-    let mutants = (mutants_of_leaders().into_iter())
-        .chain(mutants_of_members())
-        .chain(request_ids::mutants())
-        .chain(forwarding::mutants())
-        .chain(served::mutants())
-        .chain(lasting_cuts::mutants())
-        .chain(growth::mutants());
+    let bugs = (bugs_of_leaders().into_iter())
+        .chain(bugs_of_members())
+        .chain(request_ids::bugs())
+        .chain(forwarding::bugs())
+        .chain(served::bugs())
+        .chain(lasting_cuts::bugs())
+        .chain(growth::bugs());
     Suite {
         name: "store",
         summary: "the strong store: two phases, a majority, and terms that fence off old leaders",
         worlds: worlds.collect(),
-        mutants: mutants.collect(),
+        bugs: bugs.collect(),
         obligations: obligations(),
     }
 }
@@ -450,105 +450,105 @@ fn large_worlds() -> Vec<Check> {
 
 /// Bugs of candidates and leaders.
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn mutants_of_leaders() -> Vec<Check> {
+fn bugs_of_leaders() -> Vec<Check> {
     let crash_in_one_term = Cluster { terms: 1, ..CRASH };
     vec![
         Check::violates(ONE_LEADER, 2, || {
-            mutant(Mutant::LeadsWithoutVotes, TWO, &[])
+            buggy(Bug::LeadsWithoutVotes, TWO, &[])
                 .describe("a member without a leader leads at once, without votes")
         }),
         Check::violates(SERVES, 0, || {
-            mutant(Mutant::FixedLeader, THREE, &[&[Put("A")]])
+            buggy(Bug::FixedLeader, THREE, &[&[Put("A")]])
                 .describe("after the first leader no other is elected")
         }),
         Check::violates(ONE_LEADER, 8, move || {
-            mutant(Mutant::ForgetsVote, crash_in_one_term, &[])
+            buggy(Bug::ForgetsVote, crash_in_one_term, &[])
                 .named("vote-forgotten")
                 .describe("the vote is not persisted")
         }),
         Check::violates(ONE_LEADER, 7, move || {
-            mutant(Mutant::ForgetsTerm, crash_in_one_term, &[])
+            buggy(Bug::ForgetsTerm, crash_in_one_term, &[])
                 .named("term-forgotten")
                 .describe("neither vote nor term is persisted")
         }),
         Check::violates(ONE_LEADER, 6, || {
-            mutant(Mutant::VotesTwice, ONE_TERM, &[])
+            buggy(Bug::VotesTwice, ONE_TERM, &[])
                 .describe("a member votes for every candidate of a term")
         }),
         Check::violates(ONE_LEADER, 6, || {
-            mutant(Mutant::NeverStepsDown, TWO, &[])
+            buggy(Bug::NeverStepsDown, TWO, &[])
                 .describe("a leader that learns of a later term leads that")
         }),
         Check::violates(FENCED, 11, || {
-            mutant(Mutant::LeadsAfterRestart, CRASH, &[&[Get, Get]])
+            buggy(Bug::LeadsAfterRestart, CRASH, &[&[Get, Get]])
                 .describe("a leader that crashed continues to lead when it restarts")
         }),
         Check::violates(LINEARIZABLE, 12, || {
-            mutant(Mutant::ReadsLocally, THREE, &[&[Put("A"), Get]])
+            buggy(Bug::ReadsLocally, THREE, &[&[Put("A"), Get]])
                 .named("gets-unconfirmed")
                 .describe(
                     "a leader answers gets from its own disk, without confirming that it leads",
                 )
         }),
         Check::violates(LINEARIZABLE, 13, || {
-            mutant(Mutant::DirtyReads, THREE, &[&[Put("A")], &[Get, Get]])
+            buggy(Bug::DirtyReads, THREE, &[&[Put("A")], &[Get, Get]])
                 .describe("a get returns a value that is prepared and not decided")
         }),
         Check::violates(FENCED, 10, || {
-            mutant(Mutant::CountsLateAnswers, THREE, &[&[Get, Get]])
+            buggy(Bug::CountsLateAnswers, THREE, &[&[Get, Get]])
                 .named("late-reply")
                 .describe("an answer to an earlier request counts for the present one")
         }),
         Check::violates(LINEARIZABLE, 12, || {
-            mutant(Mutant::AbortUndoesNothing, THREE, &[&[Put("A"), Get]]).describe(
+            buggy(Bug::AbortUndoesNothing, THREE, &[&[Put("A"), Get]]).describe(
                 "after a timeout a leader reports a write as failed, and does not undo it",
             )
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(Mutant::UnknownReportedAsFailed, THREE, &[&[Put("A"), Get]])
+            buggy(Bug::UnknownReportedAsFailed, THREE, &[&[Put("A"), Get]])
                 .describe("a deposed leader reports a write of unknown outcome as failed")
         }),
         Check::violates(SURVIVES, 13, || {
-            mutant(Mutant::AbortsByKey, THREE, &[&[Put("A"), Put("B")]])
+            buggy(Bug::AbortsByKey, THREE, &[&[Put("A"), Put("B")]])
                 .named("abort-by-key")
                 .describe("an abort removes whatever is prepared of a key")
         }),
         Check::violates(ONE_VALUE, 11, || {
-            mutant(Mutant::VersionsFromClock, THREE, &[&[Put("A"), Put("B")]])
+            buggy(Bug::VersionsFromClock, THREE, &[&[Put("A"), Put("B")]])
                 .describe("versions are milliseconds, and two writes may share one")
         }),
         Check::violates(SERVES, 4, || {
-            mutant(Mutant::NoRetries, THREE, &[&[Put("A")]])
+            buggy(Bug::NoRetries, THREE, &[&[Put("A")]])
                 .describe("lost messages are not sent again")
         }),
         Check::violates(ONE_VALUE, 12, || {
-            mutant(Mutant::NewLeaderSkipsQuery, THREE, &[&[Put("A"), Put("B")]])
+            buggy(Bug::NewLeaderSkipsQuery, THREE, &[&[Put("A"), Put("B")]])
                 .describe("a new leader goes by its own disk, and aborts what was committed")
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(Mutant::PresumesAbort, THREE, &[&[Put("A"), Get]])
+            buggy(Bug::PresumesAbort, THREE, &[&[Put("A"), Get]])
                 .named("ignores-prepared")
                 .describe("a new leader takes prepared records for aborted ones")
         }),
         Check::violates(ONLY_DECIDED, 12, || {
-            mutant(Mutant::PresumesCommit, THREE, &[&[Put("A"), Get]])
+            buggy(Bug::PresumesCommit, THREE, &[&[Put("A"), Get]])
                 .describe("a new leader takes prepared records for committed ones")
         }),
         Check::violates(SURVIVES, 6, || {
-            mutant(Mutant::DecidesAlone, THREE, &[&[Put("A")]])
+            buggy(Bug::DecidesAlone, THREE, &[&[Put("A")]])
                 .named("ignores-replies")
                 .describe("a leader decides without waiting for acknowledgements")
         }),
         Check::violates(SURVIVES, 6, || {
-            mutant(Mutant::CountsOnlyReachable, THREE, &[&[Put("A")]])
+            buggy(Bug::CountsOnlyReachable, THREE, &[&[Put("A")]])
                 .describe("members that do not answer in time are not counted as members")
         }),
         Check::violates(SURVIVES, 10, || {
-            mutant(Mutant::HalfDecides, FOUR, &[&[Put("A")]])
+            buggy(Bug::HalfDecides, FOUR, &[&[Put("A")]])
                 .describe("half of the members count as a majority")
         }),
         Check::violates(SURVIVES, 11, || {
-            mutant(Mutant::CountsRepeatedAnswers, FOUR, &[&[Put("A")]])
+            buggy(Bug::CountsRepeatedAnswers, FOUR, &[&[Put("A")]])
                 .named("reply-counted-twice")
                 .describe("a repeated answer counts again")
         }),
@@ -556,33 +556,33 @@ fn mutants_of_leaders() -> Vec<Check> {
 }
 
 /// Bugs of the members that store, and the correct machine on lying disks.
-fn mutants_of_members() -> Vec<Check> {
+fn bugs_of_members() -> Vec<Check> {
     vec![
         Check::violates(FENCED, 8, || {
-            mutant(Mutant::NoFencing, THREE, &[&[Get]])
+            buggy(Bug::NoFencing, THREE, &[&[Get]])
                 .named("no-fencing-of-gets")
                 .describe("members obey leaders of earlier terms")
         }),
         Check::violates(ONE_VALUE, 16, || {
-            mutant(Mutant::NoFencing, THREE, &[&[Put("A")], &[Put("B")]])
+            buggy(Bug::NoFencing, THREE, &[&[Put("A")], &[Put("B")]])
                 .describe("members obey leaders of earlier terms, so that two write at once")
                 .symmetric(THREE.all())
         }),
         Check::violates(SURVIVES, 8, || {
-            mutant(Mutant::PrepareStoresNothing, THREE, &[&[Put("A")]])
+            buggy(Bug::PrepareStoresNothing, THREE, &[&[Put("A")]])
                 .describe("a member acknowledges a prepare, and persists nothing")
         }),
         Check::violates(SURVIVES, 12, || {
-            mutant(Mutant::LastArrivalWins, THREE, &[&[Put("A"), Put("B")]])
+            buggy(Bug::LastArrivalWins, THREE, &[&[Put("A"), Put("B")]])
                 .named("arrival-wins")
                 .describe("a member keeps whatever record arrives last")
         }),
         Check::violates(ONLY_DECIDED, 7, || {
-            mutant(Mutant::CommitsOnPrepare, THREE, &[&[Put("A")]])
+            buggy(Bug::CommitsOnPrepare, THREE, &[&[Put("A")]])
                 .describe("a member takes prepared records for committed ones")
         }),
         Check::violates(SURVIVES, 10, || {
-            mutant(Mutant::NoDecisionLog, CRASH, &[&[Put("A")]])
+            buggy(Bug::NoDecisionLog, CRASH, &[&[Put("A")]])
                 .describe("a leader does not persist its decisions")
         }),
         Check::violates(SURVIVES, 10, || {
@@ -648,7 +648,7 @@ fn obligations() -> Vec<Obligation> {
             reduced(CRASH_OF_TWO, &[&[Put("A")]], &crash_stop)
         }),
         Obligation::symmetric("symmetric without fencing", || {
-            mutant(Mutant::NoFencing, TWO, &[&[Put("A")]]).symmetric(TWO.all())
+            buggy(Bug::NoFencing, TWO, &[&[Put("A")]]).symmetric(TWO.all())
         }),
     ]
 }

@@ -9,14 +9,14 @@ use quorate_protocols::storage::store::{Message, Phase, Record, Role, Store, Ter
 
 use crate::prelude::*;
 
-type Node = quorate_checker::state::Node<Variant<Store>>;
+type StoreNode = NodeState<Variant<Store>>;
 
-fn term_of(node: &Node) -> Term {
+fn term_of(node: &StoreNode) -> Term {
     node.durable().map(|disk| disk.term).unwrap_or_default()
 }
 
 /// True if the node is a candidate of `term` without this vote.
-fn awaits_vote(node: &Node, term: Term, voter: NodeId) -> bool {
+fn awaits_vote(node: &StoreNode, term: Term, voter: NodeId) -> bool {
     node.up().is_some_and(|state| match &state.volatile.role {
         Role::Candidate { votes } => state.durable.term == term && !votes.contains(voter),
         Role::Follower { .. } | Role::Leader(_) => false,
@@ -24,7 +24,7 @@ fn awaits_vote(node: &Node, term: Term, voter: NodeId) -> bool {
 }
 
 /// True if the node leads `term` and lacks this member's answer to request `number` of the key.
-fn awaits_answer(node: &Node, term: Term, number: u64, key: &String, member: NodeId) -> bool {
+fn awaits_answer(node: &StoreNode, term: Term, number: u64, key: &String, member: NodeId) -> bool {
     node.up().is_some_and(|state| match &state.volatile.role {
         Role::Leader(leader) if state.durable.term == term => {
             leader.work.get(key).is_some_and(|work| {
@@ -40,13 +40,13 @@ fn awaits_answer(node: &Node, term: Term, number: u64, key: &String, member: Nod
 }
 
 /// True if the member rejects the record, or has it or a newer one.
-fn has(node: &Node, key: &String, record: &Record) -> bool {
+fn has(node: &StoreNode, key: &String, record: &Record) -> bool {
     record.term < term_of(node)
         || (node.durable()).is_some_and(|disk| disk.records.get(key) >= Some(record))
 }
 
 /// True if the sender does not need the message to arrive.
-pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> bool {
+pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &StoreNode) -> bool {
     match sent.message {
         Message::RequestVote { term } => !awaits_vote(from, *term, sent.to),
         Message::Inquire { term, number, key }
@@ -68,7 +68,11 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node) -> b
 
 /// True if the receiver ignores the message, or only answers it. `crashes` says whether members may
 /// crash.
-pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node, crashes: bool) -> bool {
+pub(super) fn obsolete_at_receiver(
+    sent: &Envelope<'_, Message>,
+    to: &StoreNode,
+    crashes: bool,
+) -> bool {
     let now = term_of(to);
     match sent.message {
         Message::RequestVote { term } => {

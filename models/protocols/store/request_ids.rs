@@ -56,46 +56,42 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
-    fn mutant(mutant: Mutant, cluster: Cluster, scripts: &[Script]) -> Model {
-        reduced(cluster, scripts, &with(mutant)).named(&name_of(mutant))
+pub(super) fn bugs() -> Vec<Check> {
+    fn buggy(bug: Bug, cluster: Cluster, scripts: &[Script]) -> Model {
+        reduced(cluster, scripts, &with(bug)).named(&name_of(bug))
     }
     vec![
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(Mutant::NoRequestIds, ONE_TERM, &[&[Increment, Retry]])
+            buggy(Bug::NoRequestIds, ONE_TERM, &[&[Increment, Retry]])
                 .describe("a retried command is executed again")
         }),
         Check::violates(LINEARIZABLE, 11, || {
-            mutant(
-                Mutant::IdConflictIgnored,
+            buggy(
+                Bug::IdConflictIgnored,
                 ONE_TERM,
                 &[&[Increment, DeleteWithSameId]],
             )
             .describe("a command gets the reply of another one with its request id")
         }),
         Check::violates(LINEARIZABLE, 14, || {
-            mutant(
-                Mutant::PutsDropRecords,
+            buggy(
+                Bug::PutsDropRecords,
                 ONE_TERM,
                 &[&[Increment, Retry], &[Put("A")]],
             )
             .describe("a put drops the records of earlier commands")
         }),
         Check::violates(LINEARIZABLE, 16, || {
-            mutant(
-                Mutant::FinishesWithoutRecords,
-                THREE,
-                &[&[Increment, Retry]],
-            )
-            .describe("a leader that finishes another's write drops its records")
+            buggy(Bug::FinishesWithoutRecords, THREE, &[&[Increment, Retry]])
+                .describe("a leader that finishes another's write drops its records")
         }),
         Check::violates(LINEARIZABLE, 14, || {
             let cluster = Cluster {
                 terms: 1,
                 ..ONE_RECORD
             };
-            mutant(
-                Mutant::ExpiredSessionAccepted,
+            buggy(
+                Bug::ExpiredSessionAccepted,
                 cluster,
                 &[&[Increment, Retry], &[Increment]],
             )
@@ -105,7 +101,7 @@ pub(super) fn mutants() -> Vec<Check> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     NoRequestIds,
     IdConflictIgnored,
     PutsDropRecords,
@@ -113,7 +109,7 @@ enum Mutant {
     ExpiredSessionAccepted,
 }
 
-impl Mutation<Store> for Mutant {
+impl Mutation<Store> for Bug {
     fn mutate_input(
         &self,
         _: &Store,
@@ -182,7 +178,7 @@ impl Mutation<Store> for Mutant {
     }
 }
 
-impl Mutant {
+impl Bug {
     /// True if this bug drops the completion records from the write that `work` prepares.
     fn drops_records(self, work: &Work) -> bool {
         let Phase::Preparing { purpose, .. } = &work.phase else {

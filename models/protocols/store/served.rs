@@ -22,7 +22,7 @@ use super::script;
 use super::script::Op::{Get, Increment, Put, Retry, Swap};
 use crate::kv::{FORGOTTEN, RETRIED};
 use crate::prelude::*;
-use crate::trials::{self, BUSY, Bug, INVALID, PROMPT, REFUSALS, TIMERS};
+use crate::trials::{self, BUSY, INVALID, PROMPT, REFUSALS, TIMERS};
 
 /// A call that is given up, or whose leader is deposed, has an unknown outcome only if it is a
 /// write that has left its member. Otherwise it is refused, or forwarded to the next leader.
@@ -321,48 +321,48 @@ fn small_worlds() -> Vec<Check> {
     ]
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     let with_a_put = |make: Make<'_, Server>| {
         world(TWO, make).client_at(NodeId(1), script(0, &[Put("A")], &mut (0..)))
     };
-    let seeded = move |bug: Bug| bug.label(with_a_put(&with(bug)));
-    let mutant = move |bug: Mutant| with_a_put(&with(bug)).named(&name_of(bug));
+    let seeded = move |bug: trials::Bug| bug.label(with_a_put(&with(bug)));
+    let buggy = move |bug: Bug| with_a_put(&with(bug)).named(&name_of(bug));
     vec![
-        Check::violates(REFUSALS, 3, move || seeded(Bug::SilentRefusals)),
+        Check::violates(REFUSALS, 3, move || seeded(trials::Bug::SilentRefusals)),
         Check::violates(BUSY, 0, move || {
-            trials::always(seeded(Bug::SilentlyBusy), BUSY, is_busy_when_full)
+            trials::always(seeded(trials::Bug::SilentlyBusy), BUSY, is_busy_when_full)
         }),
-        Check::violates(INVALID, 0, move || seeded(Bug::OutsiderAdmitted)),
-        Check::violates(TIMERS, 3, move || seeded(Bug::TimersNotCancelled)),
-        Check::violates(PROMPT, 4, move || seeded(Bug::SentOnlyByTimers)),
+        Check::violates(INVALID, 0, move || seeded(trials::Bug::OutsiderAdmitted)),
+        Check::violates(TIMERS, 3, move || seeded(trials::Bug::TimersNotCancelled)),
+        Check::violates(PROMPT, 4, move || seeded(trials::Bug::SentOnlyByTimers)),
         Check::violates(OUTCOMES, 0, move || {
-            mutant(Mutant::RefusedReportedAsUnknown)
+            buggy(Bug::RefusedReportedAsUnknown)
                 .describe("a call that never left its member is said to have an unknown outcome")
         }),
         Check::violates(OPEN_CALLS, 11, move || {
-            mutant(Mutant::AnsweredCallKept)
+            buggy(Bug::AnsweredCallKept)
                 .describe("a member keeps a forwarded call in its slot after the answer")
         }),
         Check::violates(CATCH_UP, 0, move || {
-            mutant(Mutant::OldCommitsIgnored)
+            buggy(Bug::OldCommitsIgnored)
                 .describe("a member ignores a record of an earlier term that its leader sends")
         }),
         Check::violates(RECOVERS_KEYS, 3, move || {
-            mutant(Mutant::BuildsOnPrepared)
+            buggy(Bug::BuildsOnPrepared)
                 .describe("a leader builds on a reported record that is only prepared")
         }),
     ]
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+enum Bug {
     BuildsOnPrepared,
     RefusedReportedAsUnknown,
     AnsweredCallKept,
     OldCommitsIgnored,
 }
 
-impl Mutation<Server> for Mutant {
+impl Mutation<Server> for Bug {
     fn mutate_input(
         &self,
         _: &Server,

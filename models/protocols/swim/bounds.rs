@@ -1,6 +1,6 @@
 //! The bounds of the worlds: a number of probes, and the fate of crashed members and of suspicions.
 
-use quorate_checker::mutant::Mutation;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Outbox, State};
 use quorate_protocols::membership::swim::{Durable, Swim, Timer, Volatile};
 

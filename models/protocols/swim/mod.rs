@@ -2,22 +2,22 @@
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Suite};
-use quorate_checker::mutant::{Make, Variant};
+use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{Disk, World};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::swim::{Call, Swim};
 
 mod bounds;
+mod bugs;
 mod history;
-mod mutants;
 mod obsolete;
 mod properties;
 mod rules;
 mod served;
 
 use bounds::{Bounds, Crash, Suspicion};
+use bugs::Bug;
 use history::History;
-use mutants::Mutant;
 use obsolete::drop_obsolete;
 use properties::{
     ANSWERS, ASKED, BELIEVED_DEAD, COMPLETENESS, CONVERGE, FRESH, INDEPENDENT, NEVER_BACK,
@@ -175,10 +175,8 @@ fn correct(name: &str, setting: Setting) -> Model {
 
 /// A world with a seeded bug. It keeps obsolete messages, because they may still affect the buggy
 /// machine.
-fn mutant(mutant: Mutant, name: &str, setting: Setting) -> Model {
-    world(name, setting, &move |correct| {
-        Variant::mutant(correct, mutant)
-    })
+fn buggy(bug: Bug, name: &str, setting: Setting) -> Model {
+    world(name, setting, &move |correct| Variant::buggy(correct, bug))
 }
 
 /// Member 0 has asked member 2 to ping member 1, and loses its disk. Numbers of probes repeat, so
@@ -233,7 +231,7 @@ pub fn protocol() -> Suite {
         .into_iter()
         .flatten()
         .collect(),
-        mutants: [mutants(), partial_mutants(), served::mutants()]
+        bugs: [bugs(), partial_bugs(), served::bugs()]
             .into_iter()
             .flatten()
             .collect(),
@@ -412,14 +410,14 @@ fn partial_worlds() -> Vec<Check> {
     ]
 }
 
-fn partial_mutants() -> Vec<Check> {
+fn partial_bugs() -> Vec<Check> {
     vec![
         Check::violates(COMPLETENESS, 4, || {
-            mutant(Mutant::NoExchange, "no-exchange", PARTIAL_STOP)
+            buggy(Bug::NoExchange, "no-exchange", PARTIAL_STOP)
                 .describe("a member with a partial view relies on updates alone")
         }),
         Check::violates(COMPLETENESS, 1, || {
-            mutant(Mutant::ViewNotRepaired, "view-not-repaired", PARTIAL_STOP)
+            buggy(Bug::ViewNotRepaired, "view-not-repaired", PARTIAL_STOP)
                 .describe("a dead neighbour is not replaced")
         }),
         Check::violates(CONVERGE, 6, || {
@@ -428,8 +426,8 @@ fn partial_mutants() -> Vec<Check> {
                 probes: [1, 1, 0],
                 ..PARTIAL
             };
-            mutant(
-                Mutant::ExchangesWithLiveOnly,
+            buggy(
+                Bug::ExchangesWithLiveOnly,
                 "exchanges-with-live-only",
                 setting,
             )
@@ -439,27 +437,23 @@ fn partial_mutants() -> Vec<Check> {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn mutants() -> Vec<Check> {
+fn bugs() -> Vec<Check> {
     vec![
         Check::violates(NEVER_BACK, 4, || {
-            mutant(
-                Mutant::SameIncarnationRefutes,
-                "same-incarnation-refutes",
-                TWO,
-            )
-            .describe("a suspect is believed alive again in the suspected incarnation")
+            buggy(Bug::SameIncarnationRefutes, "same-incarnation-refutes", TWO)
+                .describe("a suspect is believed alive again in the suspected incarnation")
         }),
         Check::violates(NO_REVIVAL, 5, || {
-            mutant(Mutant::StaleAliveRevives, "stale-alive-revives", TWO)
+            buggy(Bug::StaleAliveRevives, "stale-alive-revives", TWO)
                 .describe("a dead member is believed alive again in any incarnation")
         }),
         Check::violates(NO_REVIVAL, 5, || {
-            mutant(Mutant::DeadForgotten, "dead-forgotten", TWO)
+            buggy(Bug::DeadForgotten, "dead-forgotten", TWO)
                 .describe("a dead member is removed from the view, so that any state of it is new")
         }),
         Check::violates(OWNER, 9, || {
-            mutant(
-                Mutant::PeerRaisesIncarnation,
+            buggy(
+                Bug::PeerRaisesIncarnation,
                 "peer-raises-incarnation",
                 TWO_PROBE,
             )
@@ -468,7 +462,7 @@ fn mutants() -> Vec<Check> {
             )
         }),
         Check::violates(REFUTES, 11, || {
-            mutant(Mutant::OwnPlusOne, "own-plus-one", TWO_CRASH)
+            buggy(Bug::OwnPlusOne, "own-plus-one", TWO_CRASH)
                 .describe(
                     "a refutation is one more than the own incarnation, which a lying disk has \
                      lost",
@@ -476,15 +470,15 @@ fn mutants() -> Vec<Check> {
                 .disk(Disk::Lying)
         }),
         Check::violates(FRESH, 2, || {
-            mutant(
-                Mutant::IncarnationForgotten,
+            buggy(
+                Bug::IncarnationForgotten,
                 "incarnation-forgotten",
                 TWO_CRASH,
             )
             .describe("the incarnation is not on the disk")
         }),
         Check::violates(ASKED, 2, || {
-            mutant(Mutant::NoIndirectProbe, "no-indirect-probe", ONE_PROBES)
+            buggy(Bug::NoIndirectProbe, "no-indirect-probe", ONE_PROBES)
                 .describe("a member is suspected when its first answer is late")
         }),
         Check::violates(COMPLETENESS, 0, || {
@@ -492,25 +486,25 @@ fn mutants() -> Vec<Check> {
                 crash: Crash::Stop,
                 ..TWO_CRASH
             };
-            mutant(Mutant::NeverConfirmed, "never-confirmed", setting)
+            buggy(Bug::NeverConfirmed, "never-confirmed", setting)
                 .describe("a suspicion never becomes a death")
         }),
         Check::violates(CONVERGE, 6, || {
-            mutant(Mutant::DeadNeverContacted, "dead-never-contacted", TWO)
+            buggy(Bug::DeadNeverContacted, "dead-never-contacted", TWO)
                 .describe("a dead member is never contacted again")
         }),
         Check::violates(CONVERGE, 2, || {
-            mutant(Mutant::NoRefutation, "no-refutation", TWO)
+            buggy(Bug::NoRefutation, "no-refutation", TWO)
                 .describe("a suspected member does not refute")
         }),
         Check::violates(RELAY, 1, || {
-            let make = |correct| Variant::mutant(correct, Mutant::NumbersRestart);
+            let make = |correct| Variant::buggy(correct, Bug::NumbersRestart);
             lost_disk("numbers-restart", &make).describe(
                 "after the loss of a disk probes count from 0, and helpers take them for old ones",
             )
         }),
         Check::violates(INDEPENDENT, 4, || {
-            mutant(Mutant::ConfirmsItself, "confirms-itself", UNCONFIRMED)
+            buggy(Bug::ConfirmsItself, "confirms-itself", UNCONFIRMED)
                 .describe("a member confirms its own suspicion with each further probe")
         }),
         Check::violates(COMPLETENESS, 0, || {
@@ -519,11 +513,11 @@ fn mutants() -> Vec<Check> {
                 can_crash: TWO.all(),
                 ..UNCONFIRMED
             };
-            mutant(Mutant::NeedsConfirmations, "needs-confirmations", setting)
+            buggy(Bug::NeedsConfirmations, "needs-confirmations", setting)
                 .describe("a suspicion without confirmations never runs out")
         }),
         Check::violates(ANSWERS, 3, || {
-            with_calls(mutant(Mutant::SuspectsHidden, "suspects-hidden", TWO))
+            with_calls(buggy(Bug::SuspectsHidden, "suspects-hidden", TWO))
                 .describe("the answer to a call leaves out the suspects")
         }),
         Check::violates(FRESH, 2, || {
@@ -562,7 +556,7 @@ fn obligations() -> Vec<Obligation> {
         }),
         // If a bug makes a member accept old states, no message is obsolete.
         Obligation::obsolete("obsolete, old states accepted", || {
-            drop_obsolete(mutant(Mutant::SameIncarnationRefutes, "", TWO), TWO)
+            drop_obsolete(buggy(Bug::SameIncarnationRefutes, "", TWO), TWO)
         })
         .refuted(),
         Obligation::symmetric("symmetric members", || {

@@ -1,6 +1,6 @@
 //! Obsolete messages of SWIM.
 
-use quorate_checker::state::{Envelope, Node};
+use quorate_checker::state::{Envelope, NodeState};
 use quorate_machine::NodeId;
 use quorate_protocols::membership::swim::{MemberState, MemberStates, Message, Relay, Volatile};
 
@@ -19,7 +19,11 @@ pub(super) fn drop_obsolete(world: Model, setting: Setting) -> Model {
 ///
 /// A member that may still crash forgets what it knows, so its knowledge does not count. Probe
 /// numbers do count, because no two incarnations share one.
-fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Member>, setting: Setting) -> bool {
+fn obsolete_at_sender(
+    sent: &Envelope<'_, Message>,
+    from: &NodeState<Member>,
+    setting: Setting,
+) -> bool {
     let remembers = setting.remembers(sent.from, from);
     is_stopped_for_good(from, setting)
         || match sent.message {
@@ -35,7 +39,11 @@ fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Node<Member>, setting
 }
 
 /// True if the receiver ignores the message.
-fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node<Member>, setting: Setting) -> bool {
+fn obsolete_at_receiver(
+    sent: &Envelope<'_, Message>,
+    to: &NodeState<Member>,
+    setting: Setting,
+) -> bool {
     let remembers = setting.remembers(sent.to, to);
     is_stopped_for_good(to, setting)
         || match sent.message {
@@ -59,19 +67,19 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Node<Member>, setting
 impl Setting {
     /// True if the node loses no state that it will need: it cannot crash, or has used up the one
     /// crash, or does not restart.
-    fn remembers(self, id: NodeId, node: &Node<Member>) -> bool {
+    fn remembers(self, id: NodeId, node: &NodeState<Member>) -> bool {
         let has_restarted = (node.up()).is_some_and(|state| has_restarted(&state.volatile));
         self.crash == Crash::Stop || !self.can_crash.contains(id) || has_restarted
     }
 }
 
-fn is_stopped_for_good(node: &Node<Member>, setting: Setting) -> bool {
+fn is_stopped_for_good(node: &NodeState<Member>, setting: Setting) -> bool {
     let is_stopped = node.up().is_none_or(|state| is_stopped(&state.volatile));
     setting.crash == Crash::Stop && is_stopped
 }
 
 /// True if none of these states is new to the node, now and as long as it runs.
-fn knows(node: &Node<Member>, states: &MemberStates) -> bool {
+fn knows(node: &NodeState<Member>, states: &MemberStates) -> bool {
     let view = node.up().map(|state| &state.volatile.view);
     view.is_some_and(|view| {
         let mut states = states.iter();
@@ -80,13 +88,13 @@ fn knows(node: &Node<Member>, states: &MemberStates) -> bool {
 }
 
 /// True if the node holds a later state of `other` than `held`.
-fn knows_later(node: &Node<Member>, other: NodeId, held: Option<MemberState>) -> bool {
+fn knows_later(node: &NodeState<Member>, other: NodeId, held: Option<MemberState>) -> bool {
     let view = node.up().map(|state| &state.volatile.view);
     held < view.and_then(|view| view.get(&other).copied())
 }
 
 /// True if the probe of this number is not in progress at its origin, now and ever after.
-fn is_over(node: &Node<Member>, number: u64) -> bool {
+fn is_over(node: &NodeState<Member>, number: u64) -> bool {
     node.up().is_none_or(|state| {
         let Volatile {
             probe,
@@ -99,12 +107,12 @@ fn is_over(node: &Node<Member>, number: u64) -> bool {
 }
 
 /// The last ping on behalf of `origin`.
-fn relay(node: &Node<Member>, origin: NodeId) -> Option<&Relay> {
+fn relay(node: &NodeState<Member>, origin: NodeId) -> Option<&Relay> {
     node.up()?.volatile.relays.get(&origin)
 }
 
 /// True if no answer to this ping on behalf of `origin` is awaited, now and ever after.
-fn is_relayed(node: &Node<Member>, origin: NodeId, number: u64) -> bool {
+fn is_relayed(node: &NodeState<Member>, origin: NodeId, number: u64) -> bool {
     relay(node, origin).is_some_and(|relay| {
         number < relay.number || (number == relay.number && relay.target.is_none())
     })

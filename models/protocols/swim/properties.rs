@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_checker::action::Cut;
-use quorate_checker::mutant::Make;
 use quorate_checker::state::{Snapshot, nobody_waits};
+use quorate_checker::variant::Make;
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::swim::{MemberStates, Status, Swim, Volatile};

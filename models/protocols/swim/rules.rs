@@ -10,7 +10,7 @@ use quorate_protocols::values::group::MEMBERS_MAX;
 
 use super::bounds::has_restarted;
 use crate::prelude::*;
-use crate::trials::steps::{NodeState, Rule};
+use crate::trials::steps::{Rule, VariantState};
 
 /// A view changes only as received states, failed probes and expired suspicions require.
 pub(super) const EVIDENCE: &str = "views follow the evidence";
@@ -52,7 +52,7 @@ pub(super) const RULES: &[Rule<Swim>] = &[
 const CONFIRMED: u64 = 8;
 
 /// Both calls, and messages that are rare or that no member sends.
-pub(super) fn extra_inputs(swim: &Swim, state: &NodeState<Swim>) -> Vec<Input<Variant<Swim>>> {
+pub(super) fn extra_inputs(swim: &Swim, state: &VariantState<Swim>) -> Vec<Input<Variant<Swim>>> {
     let volatile = &state.volatile;
     let mut others = volatile.view.keys().copied().filter(|it| *it != swim.me);
     let peer = others.next().unwrap_or(NodeId(0));

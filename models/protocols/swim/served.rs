@@ -6,7 +6,7 @@
 use quorate_protocols::membership::swim::{Swim, Timer};
 use quorate_protocols::values::group::Group;
 
-use super::mutants::Mutant;
+use super::bugs::Bug;
 use super::properties::{
     BELIEVED_DEAD, FREED, IN_TIME, REFUTED, REVIVED, RIGHT, RUNS_AND_BELIEVED_DEAD,
     detects_in_time, with_lasting_cuts,
@@ -219,42 +219,42 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-fn mutant(mutant: Mutant, name: &str) -> Model {
-    with_steps(super::mutant(mutant, name, THREE))
+fn buggy(bug: Bug, name: &str) -> Model {
+    with_steps(super::buggy(bug, name, THREE))
 }
 
-pub(super) fn mutants() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(EVIDENCE, 0, || {
-            mutant(Mutant::NoRefutation, "accusation-ignored")
+            buggy(Bug::NoRefutation, "accusation-ignored")
                 .describe("a member ignores a suspicion of itself")
         }),
         Check::violates(ROUND_ROBIN, 1, || {
-            mutant(Mutant::NoIndirectProbe, "helpers-not-asked")
+            buggy(Bug::NoIndirectProbe, "helpers-not-asked")
                 .describe("a probe ends without its helpers")
         }),
         Check::violates(REPLIES, 4, || {
-            mutant(Mutant::DeadNeverContacted, "announcement-not-sent")
+            buggy(Bug::DeadNeverContacted, "announcement-not-sent")
                 .describe("the timer of an announcement sends nothing")
         }),
         Check::violates(UPDATES, 0, || {
-            mutant(Mutant::ForgetsUpdates, "forgets-updates")
+            buggy(Bug::ForgetsUpdates, "forgets-updates")
                 .describe("a member keeps what it learns to itself")
         }),
         Check::violates(TIMERS, 0, || {
-            mutant(Mutant::NeverConfirmed, "suspicion-without-timer")
+            buggy(Bug::NeverConfirmed, "suspicion-without-timer")
                 .describe("a suspect stays without a timer")
         }),
         Check::violates(RIGHT, 5, || {
-            lasting_cuts("never-inquires", &with(Mutant::NeverInquires))
+            lasting_cuts("never-inquires", &with(Bug::NeverInquires))
                 .describe("a member stays dead in the view of one that has no link to it")
         }),
         Check::violates(FREED, 3, || {
-            lasting_cuts("updates-never-expire", &with(Mutant::UpdatesNeverExpire))
+            lasting_cuts("updates-never-expire", &with(Bug::UpdatesNeverExpire))
                 .describe("an update is piggybacked without end")
         }),
         Check::violates(IN_TIME, 0, || {
-            detects_in_time(mutant(Mutant::SlowSuspicion, "slow-suspicion"))
+            detects_in_time(buggy(Bug::SlowSuspicion, "slow-suspicion"))
                 .describe("a suspicion lasts twice as long as configured")
         }),
     ]

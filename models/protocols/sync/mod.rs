@@ -3,13 +3,13 @@
 use quorate_protocols::storage::sync::{Call, Sync, Timeouts};
 use quorate_protocols::values::merkle::keyed::{Place, Shape};
 
+mod bugs;
 mod history;
-mod mutants;
 mod script;
 mod symbolic_hash;
 
+use bugs::Bug;
 use history::History;
-use mutants::Mutant;
 
 use crate::prelude::*;
 use script::Op::{Delete, Put};
@@ -186,8 +186,8 @@ fn under_cuts(name: &str, make: Make<'_, Sync<SymbolicHash>>) -> Model {
 }
 
 /// A world of two replicas with a seeded bug.
-fn mutant(mutant: Mutant, clients: &[Script]) -> Model {
-    world(&name_of(mutant), TWO, clients, &with(mutant))
+fn buggy(bug: Bug, clients: &[Script]) -> Model {
+    world(&name_of(bug), TWO, clients, &with(bug))
 }
 
 /// The model, for the registry.
@@ -196,7 +196,7 @@ pub fn protocol() -> Suite {
         name: "sync",
         summary: "data synchronization: replicas find their differences by a tree of digests",
         worlds: worlds(),
-        mutants: mutants(),
+        bugs: bugs(),
         obligations: Vec::new(),
     }
 }
@@ -293,31 +293,25 @@ fn larger_worlds() -> Vec<Check> {
     ]
 }
 
-fn mutants() -> Vec<Check> {
-    let mut all = comparison_mutants();
-    all.extend(storage_mutants());
+fn bugs() -> Vec<Check> {
+    let mut all = comparison_bugs();
+    all.extend(storage_bugs());
     all
 }
 
-fn comparison_mutants() -> Vec<Check> {
+fn comparison_bugs() -> Vec<Check> {
     let encoded = |encoding, name: &str, clients: &[Script]| {
         world(name, Line { encoding, ..TWO }, clients, &Variant::correct)
     };
     vec![
         Check::violates(UNDER_CUTS, 1, || {
-            under_cuts(
-                "pushes-own-entries-only",
-                &with(Mutant::PushesOwnEntriesOnly),
-            )
-            .describe("an entry is taken only from its writer, so none gets around a cut link")
+            under_cuts("pushes-own-entries-only", &with(Bug::PushesOwnEntriesOnly))
+                .describe("an entry is taken only from its writer, so none gets around a cut link")
         }),
         Check::violates(CONVERGED, 1, || {
-            mutant(
-                Mutant::SkipOtherShapes,
-                &[&[Put("a", "x")], &[Put("b", "y")]],
-            )
-            .named("skips-other-shapes")
-            .describe("a replica ignores a place at which only one of the two trees branches")
+            buggy(Bug::SkipOtherShapes, &[&[Put("a", "x")], &[Put("b", "y")]])
+                .named("skips-other-shapes")
+                .describe("a replica ignores a place at which only one of the two trees branches")
         }),
         Check::violates(ONE_MAP, 2, move || {
             encoded(
@@ -336,53 +330,50 @@ fn comparison_mutants() -> Vec<Check> {
             .describe("digests leave out the writer of an entry")
         }),
         Check::violates(CONVERGED, 0, || {
-            mutant(Mutant::NeverDescends, &[&[Put("a", "x")], &[Put("b", "y")]])
+            buggy(Bug::NeverDescends, &[&[Put("a", "x")], &[Put("b", "y")]])
                 .describe("a replica answers a different digest by its own instead of descending")
         }),
         Check::violates(CONVERGED, 0, || {
-            mutant(Mutant::NoTieBreak, &[&[Put("a", "x")], &[Put("a", "y")]])
+            buggy(Bug::NoTieBreak, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("of two entries of one time each replica keeps its own")
         }),
         Check::violates(CONVERGED, 0, || {
-            mutant(Mutant::NeverPull, &[&[Put("a", "x")], &[Put("a", "y")]])
+            buggy(Bug::NeverPull, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .named("never-pulls")
                 .describe("a replica does not request newer entries that it is offered")
         }),
         Check::violates(CONVERGED, 1, || {
-            mutant(Mutant::CompareOnce, &[&[Put("a", "x")], &[Put("b", "y")]])
+            buggy(Bug::CompareOnce, &[&[Put("a", "x")], &[Put("b", "y")]])
                 .named("compares-once")
                 .describe("trees are compared once, not periodically")
         }),
     ]
 }
 
-fn storage_mutants() -> Vec<Check> {
+fn storage_bugs() -> Vec<Check> {
     vec![
         Check::violates(NOTHING_BACK, 6, || {
-            mutant(Mutant::ArrivalWins, &[&[Put("a", "x"), Put("a", "y")]])
+            buggy(Bug::ArrivalWins, &[&[Put("a", "x"), Put("a", "y")]])
                 .describe("an entry that arrives replaces the present one, older or newer")
         }),
         Check::violates(NOTHING_BACK, 7, || {
-            mutant(
-                Mutant::ClockNotMerged,
+            buggy(
+                Bug::ClockNotMerged,
                 &[&[Put("a", "x"), Put("a", "y")], &[Put("a", "z")]],
             )
             .describe("entries that arrive do not advance the clock")
         }),
         Check::violates(NO_RESURRECTION, 6, || {
-            mutant(Mutant::NoTombstones, &[&[Put("a", "x"), Delete("a")]])
+            buggy(Bug::NoTombstones, &[&[Put("a", "x"), Delete("a")]])
                 .describe("a deletion removes the entry and leaves no tombstone")
         }),
         Check::violates(ONE_VALUE, 4, || {
-            mutant(
-                Mutant::ClockNotPersisted,
-                &[&[Put("a", "x"), Put("a", "y")]],
-            )
-            .describe("the clock begins anew after a restart")
-            .crashes(NodeSet::first(2), 1)
+            buggy(Bug::ClockNotPersisted, &[&[Put("a", "x"), Put("a", "y")]])
+                .describe("the clock begins anew after a restart")
+                .crashes(NodeSet::first(2), 1)
         }),
         Check::violates(TREE, 2, || {
-            mutant(Mutant::StaleTree, &[&[Put("a", "x"), Put("a", "y")]])
+            buggy(Bug::StaleTree, &[&[Put("a", "x"), Put("a", "y")]])
                 .describe("the tree does not change when a key is written again")
         }),
         Check::violates(STAYS, 3, || {

@@ -19,7 +19,7 @@ use super::{Trial, show_last_step};
 use crate::prelude::*;
 
 /// The state of a node, whether its machine is correct or has a seeded bug.
-pub(crate) type NodeState<M> = State<Variant<M>>;
+pub(crate) type VariantState<M> = State<Variant<M>>;
 
 /// One input of one node, and its result.
 pub(crate) struct Step<'a, M: Machine> {
@@ -27,9 +27,9 @@ pub(crate) struct Step<'a, M: Machine> {
     variant: &'a Variant<M>,
     /// The settings of the node.
     pub(crate) machine: &'a M,
-    pub(crate) before: NodeState<M>,
+    pub(crate) before: VariantState<M>,
     pub(crate) input: Input<Variant<M>>,
-    pub(crate) after: NodeState<M>,
+    pub(crate) after: VariantState<M>,
     /// The messages that the step sends, each with its receiver.
     pub(crate) sent: Vec<(NodeId, M::Message)>,
     pub(crate) events: Vec<M::Event>,
@@ -43,7 +43,7 @@ impl<'a, M: Machine> Step<'a, M> {
     /// Gives an input to a node in which `timers` are set.
     pub(crate) fn take(
         variant: &'a Variant<M>,
-        before: &NodeState<M>,
+        before: &VariantState<M>,
         timers: &[M::Timer],
         input: Input<Variant<M>>,
     ) -> Self {
@@ -99,7 +99,7 @@ pub(crate) struct Inputs<M: Machine> {
     /// subsumption.
     pub(crate) has_messages: bool,
     /// Further inputs to try in a state.
-    pub(crate) extra: fn(&M, &NodeState<M>) -> Vec<Input<Variant<M>>>,
+    pub(crate) extra: fn(&M, &VariantState<M>) -> Vec<Input<Variant<M>>>,
     /// Inputs to try after a step, for situations that only an extra input leads to.
     pub(crate) follow_ups: fn(&Step<'_, M>) -> Vec<Input<Variant<M>>>,
 }
@@ -176,7 +176,7 @@ struct Judge<M: Machine> {
 
 impl<M: Machine> Judge<M> {
     /// The rules that a timer or an extra input breaks at some node.
-    fn broken_by(&self, nodes: &[&Node<Variant<M>>]) -> RuleSet {
+    fn broken_by(&self, nodes: &[&NodeState<Variant<M>>]) -> RuleSet {
         let mut broken = 0;
         for (index, node) in nodes.iter().enumerate() {
             let case = Case {
@@ -213,7 +213,7 @@ impl<M: Machine> Judge<M> {
     fn verdict(
         &self,
         case: Case,
-        node: &Node<Variant<M>>,
+        node: &NodeState<Variant<M>>,
         sent: Option<&Envelope<'_, M::Message>>,
     ) -> RuleSet {
         let Some(state) = node.up() else {

@@ -1,6 +1,6 @@
 //! The crash-stop fault model: a node that crashes never restarts.
 
-use quorate_checker::mutant::Mutation;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine, Outbox, State};
 
 /// The incarnation of a node that has not crashed.

@@ -6,16 +6,16 @@ use quorate_protocols::commit::two_phase_commit::{
     Branches, Call, Commit, Event, Outcome, Timeouts, Writes,
 };
 
+mod bugs;
 mod crash_stop;
 mod history;
-mod mutants;
 mod obsolete;
 pub(crate) mod script;
 pub mod specification;
 
+use bugs::Bug;
 pub(crate) use crash_stop::{ALIVE, CrashStop};
 pub use history::History;
-use mutants::Mutant;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use specification::{Stage, refines};
 
@@ -52,7 +52,7 @@ pub(crate) const UNDER_CUTS: &str = "decides while a cut lasts";
 const ROUNDS: u32 = 24;
 
 type Model = World<Variant<Commit>, History>;
-type Member = Node<Variant<Commit>>;
+type Member = NodeState<Variant<Commit>>;
 
 /// The participants are the first nodes. The coordinator is one of them, or the last node.
 #[derive(Clone, Copy)]
@@ -248,8 +248,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Mo
         .never("fire Retry")
 }
 
-fn mutant(mutant: Mutant, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
-    world(&name_of(mutant), cluster, clients, crashes, &with(mutant))
+fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
+    world(&name_of(bug), cluster, clients, crashes, &with(bug))
 }
 
 /// One transaction, where a node that crashes never restarts. *AC5* is as weak as possible, so that
@@ -277,15 +277,10 @@ pub fn protocol() -> Suite {
         name: "commit",
         summary: "two-phase commit: all or nothing, unless the coordinator stays down",
         worlds: worlds(),
-        mutants: [
-            vote_mutants(),
-            decision_mutants(),
-            lock_mutants(),
-            weakened(),
-        ]
-        .into_iter()
-        .flatten()
-        .collect(),
+        bugs: [vote_bugs(), decision_bugs(), lock_bugs(), weakened()]
+            .into_iter()
+            .flatten()
+            .collect(),
         obligations: obligations(),
     }
 }
@@ -397,76 +392,71 @@ fn conflicts_and_lasting_cuts() -> Vec<Check> {
     ]
 }
 
-fn vote_mutants() -> Vec<Check> {
+fn vote_bugs() -> Vec<Check> {
     vec![
         Check::violates(AC2, 3, || {
-            mutant(Mutant::FirstVoteDecides, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::FirstVoteDecides, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator commits on the first yes")
         }),
         Check::violates(AC2, 2, || {
-            mutant(Mutant::CountsOnlyReachable, TWO, &[&[Transact("A")]], 0).describe(
+            buggy(Bug::CountsOnlyReachable, TWO, &[&[Transact("A")]], 0).describe(
                 "the coordinator commits without the participants that do not vote in time",
             )
         }),
         Check::violates(AC4, 4, || {
-            mutant(Mutant::VoteNotLogged, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::VoteNotLogged, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant votes yes without a durable record")
         }),
         Check::violates(AC1, 9, || {
-            mutant(Mutant::VoteForgotten, TWO, &[&[Transact("A")]], 1)
+            buggy(Bug::VoteForgotten, TWO, &[&[Transact("A")]], 1)
                 .describe("a participant forgets its yes votes in a crash")
         }),
         Check::violates(AC1, 6, || {
-            mutant(Mutant::AbortInDoubt, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::AbortInDoubt, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant aborts after a time-out although it voted yes")
         }),
         Check::violates(AC2, 3, || {
-            mutant(Mutant::CommitInDoubt, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::CommitInDoubt, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant commits after a time-out because it voted yes")
         }),
         Check::violates(AC4, 4, || {
-            mutant(Mutant::PreparesAgain, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::PreparesAgain, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant that has aborted votes again when it is asked again")
         }),
         Check::violates(CALLS_RETURN, 1, || {
-            mutant(Mutant::NoRetries, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::NoRetries, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator sends the request to prepare once, and has no time-out")
         }),
     ]
 }
 
-fn decision_mutants() -> Vec<Check> {
+fn decision_bugs() -> Vec<Check> {
     vec![
         Check::violates(AC1, 8, || {
-            mutant(Mutant::PresumesTooSoon, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::PresumesTooSoon, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator presumes an abort while it still counts votes")
         }),
         Check::violates(AC1, 9, || {
-            mutant(Mutant::InDoubtPeersAbort, THREE, &[&[Transact("A")]], 0).describe(
+            buggy(Bug::InDoubtPeersAbort, THREE, &[&[Transact("A")]], 0).describe(
                 "two participants in doubt abort without the third, which knows the outcome",
             )
         }),
         Check::violates(AC1, 8, || {
-            mutant(Mutant::RefusalNotLogged, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::RefusalNotLogged, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant answers an inquiry with an abort, and votes yes later")
         }),
         Check::violates(AC1, 10, || {
-            mutant(Mutant::RecordNotForced, TWO, &[&[Transact("A")]], 1)
+            buggy(Bug::RecordNotForced, TWO, &[&[Transact("A")]], 1)
                 .describe("the coordinator sends the decision before the commit record is durable")
         }),
         Check::violates(AC1, 10, || {
-            mutant(
-                Mutant::EndAtFirstAcknowledgement,
-                TWO,
-                &[&[Transact("A")]],
-                0,
-            )
-            .named("end-too-early")
-            .describe("the coordinator drops the commit record at the first acknowledgement")
+            buggy(Bug::EndAtFirstAcknowledgement, TWO, &[&[Transact("A")]], 0)
+                .named("end-too-early")
+                .describe("the coordinator drops the commit record at the first acknowledgement")
         }),
         Check::violates(AC2, 8, || {
-            mutant(
-                Mutant::IncarnationForgotten,
+            buggy(
+                Bug::IncarnationForgotten,
                 TWO,
                 &[&[Transact("A"), Transact("B")]],
                 1,
@@ -474,20 +464,20 @@ fn decision_mutants() -> Vec<Check> {
             .describe("a coordinator that restarts uses earlier transaction ids again")
         }),
         Check::violates(RECOVERY, 3, || {
-            mutant(Mutant::DecisionSentOnce, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::DecisionSentOnce, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator sends the decision once, and no participant asks for it")
         }),
         Check::violates(RECOVERY, 3, || {
-            mutant(Mutant::NoInquiry, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::NoInquiry, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant in doubt does not ask for the outcome")
         }),
         Check::violates(RECOVERY, 0, || {
-            mutant(Mutant::RecordNeverEnded, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::RecordNeverEnded, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator keeps a commit record that all have acknowledged")
         }),
         Check::violates(UNDER_CUTS, 2, || {
-            with_lasting_cuts(mutant(
-                Mutant::AsksOnlyTheCoordinator,
+            with_lasting_cuts(buggy(
+                Bug::AsksOnlyTheCoordinator,
                 TWO,
                 &[&[Transact("A")]],
                 0,
@@ -495,7 +485,7 @@ fn decision_mutants() -> Vec<Check> {
             .describe("a participant in doubt does not ask the other participants")
         }),
         Check::violates(TERMINATION, 9, || {
-            mutant(Mutant::NoInquiry, TWO, &[&[Transact("A")]], 1)
+            buggy(Bug::NoInquiry, TWO, &[&[Transact("A")]], 1)
                 .named("in-doubt-for-ever")
                 .describe(
                     "nobody in doubt asks, and the coordinator forgets the transaction in a crash",
@@ -505,11 +495,11 @@ fn decision_mutants() -> Vec<Check> {
     ]
 }
 
-fn lock_mutants() -> Vec<Check> {
+fn lock_bugs() -> Vec<Check> {
     vec![
         Check::violates(AC3, 4, || {
-            mutant(
-                Mutant::AbortByKey,
+            buggy(
+                Bug::AbortByKey,
                 TWO_OF_TWO,
                 &[&[Transact("A")], &[Transact("B")]],
                 0,
@@ -517,8 +507,8 @@ fn lock_mutants() -> Vec<Check> {
             .describe("an abort names a key, and ends whichever transaction holds it")
         }),
         Check::violates(ONE_LOCK, 3, || {
-            mutant(
-                Mutant::LocksNothing,
+            buggy(
+                Bug::LocksNothing,
                 TWO_OF_TWO,
                 &[&[Transact("A")], &[Transact("B")]],
                 0,
@@ -526,8 +516,8 @@ fn lock_mutants() -> Vec<Check> {
             .describe("a participant votes yes although another transaction holds the keys")
         }),
         Check::violates(ONE_ORDER, 8, || {
-            mutant(
-                Mutant::LocksNothing,
+            buggy(
+                Bug::LocksNothing,
                 TWO_OF_TWO,
                 &[&[Transact("A")], &[Transact("B")]],
                 0,
@@ -570,7 +560,7 @@ fn obligations() -> Vec<Obligation> {
             correct("", TWO_OF_TWO, &[&[Transact("A")], &[Transact("B")]], 0)
         }),
         Obligation::obsolete("requests to prepare are obsolete after an abort", || {
-            mutant(Mutant::PreparesAgain, TWO, &[&[Transact("A")]], 0)
+            buggy(Bug::PreparesAgain, TWO, &[&[Transact("A")]], 0)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),

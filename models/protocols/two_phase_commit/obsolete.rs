@@ -6,7 +6,7 @@ use quorate_protocols::commit::two_phase_commit::{
 
 use crate::prelude::*;
 
-type Member = Node<Variant<Commit>>;
+type Member = NodeState<Variant<Commit>>;
 
 fn is_voting(node: &Member, transaction: Transaction) -> bool {
     (node.up()).is_some_and(|state| state.volatile.voting.contains_key(&transaction))

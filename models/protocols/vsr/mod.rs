@@ -1,15 +1,15 @@
 //! Viewstamped Replication, checked through the same interface that a user's own protocol uses.
 
+mod bugs;
 pub mod model;
-mod mutants;
 
 use quorate_checker::calls::{LINEARIZABLE, RETURNS, RETURNS_ONCE};
 use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_protocols::consensus::vsr::ViewChanges;
 
+use bugs::Bug;
 use model::{AGREE, Bounds, PROGRESS, SERVES, SURVIVE, has_majority};
-use mutants::Bug;
 
 const ONE_CALL: Bounds = Bounds {
     replicas: 3,
@@ -136,7 +136,7 @@ pub fn protocol() -> Suite {
     let subsumed = |name, cores, maximal, bounds: Bounds| {
         Check::holds_by_subsumption(cores, maximal, move || bounds.world(name))
     };
-    let mutant = |name, bug: Bug, bounds: Bounds, summary| {
+    let buggy = |name, bug: Bug, bounds: Bounds, summary| {
         move || {
             // No trace may rely on more than f simultaneous failures.
             let world = AnyWorld::from(
@@ -244,11 +244,11 @@ pub fn protocol() -> Suite {
             })
             .deep(),
         ],
-        mutants: vec![
+        bugs: vec![
             Check::violates(
                 SURVIVE,
                 18,
-                mutant(
+                buggy(
                     "recovery-as-published",
                     Bug::NoCrashVectors,
                     two_crashes,
@@ -259,7 +259,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 LINEARIZABLE,
                 15,
-                mutant(
+                buggy(
                     "recovery-as-published-two-calls",
                     Bug::NoCrashVectors,
                     in_turn,
@@ -269,7 +269,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 SURVIVE,
                 13,
-                mutant(
+                buggy(
                     "transfer-as-published",
                     Bug::TruncatesBeforeTransfer,
                     two_views,
@@ -280,7 +280,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 SURVIVE,
                 7,
-                mutant(
+                buggy(
                     "keeps-stale-votes",
                     Bug::KeepsStaleVotes,
                     five,
@@ -291,7 +291,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 SURVIVE,
                 7,
-                mutant(
+                buggy(
                     "disk-lost",
                     Bug::DiskLost,
                     restart,
@@ -301,7 +301,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 SURVIVE,
                 17,
-                mutant(
+                buggy(
                     "nonce-reused",
                     Bug::NonceReused,
                     Bounds {
@@ -314,7 +314,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 AGREE,
                 16,
-                mutant(
+                buggy(
                     "longest-log-wins",
                     Bug::LongestLogWins,
                     conflict,
@@ -324,7 +324,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 SURVIVE,
                 12,
-                mutant(
+                buggy(
                     "starts-view-again",
                     Bug::StartsViewAgain,
                     two_views,
@@ -334,7 +334,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 LINEARIZABLE,
                 11,
-                mutant(
+                buggy(
                     "prepares-in-view-change",
                     Bug::PreparesInViewChange,
                     view_change,
@@ -344,7 +344,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 LINEARIZABLE,
                 8,
-                mutant(
+                buggy(
                     "no-client-table",
                     Bug::NoClientTable,
                     normal,
@@ -354,7 +354,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 RETURNS_ONCE,
                 4,
-                mutant(
+                buggy(
                     "answers-twice",
                     Bug::AnswersTwice,
                     normal,
@@ -364,7 +364,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 PROGRESS,
                 0,
-                mutant(
+                buggy(
                     "no-view-change",
                     Bug::NoViewChange,
                     normal,
@@ -374,7 +374,7 @@ pub fn protocol() -> Suite {
             Check::violates(
                 PROGRESS,
                 1,
-                mutant(
+                buggy(
                     "no-state-transfer",
                     Bug::NoStateTransfer,
                     normal,

@@ -3,11 +3,11 @@
 
 use quorate_checker::action::Cut;
 use quorate_checker::calls::Calls;
-use quorate_checker::mutant::Variant;
 use quorate_checker::prelude::*;
-use quorate_checker::state::{Envelope, Node, Snapshot, nobody_waits};
+use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
+use quorate_checker::variant::Variant;
 use quorate_machine::protocol::Member;
-use quorate_protocols::consensus::vsr::{Memory, Message, Timeouts, Timer, ViewChanges, Vsr};
+use quorate_protocols::consensus::vsr::{Message, Timeouts, Timer, ViewChanges, Volatile, Vsr};
 use quorate_protocols::values::kv::Operation;
 
 /// Of any two replicas, one has executed a prefix of what the other has.
@@ -125,7 +125,7 @@ impl Bounds {
             |world, cut| working_view(world, cut).is_some(),
             |recovery, cut| {
                 let contacts = cut.well_connected(all);
-                let is_served = move |nodes: &[&Node<Replica>]| {
+                let is_served = move |nodes: &[&NodeState<Replica>]| {
                     memories(nodes)
                         .all(|(id, it)| !contacts.contains(NodeId(id)) || it.calls.is_empty())
                 };
@@ -148,7 +148,7 @@ impl Bounds {
 fn working_view(world: &Snapshot<'_, Replica, Calls<Vsr>>, cut: &Cut) -> Option<u64> {
     let all = NodeSet::first(world.nodes().count());
     let memories = || world.running().map(|(id, state)| (id, &state.volatile));
-    let mut primaries = memories().filter(|(id, Memory { view, log, .. })| {
+    let mut primaries = memories().filter(|(id, Volatile { view, log, .. })| {
         let mut connected = memories().filter(|(other, _)| cut.connects(*id, *other));
         view % all.len() as u64 == id.0
             && cut.with_majority(all).contains(*id)
@@ -156,26 +156,26 @@ fn working_view(world: &Snapshot<'_, Replica, Calls<Vsr>>, cut: &Cut) -> Option<
             && connected
                 .all(|(_, it)| it.is_normal_in(*view) && it.log == *log && it.calls.is_empty())
     });
-    primaries.next().map(|(_, memory)| memory.view)
+    primaries.next().map(|(_, volatile)| volatile.view)
 }
 
-fn memories<'a>(nodes: &[&'a Node<Replica>]) -> impl Iterator<Item = (u64, &'a Memory)> {
+fn memories<'a>(nodes: &[&'a NodeState<Replica>]) -> impl Iterator<Item = (u64, &'a Volatile)> {
     (0..)
         .zip(nodes)
         .filter_map(|(id, node)| Some((id, &node.up()?.volatile)))
 }
 
 /// True if the log of `holder` begins with all that `other` has executed.
-fn holds(holder: &Memory, other: &Memory) -> bool {
+fn holds(holder: &Volatile, other: &Volatile) -> bool {
     holder.log.requests.shared_prefix(&other.log.requests) >= other.log.commit
 }
 
-fn agree(nodes: &[&Node<Replica>]) -> bool {
-    let furthest = memories(nodes).max_by_key(|(_, memory)| memory.log.commit);
+fn agree(nodes: &[&NodeState<Replica>]) -> bool {
+    let furthest = memories(nodes).max_by_key(|(_, volatile)| volatile.log.commit);
     furthest.is_none_or(|(_, furthest)| memories(nodes).all(|(_, other)| holds(furthest, other)))
 }
 
-fn survive(nodes: &[&Node<Replica>]) -> bool {
+fn survive(nodes: &[&NodeState<Replica>]) -> bool {
     memories(nodes).all(|(id, one)| {
         let leads = one.is_normal_in(one.view) && one.view % nodes.len() as u64 == id;
         !leads
@@ -197,7 +197,7 @@ pub fn has_majority(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
 fn is_settled(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
     let memories = || world.running().map(|(id, state)| (id, &state.volatile));
     nobody_waits(world.clients)
-        && memories().any(|(id, Memory { view, log, .. })| {
+        && memories().any(|(id, Volatile { view, log, .. })| {
             view % world.nodes().count() as u64 == id.0
                 && log.commit == log.requests.len()
                 && memories().all(|(_, other)| other.is_normal_in(*view) && other.log == *log)
@@ -206,8 +206,12 @@ fn is_settled(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
 
 /// True if the receiver has no further use for a message. Few messages are obsolete for a receiver
 /// that can crash, because a crash makes it forget its view.
-fn is_obsolete(sent: &Envelope<'_, Message>, node: &Node<Replica>, can_crash: NodeSet) -> bool {
-    let unless = |waits: &dyn Fn(u64, &Memory) -> bool| {
+fn is_obsolete(
+    sent: &Envelope<'_, Message>,
+    node: &NodeState<Replica>,
+    can_crash: NodeSet,
+) -> bool {
+    let unless = |waits: &dyn Fn(u64, &Volatile) -> bool| {
         !node
             .up()
             .is_some_and(|state| waits(state.durable.boots, &state.volatile))

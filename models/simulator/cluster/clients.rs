@@ -11,8 +11,8 @@ use quorate_server::served::{Answer, Command, Served};
 
 use super::faults::random_duration;
 use super::{
-    ANTI_ENTROPY, CLIENT_TIMEOUT, COUNTER, Connection, Event, FAILOVER_MAX, FAULT_PHASE, Guarantee,
-    KEYS, Mutant, PendingCall, Phase, RECOVERY_MAX, SERVICE, Simulation, Violation, guarantee,
+    ANTI_ENTROPY, Bug, CLIENT_TIMEOUT, COUNTER, Connection, Event, FAILOVER_MAX, FAULT_PHASE,
+    Guarantee, KEYS, PendingCall, Phase, RECOVERY_MAX, SERVICE, Simulation, Violation, guarantee,
 };
 use crate::history::{Effect, effect, operation};
 
@@ -368,10 +368,10 @@ impl<M: Served> Simulation<M> {
         };
         let node = self.clients[client].node;
         self.log(|| format!("c{client} at n{node}: {:?} -> {effect:?}", pending.command));
-        let effect = match (effect, self.plan.mutant) {
+        let effect = match (effect, self.plan.bug) {
             (Effect::Unknown, _) if pending.command.is_read() => Effect::Nothing,
-            (Effect::Unknown, Some(Mutant::UnknownReportedAsFailed)) => Effect::Nothing,
-            (Effect::Unknown, Some(Mutant::BlindRetry)) if self.has_faults() => {
+            (Effect::Unknown, Some(Bug::UnknownReportedAsFailed)) => Effect::Nothing,
+            (Effect::Unknown, Some(Bug::BlindRetry)) if self.has_faults() => {
                 self.disconnect(client);
                 self.clients[client].node = self.rng.usize(..self.nodes.len());
                 return self.retry(client, pending);

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use fastrand::Rng;
 use quorate_runtime::journal::{FileName, Storage};
 
-use super::Mutant;
+use super::Bug;
 
 /// The bytes that a disk writes atomically.
 const SECTOR: usize = 512;
@@ -24,7 +24,7 @@ struct Content {
     pending: Vec<Change>,
     next_write_fails: bool,
     lost_bytes: u64,
-    mutant: Option<Mutant>,
+    bug: Option<Bug>,
 }
 
 #[derive(Clone, Debug)]
@@ -118,15 +118,15 @@ pub(super) struct SimulatedDisk(Rc<RefCell<Content>>);
 
 impl SimulatedDisk {
     /// An empty disk.
-    pub(super) fn new(mutant: Option<Mutant>) -> Self {
+    pub(super) fn new(bug: Option<Bug>) -> Self {
         let disk = Self::default();
-        disk.0.borrow_mut().mutant = mutant;
+        disk.0.borrow_mut().bug = bug;
         disk
     }
 
     /// Ends the flush in progress.
     pub(super) fn complete(&self) {
-        if self.0.borrow().mutant != Some(Mutant::NoFlush) {
+        if self.0.borrow().bug != Some(Bug::NoFlush) {
             self.write_all();
         }
     }
@@ -150,7 +150,7 @@ impl SimulatedDisk {
         let mut content = self.0.borrow_mut();
         let mut begun = std::mem::take(&mut content.pending);
         begun.truncate(rng.usize(..=begun.len()));
-        let never_flushes = content.mutant == Some(Mutant::NoFlush);
+        let never_flushes = content.bug == Some(Bug::NoFlush);
         let is_flush = |change: &Change| matches!(change, Change::Sync) && !never_flushes;
         let flushed = begun.iter().rposition(is_flush).unwrap_or(0);
         // Torn writes keep no sector (0), every sector (1), or a random subset of their sectors.
@@ -283,7 +283,7 @@ impl Storage for SimulatedDisk {
             // This is the first file of a new node. Nothing depends on it yet, so a crash during
             // its creation need not be simulated.
             self.0.borrow_mut().apply(Change::Create { name, content });
-        } else if self.0.borrow().mutant == Some(Mutant::RenameBeforeFlush) {
+        } else if self.0.borrow().bug == Some(Bug::RenameBeforeFlush) {
             // The name is durable before the content is.
             let zeros = vec![0; content.len()];
             self.0.borrow_mut().apply(Change::Create {

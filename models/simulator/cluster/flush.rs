@@ -6,7 +6,7 @@ use quorate_machine::{Machine, Output, Sealed};
 use quorate_runtime::journal::{CommitQueue, Flush, PendingBatch, write_group};
 use quorate_runtime::journal::{Journal, JournalError, Snapshot};
 
-use super::Mutant;
+use super::Bug;
 use super::disk::SimulatedDisk;
 
 /// A journal on a simulated disk, and the batches that wait for it.
@@ -22,14 +22,14 @@ pub(super) struct SimulatedFlush<M: Machine> {
     failure: Option<JournalError>,
     submitted: usize,
     previous: Option<M::Durable>,
-    mutant: Option<Mutant>,
+    bug: Option<Bug>,
 }
 
 impl<M: Machine> SimulatedFlush<M> {
     pub(super) fn new(
         journal: Journal<SimulatedDisk>,
         disk: SimulatedDisk,
-        mutant: Option<Mutant>,
+        bug: Option<Bug>,
     ) -> Self {
         Self {
             journal,
@@ -41,7 +41,7 @@ impl<M: Machine> SimulatedFlush<M> {
             failure: None,
             submitted: 0,
             previous: None,
-            mutant,
+            bug,
         }
     }
 
@@ -94,24 +94,21 @@ impl<M: Machine> SimulatedFlush<M> {
 
     /// True if a seeded bug lets some outputs leave before they are durable.
     pub(super) fn sends_early(&self) -> bool {
-        matches!(
-            self.mutant,
-            Some(Mutant::SendBeforeFlush | Mutant::ReplyBeforeFlush)
-        )
+        matches!(self.bug, Some(Bug::SendBeforeFlush | Bug::ReplyBeforeFlush))
     }
 
     fn leaves_early(&self, output: &Output<M>) -> bool {
-        self.mutant == Some(Mutant::SendBeforeFlush)
-            || self.mutant == Some(Mutant::ReplyBeforeFlush) && matches!(output, Output::Event(_))
+        self.bug == Some(Bug::SendBeforeFlush)
+            || self.bug == Some(Bug::ReplyBeforeFlush) && matches!(output, Output::Event(_))
     }
 }
 
 impl<M: Machine> Flush<M> for SimulatedFlush<M> {
     fn submit(&mut self, sealed: Sealed<M>, durable: &M::Durable) -> Result<(), JournalError> {
         self.submitted += 1;
-        let is_skipped = match self.mutant {
-            Some(Mutant::BootForgotten) => self.submitted == 1,
-            Some(Mutant::FailureIgnored) => self.failure.is_some(),
+        let is_skipped = match self.bug {
+            Some(Bug::BootForgotten) => self.submitted == 1,
+            Some(Bug::FailureIgnored) => self.failure.is_some(),
             Some(_) | None => false,
         };
         if is_skipped {
@@ -120,8 +117,8 @@ impl<M: Machine> Flush<M> for SimulatedFlush<M> {
             return Ok(());
         }
         let previous = self.previous.replace(durable.clone());
-        let snapshot = match (self.mutant, &previous) {
-            (Some(Mutant::StaleSnapshot), Some(previous)) => previous,
+        let snapshot = match (self.bug, &previous) {
+            (Some(Bug::StaleSnapshot), Some(previous)) => previous,
             (Some(_) | None, _) => durable,
         };
         let needs_snapshot = self.journal.needs_snapshot();
@@ -131,7 +128,7 @@ impl<M: Machine> Flush<M> for SimulatedFlush<M> {
     }
 
     fn finished(&mut self) -> Result<Vec<Output<M>>, JournalError> {
-        if self.mutant != Some(Mutant::FailureIgnored)
+        if self.bug != Some(Bug::FailureIgnored)
             && let Some(error) = self.failure.take()
         {
             return Err(error);

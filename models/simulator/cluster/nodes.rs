@@ -22,7 +22,7 @@ use super::disk::SimulatedDisk;
 use super::faults::{Fault, chance, random_duration};
 use super::flush::SimulatedFlush;
 use super::network::{SimulatedSocket, correct_checksum, flip_bit, readdress};
-use super::{ALONE, Event, Mutant, Phase, Running, Simulation, Violation, address, id};
+use super::{ALONE, Bug, Event, Phase, Running, Simulation, Violation, address, id};
 use crate::lasting_cuts::dispensable;
 
 /// The longest time for which a member runs alone before the others start.
@@ -62,7 +62,7 @@ impl<M: Served> Simulation<M> {
         }
         state.boots += 1;
         let boots = state.boots;
-        if boots > 1 && self.plan.mutant == Some(Mutant::NoJournal) {
+        if boots > 1 && self.plan.bug == Some(Bug::NoJournal) {
             state.disk.erase();
         }
         match self.open_journal(node) {
@@ -79,7 +79,7 @@ impl<M: Served> Simulation<M> {
                 path,
             }) if self.nodes[node].bit_flipped => {
                 let name = path.file_name().and_then(|name| name.to_str());
-                if self.plan.mutant == Some(Mutant::DamageCut)
+                if self.plan.bug == Some(Bug::DamageCut)
                     && let Some(name) = name.and_then(FileName::parse)
                 {
                     self.nodes[node].disk.truncate(name, offset);
@@ -142,12 +142,12 @@ impl<M: Served> Simulation<M> {
         let socket = SimulatedSocket::default();
         // A disk without any boot counts as new, and gets a fresh incarnation from the clock.
         let is_new = durable == M::Durable::default();
-        let mutant = (self.plan.mutant).filter(|it| !is_new || *it != Mutant::BootForgotten);
+        let bug = (self.plan.bug).filter(|it| !is_new || *it != Bug::BootForgotten);
         let seed = fingerprint(&(self.plan.seed, self.nodes[node].boots));
         let mut transport = Transport::with_socket(socket, &identity, members, seed);
         // A quarter of the runs send everything in sessions, as served members do. The others send
         // short messages as plain datagrams, whose checks some seeded bugs switch off.
-        if self.plan.mutant.is_none() && self.plan.seed % 4 == 3 {
+        if self.plan.bug.is_none() && self.plan.seed % 4 == 3 {
             let key = |node: NodeId| SecretKey::from_seed(&[node.0.to_le_bytes()[0]; 32]);
             let public = self
                 .cluster
@@ -158,13 +158,13 @@ impl<M: Served> Simulation<M> {
         }
         let io = Io {
             transport,
-            flush: SimulatedFlush::new(journal, disk, mutant),
+            flush: SimulatedFlush::new(journal, disk, bug),
             recorder: self.recorder(node).map_err(Stop::Recording)?,
         };
         let seeds = Seeds {
             timer_delays: self.rng.u64(..),
-            client_ids: match self.plan.mutant {
-                Some(Mutant::ClientIdsReused) => 1_000 * node as u64,
+            client_ids: match self.plan.bug {
+                Some(Bug::ClientIdsReused) => 1_000 * node as u64,
                 Some(_) | None => self.rng.u64(..),
             },
         };
@@ -298,14 +298,14 @@ impl<M: Served> Simulation<M> {
             if chance(&mut self.rng, self.rates.corruption) {
                 self.tally.count("datagrams corrupted");
                 flip_bit(&mut datagram, self.rng.usize(..));
-                if self.plan.mutant == Some(Mutant::ChecksumUnchecked) {
+                if self.plan.bug == Some(Bug::ChecksumUnchecked) {
                     correct_checksum(&mut datagram);
                 }
             }
             if chance(&mut self.rng, self.rates.misrouting) {
                 self.tally.count("datagrams misrouted");
                 to = self.rng.usize(..self.nodes.len());
-                if self.plan.mutant == Some(Mutant::ReceiverUnchecked) {
+                if self.plan.bug == Some(Bug::ReceiverUnchecked) {
                     readdress(&mut datagram, to as u64);
                 }
             }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use clap::ValueEnum as _;
 use quorate_server::configuration::ServedProtocol;
 
-use super::{Mutant, Plan, Tally, Violation, run};
+use super::{Bug, Plan, Tally, Violation, run};
 
 /// The results of a protocol's runs.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub struct Report {
 }
 
 /// Runs a protocol's cluster once for each seed.
-pub fn run_seeds(protocol: ServedProtocol, seeds: Range<u64>, mutant: Option<Mutant>) -> Report {
+pub fn run_seeds(protocol: ServedProtocol, seeds: Range<u64>, bug: Option<Bug>) -> Report {
     let mut report = Report {
         runs: 0,
         violations: Vec::new(),
@@ -30,7 +30,7 @@ pub fn run_seeds(protocol: ServedProtocol, seeds: Range<u64>, mutant: Option<Mut
         let outcome = run(Plan {
             protocol,
             seed,
-            mutant,
+            bug,
             log: false,
         });
         report.runs += 1;
@@ -42,18 +42,18 @@ pub fn run_seeds(protocol: ServedProtocol, seeds: Range<u64>, mutant: Option<Mut
 }
 
 /// The number of seeds that catch each seeded bug, by protocol, as a Markdown table.
-pub fn mutant_table(protocols: &[ServedProtocol], seeds: &Range<u64>) -> String {
-    let mut text = "| mutant | seeded bug |".to_owned();
+pub fn bug_table(protocols: &[ServedProtocol], seeds: &Range<u64>) -> String {
+    let mut text = "| bug | seeded bug |".to_owned();
     for protocol in protocols {
         let _ = write!(text, " {} |", protocol.name());
     }
     text.push_str("\n|---|---|");
     text.push_str(&"---:|".repeat(protocols.len()));
     text.push('\n');
-    for mutant in Mutant::value_variants() {
-        let _ = write!(text, "| `{}` | {} |", mutant.name(), mutant.summary());
+    for bug in Bug::value_variants() {
+        let _ = write!(text, "| `{}` | {} |", bug.name(), bug.summary());
         for protocol in protocols {
-            let report = run_seeds(*protocol, seeds.clone(), Some(*mutant));
+            let report = run_seeds(*protocol, seeds.clone(), Some(*bug));
             let _ = write!(text, " {} |", report.violations.len());
         }
         text.push('\n');

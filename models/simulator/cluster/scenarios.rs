@@ -79,7 +79,7 @@ impl Scenario {
         let plan = |protocol| Plan {
             protocol,
             seed,
-            mutant: None,
+            bug: None,
             log,
         };
         let raft = |size| cluster(plan(ServedProtocol::Raft), size, &[]);

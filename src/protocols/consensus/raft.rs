@@ -132,7 +132,7 @@ pub use log::{Command, Entry, Index, Log, Position, Term};
 pub use membership::{CurrentMembership, MemberChange, Membership};
 pub use message::{Message, Rest};
 pub use reading::{Lease, Read};
-pub use replicated::{COMMAND_BYTES_MAX, InvalidTimeouts, Memory, Replicated};
+pub use replicated::{COMMAND_BYTES_MAX, InvalidTimeouts, Replicated, ReplicatedVolatile};
 pub use settings::{
     ELECTION_MIN_MS, Elections, FirstEntry, Flow, Leadership, MemberChanges, Reads, Snapshots,
     Timeouts,

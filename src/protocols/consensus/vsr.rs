@@ -147,7 +147,7 @@ state! {
 
     /// The only durable state: the number of times this node has booted.
     #[derive(Default)]
-    pub struct Disk { pub boots: u64 }
+    pub struct Durable { pub boots: u64 }
 
     #[derive(Default)]
     pub enum Status {
@@ -163,7 +163,7 @@ state! {
 
     /// The state of a replica, all of which is lost in a crash.
     #[derive(Default)]
-    pub struct Memory {
+    pub struct Volatile {
         pub status: Status,
         pub view: u64,
         /// The latest view in which the status was normal.
@@ -229,27 +229,27 @@ impl Protocol for Vsr {
     type Reply = Reply;
     type Message = Message;
     type Timer = Timer;
-    type Disk = Disk;
-    type Memory = Memory;
+    type Durable = Durable;
+    type Volatile = Volatile;
 
     const VERSION: u32 = 2;
 
     fn on_start(&self, node: &mut Replica) {
-        node.disk.boots = node.disk.boots.saturating_add(1);
+        node.durable.boots = node.durable.boots.saturating_add(1);
         node.set_timer(Timer::Resend);
         // At the first boot there is nothing to recover, so start in view 0 with an empty log.
-        if node.disk.boots == 1 {
+        if node.durable.boots == 1 {
             return enter_view(node, 0, Log::default());
         }
         let responses = BTreeMap::new();
-        node.memory.status = Status::Recovering { responses };
-        node.memory.crashes.insert(node.id, node.disk.boots);
+        node.volatile.status = Status::Recovering { responses };
+        node.volatile.crashes.insert(node.id, node.durable.boots);
         resend(node);
     }
 
     fn on_call(&self, node: &mut Replica, id: CallId, operation: Operation) {
-        node.memory.calls.push_back((id, operation));
-        if node.memory.calls.len() == 1 {
+        node.volatile.calls.push_back((id, operation));
+        if node.volatile.calls.len() == 1 {
             send_request(node);
         }
     }
@@ -264,7 +264,7 @@ impl Protocol for Vsr {
                 log,
             } => on_response(node, from, view, nonce, crashes, log),
             // §4.3: a recovering replica has forgotten what it promised, so it must not take part.
-            _ if node.memory.is_recovering() => {}
+            _ if node.volatile.is_recovering() => {}
             Message::Request(request) => on_request(node, request),
             Message::Prepare {
                 view,
@@ -289,7 +289,7 @@ impl Protocol for Vsr {
                 last_normal,
                 log,
             } => on_do_view_change(node, from, view, last_normal, log),
-            Message::StartView { view, log } if node.memory.is_before(view) => {
+            Message::StartView { view, log } if node.volatile.is_before(view) => {
                 enter_view(node, view, log);
             }
             Message::StartView { .. } => {}
@@ -307,7 +307,7 @@ impl Protocol for Vsr {
                 resend(node);
             }
             (Timer::Timeout, ViewChanges::OnTimeout) => {
-                start_view_change(node, node.memory.view.saturating_add(1));
+                start_view_change(node, node.volatile.view.saturating_add(1));
             }
             (Timer::Timeout, ViewChanges::ByMajority) => suspect(node),
         }
@@ -328,7 +328,7 @@ impl Protocol for Vsr {
     }
 }
 
-impl Memory {
+impl Volatile {
     pub fn is_recovering(&self) -> bool {
         matches!(self.status, Status::Recovering { .. })
     }
@@ -348,7 +348,7 @@ fn primary(node: &Replica, view: u64) -> NodeId {
 }
 
 fn leads(node: &Replica) -> bool {
-    node.memory.status == Status::Normal && primary(node, node.memory.view) == node.id
+    node.volatile.status == Status::Normal && primary(node, node.volatile.view) == node.id
 }
 
 /// Sends a message, or handles it at once if it is for this node.
@@ -363,8 +363,8 @@ fn deliver(node: &mut Replica, to: NodeId, message: Message) {
 
 fn resend(node: &mut Replica) {
     node.set_timer(Timer::Resend);
-    if node.memory.is_recovering() {
-        let nonce = node.disk.boots;
+    if node.volatile.is_recovering() {
+        let nonce = node.durable.boots;
         node.broadcast(Message::Recovery { nonce });
     } else if leads(node) {
         send_prepare_or_commit(node);
@@ -376,10 +376,10 @@ fn resend(node: &mut Replica) {
 
 /// Sends the outstanding request to all replicas, since any may be the primary by now.
 fn send_request(node: &mut Replica) {
-    if let Some((_, operation)) = node.memory.calls.front() {
+    if let Some((_, operation)) = node.volatile.calls.front() {
         let request = Message::Request(Request {
             client: node.id,
-            number: (node.disk.boots, node.memory.answered),
+            number: (node.durable.boots, node.volatile.answered),
             operation: operation.clone(),
         });
         node.broadcast(request.clone());
@@ -388,11 +388,11 @@ fn send_request(node: &mut Replica) {
 }
 
 fn on_reply(node: &mut Replica, number: RequestNumber, reply: Reply) {
-    if number == (node.disk.boots, node.memory.answered)
-        && let Some((id, _)) = node.memory.calls.pop_front()
+    if number == (node.durable.boots, node.volatile.answered)
+        && let Some((id, _)) = node.volatile.calls.pop_front()
     {
         node.reply(id, reply);
-        node.memory.answered += 1;
+        node.volatile.answered += 1;
         send_request(node);
     }
 }
@@ -402,18 +402,18 @@ fn on_reply(node: &mut Replica, number: RequestNumber, reply: Reply) {
 fn on_request(node: &mut Replica, request: Request) {
     // Unlike the paper's client table, this one holds only executed requests, which no view change
     // can undo. Duplicates of uncommitted requests are found in the log instead.
-    let log = &node.memory.log;
+    let log = &node.volatile.log;
     let covers = |other: &Request| other.client == request.client && other.number >= request.number;
     if !leads(node) || log.requests.suffix(log.commit).any(covers) {
         return;
     }
-    match node.memory.client_table.get(&request.client).cloned() {
+    match node.volatile.client_table.get(&request.client).cloned() {
         Some((number, _)) if number > request.number => {}
         Some((number, reply)) if number == request.number => {
             deliver(node, request.client, Message::Reply { number, reply });
         }
         _ => {
-            node.memory.log.requests.push(request);
+            node.volatile.log.requests.push(request);
             send_prepare_or_commit(node);
             commit_prepared(node); // With a single replica, there is no backup to wait for.
         }
@@ -421,7 +421,7 @@ fn on_request(node: &mut Replica, request: Request) {
 }
 
 fn send_prepare_or_commit(node: &mut Replica) {
-    let Memory { view, ref log, .. } = node.memory;
+    let Volatile { view, ref log, .. } = node.volatile;
     let (op, commit) = (log.requests.len(), log.commit);
     node.broadcast(match log.requests.last().cloned() {
         Some(request) if commit < op => Message::Prepare {
@@ -435,8 +435,8 @@ fn send_prepare_or_commit(node: &mut Replica) {
 }
 
 fn on_prepare(node: &mut Replica, view: u64, op: usize, commit: usize, request: Request) {
-    if node.memory.is_normal_in(view) && op == node.memory.log.requests.len() + 1 {
-        node.memory.log.requests.push(request);
+    if node.volatile.is_normal_in(view) && op == node.volatile.log.requests.len() + 1 {
+        node.volatile.log.requests.push(request);
     }
     follow(node, view, op, commit);
 }
@@ -444,14 +444,14 @@ fn on_prepare(node: &mut Replica, view: u64, op: usize, commit: usize, request: 
 /// Handles a message from the primary of `view`, whose op-number is `op` and whose commit-number is
 /// `commit`. Executes and acknowledges operations, or asks for those that are missing.
 fn follow(node: &mut Replica, view: u64, op: usize, commit: usize) {
-    if view < node.memory.view {
+    if view < node.volatile.view {
         return;
     }
     node.set_timer(Timer::Timeout);
-    node.memory.suspecting = NodeSet::EMPTY;
-    if node.memory.is_before(view) || node.memory.log.requests.len() < op {
+    node.volatile.suspecting = NodeSet::EMPTY;
+    if node.volatile.is_before(view) || node.volatile.log.requests.len() < op {
         // The paper truncates the log here, which can lose committed operations.
-        let after = node.memory.log.commit;
+        let after = node.volatile.log.commit;
         return node.send(primary(node, view), Message::GetState { view, after });
     }
     execute(node, commit);
@@ -461,8 +461,8 @@ fn follow(node: &mut Replica, view: u64, op: usize, commit: usize) {
 }
 
 fn on_prepare_ok(node: &mut Replica, from: NodeId, view: u64, op: usize) {
-    if node.memory.is_normal_in(view) {
-        let known = node.memory.prepared.entry(from).or_default();
+    if node.volatile.is_normal_in(view) {
+        let known = node.volatile.prepared.entry(from).or_default();
         *known = op.max(*known);
         commit_prepared(node);
     }
@@ -470,7 +470,7 @@ fn on_prepare_ok(node: &mut Replica, from: NodeId, view: u64, op: usize) {
 
 /// Commits the operations that f backups have prepared.
 fn commit_prepared(node: &mut Replica) {
-    let Memory { log, prepared, .. } = &mut node.memory;
+    let Volatile { log, prepared, .. } = &mut node.volatile;
     let copies = |op: &usize| 1 + prepared.values().filter(|other| *other >= op).count();
     let commit = (log.commit..=log.requests.len())
         .rfind(|op| copies(op) >= node.members.majority())
@@ -480,14 +480,14 @@ fn commit_prepared(node: &mut Replica) {
 }
 
 fn execute(node: &mut Replica, commit: usize) {
-    while let Memory { log, store, .. } = &mut node.memory
+    while let Volatile { log, store, .. } = &mut node.volatile
         && log.commit < commit
         && let Some(request) = log.requests.get(log.commit)
     {
         let Request { client, number, .. } = *request;
         let reply = request.operation.execute(store);
         log.commit += 1;
-        (node.memory.client_table).insert(client, (number, reply.clone()));
+        (node.volatile.client_table).insert(client, (number, reply.clone()));
         if leads(node) {
             deliver(node, client, Message::Reply { number, reply });
         }
@@ -499,31 +499,31 @@ fn execute(node: &mut Replica, commit: usize) {
 /// Tells the other replicas that this one has timed out. The replica stays in its view, since the
 /// fault may be its own.
 fn suspect(node: &mut Replica) {
-    let view = node.memory.view;
+    let view = node.volatile.view;
     node.set_timer(Timer::Timeout);
-    if let Status::ViewChange { .. } = node.memory.status {
+    if let Status::ViewChange { .. } = node.volatile.status {
         // This replica cannot return to the earlier view, so the others must learn of this one.
-        let crashes = node.memory.crashes.clone();
+        let crashes = node.volatile.crashes.clone();
         node.broadcast(Message::StartViewChange { view, crashes });
     }
-    node.memory.suspecting.insert(node.id);
+    node.volatile.suspecting.insert(node.id);
     node.broadcast(Message::Suspect { view });
 }
 
 fn on_suspect(node: &mut Replica, from: NodeId, view: u64) {
     // A replica that still hears from its primary does not help to depose that primary.
-    if node.memory.suspecting.is_empty() {
+    if node.volatile.suspecting.is_empty() {
         return;
     }
-    node.memory.suspecting.insert(from);
-    if node.memory.suspecting.len() >= node.members.majority() {
-        start_view_change(node, view.max(node.memory.view).saturating_add(1));
+    node.volatile.suspecting.insert(from);
+    if node.volatile.suspecting.len() >= node.members.majority() {
+        start_view_change(node, view.max(node.volatile.view).saturating_add(1));
     }
 }
 
 fn on_following(node: &mut Replica, from: NodeId, view: u64) {
-    if leads(node) && view == node.memory.view {
-        node.memory.following.insert(from);
+    if leads(node) && view == node.volatile.view {
+        node.volatile.following.insert(from);
     }
 }
 
@@ -531,16 +531,16 @@ fn on_following(node: &mut Replica, from: NodeId, view: u64) {
 /// reports from a majority gives up its view. Otherwise, the heartbeats of a primary that can send
 /// but not receive would keep the backups from ever timing out.
 fn check_quorum(node: &mut Replica) {
-    let view = node.memory.view;
+    let view = node.volatile.view;
     if !leads(node) {
-        if node.memory.is_normal_in(view) && node.memory.suspecting.is_empty() {
+        if node.volatile.is_normal_in(view) && node.volatile.suspecting.is_empty() {
             node.send(primary(node, view), Message::Following { view });
         }
-    } else if node.memory.following.len() + 1 >= node.members.majority() {
-        node.memory.following = NodeSet::EMPTY;
-        node.memory.unanswered_heartbeats = 0;
-    } else if node.memory.unanswered_heartbeats < UNANSWERED_HEARTBEATS_MAX {
-        node.memory.unanswered_heartbeats += 1;
+    } else if node.volatile.following.len() + 1 >= node.members.majority() {
+        node.volatile.following = NodeSet::EMPTY;
+        node.volatile.unanswered_heartbeats = 0;
+    } else if node.volatile.unanswered_heartbeats < UNANSWERED_HEARTBEATS_MAX {
+        node.volatile.unanswered_heartbeats += 1;
     } else {
         start_view_change(node, view.saturating_add(1));
     }
@@ -549,28 +549,28 @@ fn check_quorum(node: &mut Replica) {
 // View change (§4.2).
 
 fn start_view_change(node: &mut Replica, view: u64) {
-    if view > node.memory.view {
+    if view > node.volatile.view {
         let (started, logs) = (node.id.into(), BTreeMap::new());
-        node.memory.status = Status::ViewChange { started, logs };
-        node.memory.view = view;
-        node.memory.suspecting = NodeSet::EMPTY;
-        let crashes = node.memory.crashes.clone();
+        node.volatile.status = Status::ViewChange { started, logs };
+        node.volatile.view = view;
+        node.volatile.suspecting = NodeSet::EMPTY;
+        let crashes = node.volatile.crashes.clone();
         node.broadcast(Message::StartViewChange { view, crashes });
         node.set_timer(Timer::Timeout);
     }
 }
 
 fn on_start_view_change(node: &mut Replica, from: NodeId, view: u64, crashes: CrashVector) {
-    if !node.memory.is_before(view) || !merge_crashes(&mut node.memory, from, crashes) {
+    if !node.volatile.is_before(view) || !merge_crashes(&mut node.volatile, from, crashes) {
         return;
     }
     start_view_change(node, view);
-    if let Status::ViewChange { started, .. } = &mut node.memory.status
+    if let Status::ViewChange { started, .. } = &mut node.volatile.status
         && started.len() < node.members.majority()
         && started.insert(from)
         && started.len() == node.members.majority()
     {
-        let (last_normal, log) = (node.memory.last_normal, node.memory.log.clone());
+        let (last_normal, log) = (node.volatile.last_normal, node.volatile.log.clone());
         let message = Message::DoViewChange {
             view,
             last_normal,
@@ -582,8 +582,8 @@ fn on_start_view_change(node: &mut Replica, from: NodeId, view: u64, crashes: Cr
 
 fn on_do_view_change(node: &mut Replica, from: NodeId, view: u64, last_normal: u64, log: Log) {
     start_view_change(node, view);
-    if view == node.memory.view
-        && let Status::ViewChange { logs, .. } = &mut node.memory.status
+    if view == node.volatile.view
+        && let Status::ViewChange { logs, .. } = &mut node.volatile.status
     {
         logs.insert(from, (last_normal, log));
         // §4.2: adopt the log with the latest normal view, and among those the longest.
@@ -605,33 +605,33 @@ fn on_do_view_change(node: &mut Replica, from: NodeId, view: u64, last_normal: u
 /// Resumes normal operation in `view` with the given log. This ends a view change, a state transfer
 /// or a recovery.
 fn enter_view(node: &mut Replica, view: u64, log: Log) {
-    let memory = &mut node.memory;
-    (memory.status, memory.view, memory.last_normal) = (Status::Normal, view, view);
-    memory.log.requests = log.requests;
-    memory.prepared.clear();
-    memory.suspecting = NodeSet::EMPTY;
-    memory.following = NodeSet::EMPTY;
-    memory.unanswered_heartbeats = 0;
+    let volatile = &mut node.volatile;
+    (volatile.status, volatile.view, volatile.last_normal) = (Status::Normal, view, view);
+    volatile.log.requests = log.requests;
+    volatile.prepared.clear();
+    volatile.suspecting = NodeSet::EMPTY;
+    volatile.following = NodeSet::EMPTY;
+    volatile.unanswered_heartbeats = 0;
     if leads(node) {
         node.cancel_timer(Timer::Timeout);
         execute(node, log.commit);
         send_request(node);
     } else {
-        follow(node, view, node.memory.log.requests.len(), log.commit);
+        follow(node, view, node.volatile.log.requests.len(), log.commit);
     }
 }
 
 // Recovery (§4.3).
 
 fn on_recovery(node: &mut Replica, from: NodeId, nonce: u64) {
-    if node.memory.status == Status::Normal
-        && merge_crashes(&mut node.memory, from, [(from, nonce)].into())
+    if node.volatile.status == Status::Normal
+        && merge_crashes(&mut node.volatile, from, [(from, nonce)].into())
     {
         let response = Message::RecoveryResponse {
-            view: node.memory.view,
+            view: node.volatile.view,
             nonce,
-            crashes: node.memory.crashes.clone(),
-            log: leads(node).then(|| node.memory.log.clone()),
+            crashes: node.volatile.crashes.clone(),
+            log: leads(node).then(|| node.volatile.log.clone()),
         };
         node.send(from, response);
     }
@@ -645,10 +645,10 @@ fn on_response(
     crashes: CrashVector,
     log: Option<Log>,
 ) {
-    if node.memory.is_recovering()
-        && nonce == node.disk.boots
-        && merge_crashes(&mut node.memory, from, crashes)
-        && let Status::Recovering { responses } = &mut node.memory.status
+    if node.volatile.is_recovering()
+        && nonce == node.durable.boots
+        && merge_crashes(&mut node.volatile, from, crashes)
+        && let Status::Recovering { responses } = &mut node.volatile.status
     {
         let known = responses.entry(from).or_default();
         *known = (view, log).max(known.clone());
@@ -665,14 +665,14 @@ fn on_response(
 /// Merges the sender's crash vector, and discards the responses and `StartViewChange` messages of
 /// replicas that have since restarted. Returns false if `from` itself has restarted since it sent
 /// `crashes`. This function is not in the paper.
-fn merge_crashes(memory: &mut Memory, from: NodeId, crashes: CrashVector) -> bool {
-    if crashes.get(&from) < memory.crashes.get(&from) {
+fn merge_crashes(volatile: &mut Volatile, from: NodeId, crashes: CrashVector) -> bool {
+    if crashes.get(&from) < volatile.crashes.get(&from) {
         return false;
     }
     for (replica, boot) in crashes {
-        if memory.crashes.get(&replica) < Some(&boot) {
-            memory.crashes.insert(replica, boot);
-            match &mut memory.status {
+        if volatile.crashes.get(&replica) < Some(&boot) {
+            volatile.crashes.insert(replica, boot);
+            match &mut volatile.status {
                 Status::Normal => {}
                 Status::ViewChange { started, .. } => _ = started.remove(replica),
                 Status::Recovering { responses } => _ = responses.remove(&replica),
@@ -685,8 +685,8 @@ fn merge_crashes(memory: &mut Memory, from: NodeId, crashes: CrashVector) -> boo
 // State transfer (§5.2).
 
 fn on_get_state(node: &mut Replica, from: NodeId, view: u64, after: usize) {
-    if node.memory.is_normal_in(view) {
-        let log = &node.memory.log;
+    if node.volatile.is_normal_in(view) {
+        let log = &node.volatile.log;
         let (commit, requests) = (log.commit, log.requests.suffix(after).cloned().collect());
         node.send(
             from,
@@ -701,13 +701,13 @@ fn on_get_state(node: &mut Replica, from: NodeId, view: u64, after: usize) {
 }
 
 fn on_new_state(node: &mut Replica, view: u64, after: usize, commit: usize, rest: Seq<Request>) {
-    let memory = &node.memory;
-    let mut requests = memory.log.requests.clone();
+    let volatile = &node.volatile;
+    let mut requests = volatile.log.requests.clone();
     requests.truncate(after);
     requests.extend(rest.iter().cloned());
-    let is_longer = memory.view == view && requests.len() > memory.log.requests.len();
+    let is_longer = volatile.view == view && requests.len() > volatile.log.requests.len();
     // Only the committed prefix of this replica's log is known to match the sender's log.
-    if after <= memory.log.commit && (memory.is_before(view) || is_longer) {
+    if after <= volatile.log.commit && (volatile.is_before(view) || is_longer) {
         enter_view(node, view, Log { requests, commit });
     }
 }

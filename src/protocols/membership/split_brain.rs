@@ -65,8 +65,8 @@
 //! | [`Strategy::KeepOldest`] | none by age; giving one node more `quorum_votes` than all others together acts as [`Alone::Stays`] |
 //! | [`Strategy::DownAll`] | none: `wait_for_all` needs every node only until the first quorum |
 //! | [`Strategy::LeaseMajority`] | a quorum device, `corosync-qdevice(8)`: an arbiter outside the cluster picks one side |
-//! | the mutant `majority-of-the-reachable` | `last_man_standing`: `expected_votes` shrinks to the nodes that are left |
-//! | the mutant `tie-undecided` | `two_node`: both halves keep the quorum, and fencing must decide |
+//! | the seeded bug `majority-of-the-reachable` | `last_man_standing`: `expected_votes` shrinks to the nodes that are left |
+//! | the seeded bug `tie-undecided` | `two_node`: both halves keep the quorum, and fencing must decide |
 //!
 //! We observed a split brain with five nodes of corosync 3.1.7 that used `last_man_standing` and
 //! `wait_for_all`. The nodes were first partitioned into {1, 2, 3} and {4, 5}, and later into {1,

@@ -46,7 +46,7 @@ pub(crate) fn script(check: &Check) -> Script {
         ..Translation::default()
     };
     if situation(&bug).is_some() {
-        let trace = check.script().unwrap().expect("a mutant has a trace");
+        let trace = check.script().unwrap().expect("a seeded bug has a trace");
         // The kit boots the nodes by itself.
         trace.lines[check.world().len()..]
             .iter()

@@ -1,10 +1,10 @@
-//! The kit against our Raft, its mutants, and two other implementations.
+//! The kit against our Raft, its seeded bugs, and two other implementations.
 #![allow(clippy::cast_possible_truncation, reason = "ids and indices are small")]
 
 use std::path::Path;
 use std::{env, fs};
 
-use quorate_checker::mutant::Variant;
+use quorate_checker::variant::Variant;
 use quorate_protocols::consensus::raft::{Elections, FirstEntry, Flow, Raft};
 use quorate_raft_kit::{DriverError, Feature, Kind, Report, Verdict, play, play_all, scripts};
 
@@ -27,18 +27,18 @@ fn assert_current(file: &str, text: &str) {
 }
 
 /// The seeded bugs of Raft. One with a Byzantine member is no fault of an implementation.
-fn mutants() -> Vec<quorate_checker::check::Check> {
-    let mut mutants = quorate_models::raft::protocol().mutants;
-    mutants.retain(|check| check.world().fault_budget().byzantine == 0);
+fn bugs() -> Vec<quorate_checker::check::Check> {
+    let mut bugs = quorate_models::raft::protocol().bugs;
+    bugs.retain(|check| check.world().fault_budget().byzantine == 0);
     // The kit tests implementations of Raft alone, without forwarding and writing behind.
-    mutants.retain(|check| !check.name().starts_with("server-"));
-    mutants
+    bugs.retain(|check| !check.name().starts_with("server-"));
+    bugs
 }
 
 #[test]
 fn scripts_are_those_of_the_traces() {
     let (mut lines, mut unplayable) = (Vec::new(), Vec::new());
-    for script in mutants().iter().map(generate::script) {
+    for script in bugs().iter().map(generate::script) {
         lines.push(serde_json::to_string(&script));
         lines.extend(script.steps.iter().map(serde_json::to_string));
         unplayable.extend(script.expect.is_none().then_some(script.bug));
@@ -46,7 +46,7 @@ fn scripts_are_those_of_the_traces() {
     assert_eq!(
         unplayable,
         ["compacts-during-transfer", "lease-drift-past-the-bound"],
-        "a new mutant needs a row in models/kit/situations.rs"
+        "a new bug needs a row in models/kit/situations.rs"
     );
     let text: String = lines
         .into_iter()
@@ -59,18 +59,18 @@ fn scripts_are_those_of_the_traces() {
 fn ours(has_bug: bool, adjust: fn(&mut Raft)) -> Report {
     let playable = scripts()
         .into_iter()
-        .zip(mutants())
+        .zip(bugs())
         .filter(|(it, _)| it.expect.is_some());
     let outcomes = playable.map(|(script, check)| {
-        let mutant = quorate_models::raft::member(&check.world());
-        let mut raft = mutant.machine().clone();
+        let bug = quorate_models::raft::member(&check.world());
+        let mut raft = bug.machine().clone();
         adjust(&mut raft);
         if !has_bug && script.config.has(Feature::PreVote) {
             raft.elections = Elections::PreVote;
         }
         let driver = ours::Ours {
             member: if has_bug {
-                mutant.seeded_in(raft)
+                bug.seeded_in(raft)
             } else {
                 Variant::correct(raft)
             },
@@ -105,7 +105,7 @@ fn pipelined(raft: &mut Raft) {
 }
 
 #[test]
-fn each_mutant_is_exposed_by_its_own_script() {
+fn each_bug_is_exposed_by_its_own_script() {
     for outcome in ours(true, |_| {}).0 {
         assert!(
             outcome.verdict == Verdict::Exposed && !outcome.varied,
@@ -115,7 +115,7 @@ fn each_mutant_is_exposed_by_its_own_script() {
 }
 
 #[test]
-fn no_mutant_is_immune_with_other_settings() {
+fn no_bug_is_immune_with_other_settings() {
     assert_eq!(ours(true, pipelined).bugs(Verdict::Immune), [""; 0]);
 }
 

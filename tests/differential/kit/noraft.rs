@@ -11,7 +11,7 @@ use quorate_raft_kit::{
     self as kit, Config, Driver, Entry, Feature, Id, Input, Kind, Output, State,
 };
 
-use application::{Body, Disk, Host};
+use application::{Body, Durable, Host};
 
 pub(crate) struct Noraft;
 
@@ -130,7 +130,7 @@ impl Driver for Noraft {
     }
 
     fn create(&self, id: Id, config: &Config) -> Self::Node {
-        let disk = Disk::new(config.voters.iter().map(|id| *id as u64));
+        let disk = Durable::new(config.voters.iter().map(|id| *id as u64));
         (Host::start(id as u64, disk), config.clone())
     }
 

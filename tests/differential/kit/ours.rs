@@ -1,9 +1,9 @@
-//! Our Raft and its mutants behind the interface of the kit.
+//! Our Raft and its seeded bugs behind the interface of the kit.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_checker::mutant::Variant;
+use quorate_checker::variant::Variant;
 use quorate_machine::{self as machine, Machine as _, NodeId, NodeSet, Outbox};
 use quorate_protocols::consensus::raft::{
     Call, Command, Durable, ELECTION_MIN_MS, Entry, Event, MemberChange, Message, Operation, Raft,

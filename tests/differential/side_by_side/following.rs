@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_differential::{MemberState, Mutant};
+use quorate_differential::{Bug, MemberState};
 use quorate_protocols::consensus::raft::{Entry, Index, Message, Position, Term};
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
 };
 
 /// Compares the answers to every `RequestVote`, in all states.
-pub(crate) fn candidates(mutant: Option<Mutant>) -> Result<Cases, String> {
+pub(crate) fn candidates(bug: Option<Bug>) -> Result<Cases, String> {
     let mut cases = Cases::new();
     let ends: BTreeSet<Position> = logs(TERMS).iter().map(|log| end(log)).collect();
     for seen in followers(&[None, Some(ME), Some(SENDER), Some(OTHER)]) {
@@ -26,7 +26,7 @@ pub(crate) fn candidates(mutant: Option<Mutant>) -> Result<Cases, String> {
             }
             for term in (1..=TERMS + 2).map(Term) {
                 for last in ends.iter().copied() {
-                    let pair = Pair::with_role(role, &seen, mutant);
+                    let pair = Pair::with_role(role, &seen, bug);
                     let case = candidate(pair, role, term, last);
                     let asked =
                         |mismatch| format!("{role:?} {seen:?}, {term:?} {last:?}: {mismatch}");
@@ -88,7 +88,7 @@ fn appends() -> BTreeSet<Message> {
 }
 
 /// Compares the answers to every `AppendEntries`, in all states.
-pub(crate) fn leaders(mutant: Option<Mutant>) -> Result<Cases, String> {
+pub(crate) fn leaders(bug: Option<Bug>) -> Result<Cases, String> {
     let mut cases = Cases::new();
     let appends = appends();
     for seen in followers(&[None, Some(ME)]) {
@@ -97,7 +97,7 @@ pub(crate) fn leaders(mutant: Option<Mutant>) -> Result<Cases, String> {
                 continue; // It votes for itself anyway.
             }
             for message in &appends {
-                let again = || Pair::with_role(role, &seen, mutant);
+                let again = || Pair::with_role(role, &seen, bug);
                 let case = leader(again(), again, message);
                 let sent = |mismatch| format!("{role:?} {seen:?}, {message:?}: {mismatch}");
                 tally(&mut cases, case.map_err(sent)?);

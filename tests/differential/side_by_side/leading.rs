@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_differential::{MemberState, Mutant, Settings};
+use quorate_differential::{Bug, MemberState, Settings};
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::{Flow, Index, Message, Position, Term};
 
@@ -11,8 +11,8 @@ use super::{
     position, same, tally,
 };
 
-fn elected(settings: Settings, seen: &MemberState, mutant: Option<Mutant>) -> Pair {
-    let mut pair = Pair::at(settings, seen, mutant);
+fn elected(settings: Settings, seen: &MemberState, bug: Option<Bug>) -> Pair {
+    let mut pair = Pair::at(settings, seen, bug);
     pair.campaign();
     let term = Term(seen.term.0 + 1);
     for from in (1..settings.members as u64).map(NodeId) {
@@ -22,7 +22,7 @@ fn elected(settings: Settings, seen: &MemberState, mutant: Option<Mutant>) -> Pa
 }
 
 /// Compares the commit index after every combination of acknowledgements.
-pub(crate) fn acknowledgements(mutant: Option<Mutant>) -> Result<Cases, String> {
+pub(crate) fn acknowledgements(bug: Option<Bug>) -> Result<Cases, String> {
     let mut cases = Cases::new();
     let five = Settings {
         members: 5,
@@ -33,7 +33,7 @@ pub(crate) fn acknowledgements(mutant: Option<Mutant>) -> Result<Cases, String> 
         let last = seen.log.len() as u64 + 2;
         let all = last + 1;
         for number in 0..all * all * all {
-            let mut pair = elected(five, seen, mutant);
+            let mut pair = elected(five, seen, bug);
             pair.propose(1000);
             let followers = [1, 2, 3].map(NodeId);
             let matching = [number % all, number / all % all, number / all / all];
@@ -58,7 +58,7 @@ pub(crate) fn acknowledgements(mutant: Option<Mutant>) -> Result<Cases, String> 
 }
 
 /// Compares the index to which a leader goes back after a conflict.
-pub(crate) fn conflicts(mutant: Option<Mutant>) -> Result<Cases, String> {
+pub(crate) fn conflicts(bug: Option<Bug>) -> Result<Cases, String> {
     let mut cases = Cases::new();
     let hints: BTreeSet<Position> = logs(TERMS).iter().map(|log| end(log)).collect();
     for seen in followers(&[None]).iter().filter(|seen| seen.commit == 0) {
@@ -66,7 +66,7 @@ pub(crate) fn conflicts(mutant: Option<Mutant>) -> Result<Cases, String> {
         // Index 0 never conflicts.
         for at in (1..=seen.log.len() as u64).map(Index) {
             for hint in hints.iter().copied() {
-                let mut pair = elected(THREE, seen, mutant);
+                let mut pair = elected(THREE, seen, bug);
                 let message = Message::Conflict {
                     term,
                     at,
@@ -88,7 +88,7 @@ pub(crate) fn conflicts(mutant: Option<Mutant>) -> Result<Cases, String> {
 
 /// Compares the reactions to a pipelined message that overtook another: the follower's log ends at
 /// the hint.
-pub(crate) fn gaps(mutant: Option<Mutant>) -> Result<Cases, String> {
+pub(crate) fn gaps(bug: Option<Bug>) -> Result<Cases, String> {
     let mut cases = Cases::new();
     let (messages_max, round) = (3, 0);
     let settings = Settings {
@@ -107,7 +107,7 @@ pub(crate) fn gaps(mutant: Option<Mutant>) -> Result<Cases, String> {
             round,
         };
         for (at, hint) in [(2, 1), (3, 1), (3, 2)] {
-            let mut pair = elected(settings, &seen, mutant);
+            let mut pair = elected(settings, &seen, bug);
             pair.receive(SENDER, &conflict(ENTRIES, 0));
             let matching = Index(1);
             pair.receive(
@@ -145,13 +145,13 @@ fn previous(sent: &[(NodeId, Message)]) -> Vec<(NodeId, Position)> {
 }
 
 /// Compares elections in clusters of each size, with duplicated and stale votes.
-pub(crate) fn votes(mutant: Option<Mutant>) -> Result<Cases, String> {
+pub(crate) fn votes(bug: Option<Bug>) -> Result<Cases, String> {
     let mut cases = Cases::new();
     let seen = &followers(&[None])[1];
     for members in 1..=5 {
         let others = members as u64 - 1;
         for number in 0..(2 * others).pow(3) {
-            let mut pair = Pair::at(Settings { members, ..THREE }, seen, mutant);
+            let mut pair = Pair::at(Settings { members, ..THREE }, seen, bug);
             pair.campaign();
             let mut rest = number;
             for _ in 0..3 {
@@ -168,14 +168,14 @@ pub(crate) fn votes(mutant: Option<Mutant>) -> Result<Cases, String> {
 }
 
 /// Compares the handling of responses of the previous, the current and the next term, in each role.
-pub(crate) fn answers(mutant: Option<Mutant>) -> Result<Cases, String> {
+pub(crate) fn answers(bug: Option<Bug>) -> Result<Cases, String> {
     let mut cases = Cases::new();
     for seen in followers(&[None]) {
         for role in [Role::Follower, Role::Candidate, Role::Leader] {
-            let own = Pair::with_role(role, &seen, mutant).seen()?.term.0;
+            let own = Pair::with_role(role, &seen, bug).seen()?.term.0;
             for term in (own.saturating_sub(1).max(1)..=own + 1).map(Term) {
                 for message in answers_of(term) {
-                    let pair = Pair::with_role(role, &seen, mutant);
+                    let pair = Pair::with_role(role, &seen, bug);
                     let mismatch = |mismatch| format!("{role:?} {seen:?}, {message:?}: {mismatch}");
                     tally(&mut cases, answer(pair, term, &message).map_err(mismatch)?);
                 }

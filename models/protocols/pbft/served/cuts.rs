@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::Check;
-use quorate_checker::mutant::Variant;
-use quorate_checker::state::Node;
+use quorate_checker::state::NodeState;
+use quorate_checker::variant::Variant;
 use quorate_machine::{Input, NodeId, NodeSet, State};
 use quorate_protocols::consensus::pbft::{Call, Message, Reply, Timer, View, ViewStatus};
 
@@ -14,7 +14,7 @@ use super::{
     Model, N0, N1, N2, N3, Past, Scenario, call, increment, is_commit_at, message, put, scaled,
     since, three_puts, without,
 };
-use crate::pbft::mutants::Mutant;
+use crate::pbft::bugs::Bug;
 use crate::pbft::{Replica, SERVES_DESPITE_CUT, TIMEOUTS_SHRINK};
 
 /// The time in which a cluster must serve again. It has room for two view changes.
@@ -25,7 +25,7 @@ const RECOVERY_MAX: Duration = Duration::from_secs(5);
 const REST: Duration = Duration::from_secs(8);
 
 /// True if the call has returned at each of these proxies, and has taken effect for each.
-fn is_served_at(nodes: &[&Node<Variant<Replica>>], proxies: NodeSet, call: &Call) -> bool {
+fn is_served_at(nodes: &[&NodeState<Variant<Replica>>], proxies: NodeSet, call: &Call) -> bool {
     let states = || nodes.iter().filter_map(|node| node.up());
     let mut proxies = (0..).zip(states()).filter_map(|(index, state)| {
         let node = NodeId(index);
@@ -89,7 +89,7 @@ fn under_cuts(name: &str, mut scenario: Scenario) -> Model {
         )
 }
 
-fn four_replicas(name: &str, bug: Option<Mutant>) -> Model {
+fn four_replicas(name: &str, bug: Option<Bug>) -> Model {
     let happens = |me, state: &State<Replica>, input: &Input<Replica>| {
         let is_first_view = state.durable.view == View(0);
         match (input, message(input)) {
@@ -169,14 +169,11 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(SERVES_DESPITE_CUT, 2, || {
-            four_replicas(
-                "talking-primary-trusted",
-                Some(Mutant::TalkingPrimaryTrusted),
-            )
-            .describe("any message of the primary gives it more time, so a deaf one stays")
+            four_replicas("talking-primary-trusted", Some(Bug::TalkingPrimaryTrusted))
+                .describe("any message of the primary gives it more time, so a deaf one stays")
         }),
         Check::violates(TIMEOUTS_SHRINK, 2, || {
-            four_replicas("idle-timeout-stays", Some(Mutant::IdleTimeoutStays))
+            four_replicas("idle-timeout-stays", Some(Bug::IdleTimeoutStays))
                 .describe("only an execution shrinks the timeout, so an idle cluster keeps it")
         }),
     ]

@@ -5,7 +5,7 @@ use quorate_machine::Input;
 use quorate_protocols::consensus::pbft::{Message, Timer};
 
 use super::{Model, N0, N1, N2, Past, Scenario, call, message, put, since, three_puts, without};
-use crate::pbft::mutants::Mutant;
+use crate::pbft::bugs::Bug;
 use crate::pbft::{REPAIRS, SENDS_VALID};
 
 /// Scales the byte limits down. A put of one letter counts as short, and may be in flight together
@@ -17,7 +17,7 @@ fn scale_down(scenario: &mut Scenario) {
     }
 }
 
-fn batches(name: &str, bug: Option<Mutant>) -> Model {
+fn batches(name: &str, bug: Option<Bug>) -> Model {
     let mut scenario = Scenario::four(
         |me, _, input| me == N0 && matches!(input, Input::Timer(Timer::Resend)),
         bug,
@@ -97,11 +97,11 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(SENDS_VALID, 2, || {
-            batches("flight-unlimited", Some(Mutant::FlightUnlimited))
+            batches("flight-unlimited", Some(Bug::FlightUnlimited))
                 .describe("a primary orders batches whatever the size of those in flight")
         }),
         Check::violates(REPAIRS, 2, || {
-            batches("long-messages-repeated", Some(Mutant::LongMessagesRepeated))
+            batches("long-messages-repeated", Some(Bug::LongMessagesRepeated))
                 .describe("a replica repeats long batches in each round of its timer")
         }),
     ]

@@ -8,9 +8,9 @@
 use std::time::Duration;
 
 use quorate_checker::check::Check;
-use quorate_checker::mutant::{Mutation, Variant};
-use quorate_checker::state::Node;
+use quorate_checker::state::NodeState;
 use quorate_checker::value::fingerprint;
+use quorate_checker::variant::{Mutation, Variant};
 use quorate_checker::world::World;
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::pbft::{
@@ -21,8 +21,8 @@ use super::{
     Model, N0, N3, Past, Scenario, call, get, increment, message, put, request, retry, scaled,
     since, three_puts, unknown, with_history_and_audit, without,
 };
+use crate::pbft::bugs::Bug;
 use crate::pbft::forgeries::{Forgeries, OUTSIDER};
-use crate::pbft::mutants::Mutant;
 use crate::pbft::symbolic::forged;
 use crate::pbft::{EXECUTED, NOT_DEPOSED, Replica};
 
@@ -91,7 +91,7 @@ impl Mutation<Replica> for MessagesLost {
 }
 
 /// True if the running replicas are still in the first view, and store no request.
-fn is_undisturbed(nodes: &[&Node<Variant<Replica>>]) -> bool {
+fn is_undisturbed(nodes: &[&NodeState<Variant<Replica>>]) -> bool {
     let mut replicas = nodes[..4].iter().filter_map(|node| node.up());
     replicas.all(|State { durable, volatile }| {
         durable.view == View(0) && volatile.pending.is_empty() && volatile.reads.is_empty()
@@ -102,7 +102,7 @@ fn is_undisturbed(nodes: &[&Node<Variant<Replica>>]) -> bool {
 ///
 /// The request of client 1 claimed a future sequence number. Its session has expired, but its batch
 /// is still in the log. Client 3 has a session, with serial number 2.
-fn after_three_clients(bug: Option<Mutant>) -> Scenario {
+fn after_three_clients(bug: Option<Bug>) -> Scenario {
     let mut scenario = Scenario::four(|_, _, input| message(input).is_some(), bug);
     scenario.is_audited = bug.is_none();
     for node in &mut scenario.nodes {
@@ -126,7 +126,7 @@ fn after_three_clients(bug: Option<Mutant>) -> Scenario {
 /// A world in which the client sends up to `requests_max` of these requests.
 fn sending(
     name: &str,
-    bug: Option<Mutant>,
+    bug: Option<Bug>,
     requests: Vec<Signed<Request>>,
     requests_max: usize,
 ) -> Model {
@@ -205,7 +205,7 @@ fn all_requests() -> Vec<Signed<Request>> {
     requests
 }
 
-fn any_request(name: &str, bug: Option<Mutant>) -> Model {
+fn any_request(name: &str, bug: Option<Bug>) -> Model {
     sending(name, bug, all_requests(), 1)
         .sometimes_without_messages("one backup alone has a request from the future", |now| {
             let replicas = now.running().filter(|(node, _)| *node != OUTSIDER);
@@ -251,7 +251,7 @@ fn conflicting_requests(name: &str) -> Model {
 }
 
 /// An honest proxy, whose client resumes an old session token, and then one from before a restore.
-fn stale_tokens(name: &str, bug: Option<Mutant>) -> Model {
+fn stale_tokens(name: &str, bug: Option<Bug>) -> Model {
     let happens = |me, _: &State<Replica>, input: &Input<Replica>| {
         matches!(input, Input::Timer(Timer::Retry))
             || me != N3
@@ -297,14 +297,11 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(NOT_DEPOSED, 1, || {
-            any_request(
-                "future-id-stays-pending",
-                Some(Mutant::FutureIdStaysPending),
-            )
-            .describe("a request from the future that is sent again stays pending")
+            any_request("future-id-stays-pending", Some(Bug::FutureIdStaysPending))
+                .describe("a request from the future that is sent again stays pending")
         }),
         Check::violates(EXECUTED, 0, || {
-            stale_tokens("old-serial-unanswered", Some(Mutant::OldSerialUnanswered))
+            stale_tokens("old-serial-unanswered", Some(Bug::OldSerialUnanswered))
                 .describe("a request that a later one of its client has overtaken gets no answer")
         }),
     ]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_checker::action::Cut;
 use quorate_checker::property::Recovery;
-use quorate_checker::state::{Node, Snapshot};
+use quorate_checker::state::{NodeState, Snapshot};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Role, Term};
 
@@ -97,7 +97,7 @@ fn then_stays_and_serves(
     assert!(!contacts.is_empty(), "no member must serve while {cut}");
     // The time limit is shorter than the timeout after which a member abandons a call. So a call
     // that is no longer pending was answered.
-    let is_served = move |nodes: &[&Node<Member>]| {
+    let is_served = move |nodes: &[&NodeState<Member>]| {
         let mut called = (0..).map(NodeId).zip(nodes);
         called.all(|(id, node)| {
             !contacts.contains(id)

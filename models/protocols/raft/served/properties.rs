@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_checker::ghost::Ghost;
-use quorate_checker::state::{Node, Snapshot};
+use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::timed::{Timed, TimedTimer};
 use quorate_machine::{NodeSet, State};
 use quorate_protocols::consensus::raft::server::{self, Message, Server, Timer};
@@ -40,7 +40,7 @@ pub(super) trait HasServer: HasRaft<Application = Keyspace> {
     fn server_timer(timer: &Self::Timer) -> Option<Timer>;
 
     /// The timers of the server that are set.
-    fn timers(node: &Node<Self>) -> BTreeSet<Timer> {
+    fn timers(node: &NodeState<Self>) -> BTreeSet<Timer> {
         node.timers()
             .iter()
             .filter_map(Self::server_timer)
@@ -72,7 +72,7 @@ impl HasServer for Timed<Member, Timeouts> {
 
     /// A timer that counts ticks is set only when it may fire, so the timers that are still
     /// counting are added here.
-    fn timers(node: &Node<Self>) -> BTreeSet<Timer> {
+    fn timers(node: &NodeState<Self>) -> BTreeSet<Timer> {
         let counting = node.up().into_iter().flat_map(|it| it.volatile.left.keys());
         let set = node.timers().iter().filter_map(Self::server_timer);
         set.chain(counting.copied()).collect()
@@ -156,7 +156,7 @@ pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> boo
         && memory.pending.len() <= server.raft.pending_max
 }
 
-pub(super) fn timers_fit<M: HasServer>(node: &Node<M>) -> bool {
+pub(super) fn timers_fit<M: HasServer>(node: &NodeState<M>) -> bool {
     let Some(state) = node.up() else {
         return true;
     };
@@ -187,7 +187,7 @@ pub(super) fn timers_fit<M: HasServer>(node: &Node<M>) -> bool {
 }
 
 /// [`ONE_ENTRY`], for a world in which no client retries.
-pub(super) fn has_no_repeated_command(nodes: &[&Node<Member>]) -> bool {
+pub(super) fn has_no_repeated_command(nodes: &[&NodeState<Member>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
     disks.all(|disk| {
         let mut seen = BTreeSet::new();

@@ -1,6 +1,6 @@
 //! The properties of the settings for slow networks: the window, and growing election timeouts.
 
-use quorate_checker::state::Node;
+use quorate_checker::state::NodeState;
 use quorate_protocols::consensus::raft::{Index, Log, Progress, Role, Sending};
 use quorate_protocols::values::keyspace::Keyspace;
 
@@ -29,7 +29,7 @@ fn chunks_before_latest(sending: &Sending<Keyspace>) -> usize {
 
 /// Adds [`WINDOW`].
 pub(super) fn with_window(world: Model, bytes_max: u32) -> Model {
-    let is_within = move |node: &Node<Member>| {
+    let is_within = move |node: &NodeState<Member>| {
         let Some(state) = node.up() else {
             return true;
         };
@@ -47,7 +47,7 @@ pub(super) fn with_window(world: Model, bytes_max: u32) -> Model {
 
 /// Adds [`GROWS`].
 pub(super) fn with_growing_timeouts(world: Model, doublings_max: u8) -> Model {
-    let fits = move |node: &Node<Member>| {
+    let fits = move |node: &NodeState<Member>| {
         let Some(state) = node.up() else {
             return true;
         };

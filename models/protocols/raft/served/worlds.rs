@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_checker::check::Check;
 use quorate_checker::ghost::Ghost;
-use quorate_checker::mutant::{Make, Variant};
+use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_protocols::consensus::raft::MemberChange::{AddLearner, Promote, Remove, Replace};

@@ -22,7 +22,7 @@ pub(super) const RESTS: &str = "the cluster comes to rest";
 /// In a quiet cluster that loses no message, calls and changes succeed before any timer fires.
 pub(super) const PROMPT: &str = "a healthy cluster waits for no timer";
 
-pub(super) type Nodes<'a> = [&'a Node<Variant<Rebalance>>];
+pub(super) type Nodes<'a> = [&'a NodeState<Variant<Rebalance>>];
 
 fn value_of(cell: &Cell) -> Value {
     cell.version().and_then(|version| version.value.clone())

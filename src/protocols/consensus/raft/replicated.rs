@@ -67,7 +67,7 @@ enum Tuning {
 /// The state of a [`Replicated`] node that a crash destroys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
-pub struct Memory<S: StateMachine> {
+pub struct ReplicatedVolatile<S: StateMachine> {
     /// The state of Raft, once the node has started.
     pub raft: Option<Volatile<Whole<S>>>,
     /// The unanswered commands, by the id of their session. Each has its call and the position of
@@ -76,7 +76,7 @@ pub struct Memory<S: StateMachine> {
 }
 
 impl<S: StateMachine> Data for Replicated<S> {}
-impl<S: StateMachine> Data for Memory<S> {}
+impl<S: StateMachine> Data for ReplicatedVolatile<S> {}
 impl<A: Application> Data for Message<A> {}
 impl Data for Timer {}
 
@@ -85,8 +85,8 @@ impl<S: StateMachine> Protocol for Replicated<S> {
     type Reply = S::Reply;
     type Message = Message<Whole<S>>;
     type Timer = Timer;
-    type Disk = Durable<Whole<S>>;
-    type Memory = Memory<S>;
+    type Durable = Durable<Whole<S>>;
+    type Volatile = ReplicatedVolatile<S>;
 
     const VERSION: u32 = S::VERSION;
 
@@ -207,12 +207,12 @@ impl<S: StateMachine> Replicated<S> {
         handler: impl FnOnce(&RaftOf<S>, &mut State<RaftOf<S>>, &mut Outbox<RaftOf<S>>),
     ) {
         let raft = self.raft(node.id, node.members);
-        let (mut durable, mut out) = (take(&mut node.disk), Outbox::default());
-        let volatile = node.memory.raft.take();
+        let (mut durable, mut out) = (take(&mut node.durable), Outbox::default());
+        let volatile = node.volatile.raft.take();
         let volatile = volatile.unwrap_or_else(|| raft.boot(&mut durable, &mut out));
         let mut state = State { durable, volatile };
         handler(&raft, &mut state, &mut out);
-        (node.disk, node.memory.raft) = (state.durable, Some(state.volatile));
+        (node.durable, node.volatile.raft) = (state.durable, Some(state.volatile));
         for output in out.drain() {
             match output {
                 Output::Send { to, message } => node.send(to, message),
@@ -230,14 +230,14 @@ impl<S: StateMachine> Replicated<S> {
         } else if let Event::Refused { call_id, .. } = event {
             Self::answer(node, call_id, None);
         } else if let Event::Abandoned { call_id } = event
-            && node.memory.pending.values().all(|(id, _)| *id != call_id)
+            && node.volatile.pending.values().all(|(id, _)| *id != call_id)
         {
             node.refuse(call_id); // A read.
         }
     }
 
     fn answer(node: &mut Node<Self>, call_id: CallId, reply: Option<Applied<S::Reply>>) {
-        node.memory.pending.retain(|_, (id, _)| *id != call_id);
+        node.volatile.pending.retain(|_, (id, _)| *id != call_id);
         match reply {
             Some(Applied::Reply(reply)) => node.reply(call_id, reply),
             Some(_) | None => node.refuse(call_id),
@@ -249,9 +249,9 @@ impl<S: StateMachine> Replicated<S> {
     fn answer_abandoned(node: &mut Node<Self>) -> Option<()> {
         let term = Self::applied_term(node)?;
         loop {
-            let mut pending = node.memory.pending.iter();
+            let mut pending = node.volatile.pending.iter();
             let (client, &(call_id, entry)) = pending.find(|(_, (_, entry))| entry.term < term)?;
-            let last = node.memory.raft.as_ref()?.store.sessions.get(client);
+            let last = node.volatile.raft.as_ref()?.store.sessions.get(client);
             let own = last.filter(|last| last.serial == entry.index.0);
             Self::answer(node, call_id, own.map(|own| own.reply.clone()));
         }
@@ -263,8 +263,11 @@ impl<S: StateMachine> Replicated<S> {
     /// applied yet. Until then, an entry from before a crash, with the same session and index,
     /// could still be committed.
     fn take_session(node: &mut Node<Self>, call_id: CallId) -> Option<RequestId> {
-        let term = Self::applied_term(node).filter(|term| *term == node.disk.term)?;
-        let (index, pending) = (node.disk.log.last().index.next(), &mut node.memory.pending);
+        let term = Self::applied_term(node).filter(|term| *term == node.durable.term)?;
+        let (index, pending) = (
+            node.durable.log.last().index.next(),
+            &mut node.volatile.pending,
+        );
         let mut sessions = (node.id.0 * PENDING_MAX as u64..).take(PENDING_MAX);
         let client = sessions.find(|client| !pending.contains_key(client))?;
         pending.insert(client, (call_id, Position { term, index }));
@@ -272,7 +275,7 @@ impl<S: StateMachine> Replicated<S> {
     }
 
     fn applied_term(node: &Node<Self>) -> Option<Term> {
-        let commit = node.memory.raft.as_ref()?.commit;
-        Some(node.disk.log.position(commit)?.term)
+        let commit = node.volatile.raft.as_ref()?.commit;
+        Some(node.durable.log.position(commit)?.term)
     }
 }

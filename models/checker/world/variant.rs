@@ -1,0 +1,332 @@
+//! Variants of a machine: with a seeded bug, which some property must catch, or with bounds.
+//!
+//! A [`Mutation`] changes what goes into the correct machine, or what comes out of it. The variant
+//! has the same types of calls, messages, timers, events and states as the correct machine, so that
+//! the same worlds, ghosts and properties apply. Bounds use the same mechanism: they are mutations
+//! that ignore a timer which would take the node out of a world's bounds.
+
+use std::cell::Cell;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State, handle};
+
+/// A modification of a machine, given as hooks around its handlers. By default, each hook changes
+/// nothing.
+pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
+    /// Boots the node. `correct` does what the correct machine does.
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut M::Durable, &mut Outbox<M>) -> M::Volatile,
+        durable: &mut M::Durable,
+        out: &mut Outbox<M>,
+    ) -> M::Volatile {
+        correct(durable, out)
+    }
+
+    /// Changes an input before the correct machine gets it. Returns `None` if the mutation has
+    /// handled the input itself, or ignores it.
+    fn mutate_input(
+        &self,
+        correct: &M,
+        state: &mut State<M>,
+        input: Input<M>,
+        out: &mut Outbox<M>,
+    ) -> Option<Input<M>> {
+        let _ = (correct, state, out);
+        Some(input)
+    }
+
+    /// Changes the state and the outputs after the correct machine has handled an input. `before`
+    /// is the state in which the correct machine received the input.
+    fn mutate_output(
+        &self,
+        correct: &M,
+        before: &State<M>,
+        state: &mut State<M>,
+        outputs: Vec<Output<M>>,
+    ) -> Vec<Output<M>> {
+        let _ = (correct, before, state);
+        outputs
+    }
+
+    /// False if [`Mutation::mutate_output`] changes nothing, which saves a copy of the state in
+    /// every step.
+    fn mutates_outputs(&self) -> bool {
+        true
+    }
+
+    /// The delay of a timer: [`Machine::delay`].
+    fn delay(&self, correct: &M, timer: &M::Timer) -> Range<Duration> {
+        correct.delay(timer)
+    }
+
+    /// Overrides the local invariant. With `None`, the default, a bound keeps the invariant of the
+    /// correct machine, and a bug has no invariant, so that the world's own properties must catch
+    /// the bug.
+    fn holds(&self, correct: &M, state: &State<M>) -> Option<bool> {
+        let _ = (correct, state);
+        None
+    }
+}
+
+/// A correct machine or one with a seeded bug, with or without bounds. All of these have one type,
+/// so that the same code can build their worlds.
+#[derive(Clone)]
+pub struct Variant<M: Machine> {
+    correct: M,
+    layers: Vec<Layer<M>>,
+}
+
+/// One modification of a machine. In a list of layers, the last one is the outermost.
+#[derive(Clone)]
+enum Layer<M: Machine> {
+    Bug(Arc<dyn Mutation<M>>),
+    Bound(Arc<dyn Mutation<M>>),
+}
+
+thread_local! {
+    static CORRECT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `act` with all seeded bugs switched off on this thread. Traces use this to find the step at
+/// which a buggy machine deviates from the correct machine.
+pub(crate) fn as_correct<T>(act: impl FnOnce() -> T) -> T {
+    let before = CORRECT.replace(true);
+    let done = act();
+    CORRECT.set(before);
+    done
+}
+
+impl<M: Machine> Variant<M> {
+    /// Wraps the correct machine, without a bug and without bounds.
+    pub fn correct(machine: M) -> Self {
+        Self {
+            correct: machine,
+            layers: Vec::new(),
+        }
+    }
+
+    /// A machine with one bug.
+    pub fn buggy(machine: M, bug: impl Mutation<M>) -> Self {
+        Self::correct(machine).with_bug(bug)
+    }
+
+    /// Adds a bug as the innermost layer, so that existing bounds apply to the buggy machine too.
+    pub(crate) fn with_bug(mut self, bug: impl Mutation<M>) -> Self {
+        self.layers.insert(0, Layer::Bug(Arc::new(bug)));
+        self
+    }
+
+    /// Adds a bound as the outermost layer. Unlike a bug, a bound stays in force when a trace
+    /// compares the buggy machine with the correct machine.
+    #[must_use]
+    pub fn bounded(mut self, bound: impl Mutation<M>) -> Self {
+        self.layers.push(Layer::Bound(Arc::new(bound)));
+        self
+    }
+
+    /// Seeds the bugs of this variant into another machine, `correct`. The bounds are not copied.
+    #[must_use]
+    pub fn seeded_in(&self, correct: M) -> Self {
+        let mut layers = self.layers.clone();
+        layers.retain(|layer| matches!(layer, Layer::Bug(_)));
+        Self { correct, layers }
+    }
+
+    /// The underlying correct machine, without bugs and bounds.
+    pub fn machine(&self) -> &M {
+        &self.correct
+    }
+
+    /// The changes that apply, the outermost last.
+    fn active(&self) -> Vec<&dyn Mutation<M>> {
+        let is_correct = CORRECT.get();
+        let layers = self.layers.iter().filter_map(|layer| match layer {
+            Layer::Bug(_) if is_correct => None,
+            Layer::Bug(change) | Layer::Bound(change) => Some(&**change),
+        });
+        layers.collect()
+    }
+
+    /// The value of the local invariant, if a layer replaces that of the correct machine.
+    fn own_invariant(&self, state: &State<M>) -> Option<bool> {
+        self.layers.iter().rev().find_map(|layer| match layer {
+            Layer::Bug(change) => Some(change.holds(&self.correct, state).unwrap_or(true)),
+            Layer::Bound(change) => change.holds(&self.correct, state),
+        })
+    }
+
+    fn handle(&self, state: &mut State<Self>, input: Input<M>, out: &mut Outbox<Self>) {
+        let mut inner = unwrapped(state);
+        let mut outbox = Outbox::default();
+        run(
+            &self.correct,
+            &self.active(),
+            &mut inner,
+            input,
+            &mut outbox,
+        );
+        state.durable = inner.durable;
+        state.volatile = inner.volatile;
+        pass(outbox, out);
+    }
+}
+
+/// Handles an input by passing it through `layers`, outermost first, to the correct machine.
+fn run<M: Machine>(
+    correct: &M,
+    layers: &[&dyn Mutation<M>],
+    state: &mut State<M>,
+    input: Input<M>,
+    out: &mut Outbox<M>,
+) {
+    let Some((outermost, rest)) = layers.split_last() else {
+        return handle(correct, state, input, out);
+    };
+    let Some(input) = outermost.mutate_input(correct, state, input, out) else {
+        return;
+    };
+    if !outermost.mutates_outputs() {
+        return run(correct, rest, state, input, out);
+    }
+    let before = state.clone();
+    let mut inner = Outbox::default();
+    run(correct, rest, state, input, &mut inner);
+    let outputs = inner.drain().collect();
+    for output in outermost.mutate_output(correct, &before, state, outputs) {
+        out.push(output);
+    }
+}
+
+/// Boots the correct machine through `layers`, outermost first.
+fn start<M: Machine>(
+    correct: &M,
+    layers: &[&dyn Mutation<M>],
+    durable: &mut M::Durable,
+    out: &mut Outbox<M>,
+) -> M::Volatile {
+    match layers.split_last() {
+        Some((outermost, rest)) => {
+            let inner =
+                |durable: &mut M::Durable, out: &mut Outbox<M>| start(correct, rest, durable, out);
+            outermost.boot(&inner, durable, out)
+        }
+        None => correct.boot(durable, out),
+    }
+}
+
+fn pass<M: Machine>(mut from: Outbox<M>, to: &mut Outbox<Variant<M>>) {
+    for output in from.drain() {
+        to.push(match output {
+            Output::Send { to, message } => Output::Send { to, message },
+            Output::SetTimer(timer) => Output::SetTimer(timer),
+            Output::CancelTimer(timer) => Output::CancelTimer(timer),
+            Output::Event(event) => Output::Event(event),
+        });
+    }
+}
+
+impl<M: Machine> Machine for Variant<M> {
+    type Call = M::Call;
+    type Message = M::Message;
+    type Timer = M::Timer;
+    type Event = M::Event;
+    type Durable = M::Durable;
+    type Volatile = M::Volatile;
+
+    fn boot(&self, durable: &mut M::Durable, out: &mut Outbox<Self>) -> M::Volatile {
+        let mut outbox = Outbox::default();
+        let volatile = start(&self.correct, &self.active(), durable, &mut outbox);
+        pass(outbox, out);
+        volatile
+    }
+
+    fn on_call(&self, state: &mut State<Self>, call: M::Call, out: &mut Outbox<Self>) {
+        self.handle(state, Input::Call(call), out);
+    }
+
+    fn on_message(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        message: M::Message,
+        out: &mut Outbox<Self>,
+    ) {
+        self.handle(state, Input::Message { from, message }, out);
+    }
+
+    fn on_timer(&self, state: &mut State<Self>, timer: M::Timer, out: &mut Outbox<Self>) {
+        self.handle(state, Input::Timer(timer), out);
+    }
+
+    fn delay(&self, timer: &M::Timer) -> Range<Duration> {
+        match self.active().last() {
+            Some(layer) => layer.delay(&self.correct, timer),
+            None => self.correct.delay(timer),
+        }
+    }
+
+    fn holds(&self, state: &State<Self>) -> bool {
+        let state = unwrapped(state);
+        (self.own_invariant(&state)).unwrap_or_else(|| self.correct.holds(&state))
+    }
+
+    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
+        let after = unwrapped(after);
+        (self.own_invariant(&after))
+            .unwrap_or_else(|| self.correct.still_holds(&unwrapped(before), &after))
+    }
+}
+
+/// Copies a variant's state into the state type of the correct machine.
+fn unwrapped<M: Machine>(state: &State<Variant<M>>) -> State<M> {
+    State {
+        durable: state.durable.clone(),
+        volatile: state.volatile.clone(),
+    }
+}
+
+impl<M: Machine> Layer<M> {
+    fn change(&self) -> &Arc<dyn Mutation<M>> {
+        let (Self::Bug(change) | Self::Bound(change)) = self;
+        change
+    }
+}
+
+impl<M: Machine> fmt::Debug for Variant<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let layers = self.layers.iter().map(Layer::change);
+        write!(
+            f,
+            "{:?} with {:?}",
+            self.correct,
+            layers.collect::<Vec<_>>()
+        )
+    }
+}
+
+/// Two variants are equal if their machines are equal and they share the same layers, by pointer.
+impl<M: Machine> PartialEq for Variant<M> {
+    fn eq(&self, other: &Self) -> bool {
+        let same = |(one, other): (&Layer<M>, &Layer<M>)| Arc::ptr_eq(one.change(), other.change());
+        self.correct == other.correct
+            && self.layers.len() == other.layers.len()
+            && self.layers.iter().zip(&other.layers).all(same)
+    }
+}
+
+impl<M: Machine> Eq for Variant<M> {}
+
+impl<M: Machine> Hash for Variant<M> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.correct.hash(state);
+    }
+}
+
+/// A function that wraps a correct machine for a world: either [`Variant::correct`], or a function
+/// that seeds a bug.
+pub type Make<'a, M> = &'a (dyn Fn(M) -> Variant<M> + Sync);
