@@ -4,24 +4,25 @@ use std::path::Path;
 
 use serde_json::Value;
 
-pub(crate) type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+use crate::error::{RenderError, Result};
 
 /// Reads a file of JSON or TOML.
 pub(crate) fn read(file: &Path) -> Result<Value> {
-    let parse = || -> Result<Value> {
-        let text = std::fs::read_to_string(file)?;
-        if file.extension().is_some_and(|kind| kind == "toml") {
-            return Ok(toml::from_str(&text)?);
-        }
-        Ok(serde_json::from_str(&text)?)
-    };
-    Ok(parse().map_err(|error| format!("cannot read {}: {error}", file.display()))?)
+    let text = std::fs::read_to_string(file).map_err(|error| RenderError::read(file, error))?;
+    if file.extension().is_some_and(|kind| kind == "toml") {
+        return toml::from_str(&text).map_err(|error| RenderError::parse(file, error));
+    }
+    serde_json::from_str(&text).map_err(|error| RenderError::parse(file, error))
 }
 
+/// Writes a file, after creating its folder if necessary.
 pub(crate) fn write(file: &Path, text: &str) -> Result<()> {
     let folder = file.parent().map_or(Ok(()), std::fs::create_dir_all);
     let written = folder.and_then(|()| std::fs::write(file, text));
-    Ok(written.map_err(|error| format!("cannot write {}: {error}", file.display()))?)
+    written.map_err(|error| RenderError::Write {
+        path: file.to_owned(),
+        error,
+    })
 }
 
 pub(crate) fn text(value: &Value) -> &str {

@@ -4,8 +4,9 @@
 //! Render the pages into the folder that holds the exported JSON:
 //!
 //! ```no_run
-//! let traces = quorate_atlas::render("site".as_ref(), None).expect("the JSON was exported");
+//! let traces = quorate_atlas::render("site".as_ref(), None)?;
 //! println!("site/index.html lists {traces} counterexamples");
+//! # Ok::<(), quorate_atlas::RenderError>(())
 //! ```
 
 use std::path::Path;
@@ -16,12 +17,15 @@ use pulldown_cmark::{BrokenLink, Event, Options, Parser, Tag, TagEnd};
 use serde_json::{Value, json};
 
 mod data;
+mod error;
 mod outline;
 mod source;
 mod state;
 mod steps;
 
-use data::{Result, escape, is_in_name, items, read, text, write};
+use data::{escape, is_in_name, items, read, text, write};
+pub use error::RenderError;
+use error::Result;
 use source::Sources;
 
 macro_rules! files {
@@ -82,11 +86,9 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
             page(&format!("{id}.html"), "trace.html", context)?;
             ids.push(id.to_owned());
         }
-        let is_matrix = repository.is_some() && folder == "matrix";
-        let template = if is_matrix {
-            "matrix.html"
-        } else {
-            "protocol.html"
+        let template = match (repository, folder) {
+            (Some(_), "matrix") => "matrix.html",
+            _ => "protocol.html",
         };
         page(
             &format!("{folder}/index.html"),
@@ -124,9 +126,7 @@ fn check_citations(notes: &Value, bugs: &Value, ids: &[String]) -> Result<()> {
         .map(text)
         .chain(noted);
     match cited.find(|cited| !ids.iter().any(|id| id == cited)) {
-        Some(id) => {
-            Err(format!("notes.toml or real_bugs.toml names {id:?}, which is no trace").into())
-        }
+        Some(id) => Err(RenderError::UnknownTrace { id: id.to_owned() }),
         None => Ok(()),
     }
 }
@@ -135,10 +135,9 @@ fn check_citations(notes: &Value, bugs: &Value, ids: &[String]) -> Result<()> {
 /// its path in the site, without the extension.
 fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)> {
     let file_name = |named: &Value| match named["name"].as_str() {
-        None | Some("" | "index") => Err(format!(
-            "no page can be called {}: rename it",
-            named["name"]
-        )),
+        None | Some("" | "index") => Err(RenderError::PageName {
+            name: named["name"].to_string(),
+        }),
         Some(name) => Ok(name.replace(|letter| !is_in_name(letter), "-")),
     };
     let (mut entries, mut traces) = (Vec::new(), Vec::new());

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use serde_json::{Value, json};
 
-use crate::data::Result;
+use crate::error::{RenderError, Result};
 use crate::outline::{Definition, Lines, Name, Outline, Qualifier};
 
 /// The enums whose variants are seeded bugs, besides all those of a `bugs.rs`.
@@ -31,13 +31,16 @@ impl Sources {
         let mut waiting = vec![root.join("models/protocols"), root.join("src/protocols")];
         while let Some(path) = waiting.pop() {
             if path.is_dir() {
-                waiting.extend(fs::read_dir(path)?.flatten().map(|entry| entry.path()));
+                let entries =
+                    fs::read_dir(&path).map_err(|error| RenderError::read(&path, error))?;
+                waiting.extend(entries.flatten().map(|entry| entry.path()));
             } else if path.extension().is_some_and(|kind| kind == "rs") {
-                let text = fs::read_to_string(&path)?;
-                let outline = Outline::parse(&text)
-                    .map_err(|error| format!("cannot parse {}: {error}", path.display()))?;
+                let text =
+                    fs::read_to_string(&path).map_err(|error| RenderError::read(&path, error))?;
+                let outline =
+                    Outline::parse(&text).map_err(|error| RenderError::parse(&path, error))?;
                 files.push(Rc::new(File {
-                    path: path.strip_prefix(root)?.to_owned(),
+                    path: path.strip_prefix(root).unwrap_or(&path).to_owned(),
                     lines: text.lines().map(str::to_owned).collect(),
                     outline,
                 }));

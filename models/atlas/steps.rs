@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::data::{Result, items, text};
+use crate::data::{items, text};
+use crate::error::{RenderError, Result};
 use crate::state::Fields;
 
 /// The initial states and all steps of a counterexample, in the form that `trace.html` expects.
@@ -69,12 +70,11 @@ pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
             row["id"] == note[0] && text(&row["step"]["text"]).starts_with(text(&note[1]))
         };
         let row = rows.iter_mut().find(fits);
-        row.ok_or_else(|| {
-            format!(
-                "notes.toml: {} has no such step any more: {note}",
-                trace["world"]
-            )
-        })?["note"] = note[2].clone();
+        let row = row.ok_or_else(|| RenderError::UnknownStep {
+            world: trace["world"].to_string(),
+            note: note.to_string(),
+        })?;
+        row["note"] = note[2].clone();
     }
     Ok(json!({ "first": first, "rows": rows }))
 }

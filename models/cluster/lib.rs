@@ -22,19 +22,18 @@ use quorate_checker::engine::network::{Connector, Deliver, Hosts, Link, NetworkE
 
 use courier::Command;
 
-/// Makes `check --hosts` available. Call this before the command line runs. The feature `cluster`
-/// of the crate `quorate` does so.
+/// Makes `check --hosts` available. Call this before the command line is parsed. A program that
+/// uses the crate `quorate` with the feature `cluster` calls it automatically.
+///
+/// While the processes of a search connect, the standard output of the whole process goes to
+/// standard error on Unix, because timely prints each attempt to connect.
 pub fn install() {
     quorate_checker::cli::set_network(&Timely);
 }
 
-/// The network of timely dataflow, for
-/// [`Processes::connect`](quorate_checker::engine::Processes::connect).
-///
-/// While it connects, the standard output of the whole process goes to standard error on Unix,
-/// because timely prints its attempts.
+/// Connects the processes of a search through timely dataflow.
 #[derive(Clone, Copy, Debug)]
-pub struct Timely;
+struct Timely;
 
 impl Connector for Timely {
     fn connect(&self, hosts: &Hosts, deliver: Deliver) -> Result<Box<dyn Link>, NetworkError> {

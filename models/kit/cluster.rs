@@ -4,6 +4,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
+use crate::error::{DriverFault, INDEX_MAX};
 use crate::history::{Envelope, Event, History, Member};
 use crate::interface::{Config, Driver, Entry, Id, Input, Kind, Output, State, Timer};
 use crate::{properties, situations};
@@ -11,7 +12,7 @@ use crate::{properties, situations};
 /// The reason why a run ends early.
 pub(crate) enum Stop {
     Violation(String),
-    Driver(String),
+    Driver(DriverFault),
 }
 
 pub(crate) type Played<T = ()> = Result<T, Stop>;
@@ -26,7 +27,7 @@ pub(crate) struct Packet<B> {
 pub(crate) struct Cluster<'a, D: Driver> {
     driver: &'a D,
     situation: &'a str,
-    nodes: Vec<D::Node>,
+    instances: Vec<D::Instance>,
     pub config: &'a Config,
     pub is_up: Vec<bool>,
     pub network: Vec<Packet<D::Body>>,
@@ -45,7 +46,7 @@ impl<'a, D: Driver> Cluster<'a, D> {
             driver,
             situation,
             config,
-            nodes: (0..config.nodes)
+            instances: (0..config.nodes)
                 .map(|id| driver.create(id, config))
                 .collect(),
             is_up: vec![false; config.nodes],
@@ -65,7 +66,7 @@ impl<'a, D: Driver> Cluster<'a, D> {
     }
 
     pub(crate) fn empty_disk(&mut self, id: Id) -> Played {
-        self.nodes[id] = self.driver.create(id, self.config);
+        self.instances[id] = self.driver.create(id, self.config);
         self.history.members[id] = Member::default();
         self.give(id, &Input::Boot)
     }
@@ -99,7 +100,7 @@ impl<'a, D: Driver> Cluster<'a, D> {
             return Ok(());
         }
         let output = catch_unwind(AssertUnwindSafe(|| {
-            self.driver.step(&mut self.nodes[id], own)
+            self.driver.step(&mut self.instances[id], own)
         }));
         let Ok(output) = output else {
             let (before, after) = (self.state(id).clone(), self.state(id).clone());
@@ -114,7 +115,8 @@ impl<'a, D: Driver> Cluster<'a, D> {
             return Err(Stop::Violation(format!("no panic: n{id} panics")));
         };
         let output = output
-            .and_then(|it| validated(it, self.config.nodes))
+            .map_err(|error| DriverFault::Failed(error.into()))
+            .and_then(|output| validated(output, self.config.nodes))
             .map_err(Stop::Driver)?;
         let (before, after) = (self.state(id).clone(), self.uncompacted(id, output.state)?);
         let mut sent = Vec::new();
@@ -200,10 +202,8 @@ fn local<B>(input: &Input<()>) -> Option<Input<B>> {
     })
 }
 
-/// A bound on log indices, far above those of any run.
-const INDEX_MAX: usize = 10_000;
-
-fn validated<B>(output: Output<B>, nodes: usize) -> Result<Output<B>, String> {
+/// Rejects an output that the properties could not evaluate, such as one with an unknown node.
+fn validated<B>(output: Output<B>, nodes: usize) -> Result<Output<B>, DriverFault> {
     let Output { state, sent, .. } = &output;
     let members = [&state.voters, &state.outgoing, &state.learners]
         .into_iter()
@@ -212,19 +212,14 @@ fn validated<B>(output: Output<B>, nodes: usize) -> Result<Output<B>, String> {
         .chain(sent.iter().map(|it| &it.to))
         .find(|id| nodes <= **id)
     {
-        return Err(format!(
-            "there is no node {id}: number the {nodes} nodes from 0"
-        ));
+        return Err(DriverFault::UnknownNode { id: *id, nodes });
     }
     if state.leads && state.matched.len() != nodes {
-        return Err(format!(
-            "a leader must give `matched` for each of the {nodes} nodes"
-        ));
+        return Err(DriverFault::MatchIndices { nodes });
     }
     if INDEX_MAX < state.compacted.0 {
-        return Err(format!(
-            "`compacted` must begin with an index up to {INDEX_MAX}"
-        ));
+        let index = state.compacted.0;
+        return Err(DriverFault::CompactedIndex { index });
     }
     let mut spans = sent
         .iter()
@@ -233,9 +228,7 @@ fn validated<B>(output: Output<B>, nodes: usize) -> Result<Output<B>, String> {
         it.span
             .is_none_or(|(previous, last)| last < previous || INDEX_MAX < last)
     }) {
-        return Err(
-            "an append or snapshot needs a `span`: the previous index, then the last".into(),
-        );
+        return Err(DriverFault::Span);
     }
     Ok(output)
 }

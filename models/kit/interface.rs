@@ -1,5 +1,7 @@
 //! The interface that an implementation answers. Over standard input, these types are JSON.
 
+use std::error::Error;
+
 use serde::{Deserialize, Serialize};
 
 /// A node, counted from 0.
@@ -10,16 +12,19 @@ pub const ELECTION_TICKS: usize = 10;
 
 /// An implementation of Raft. The kit is its network, its clock and its clients.
 pub trait Driver {
-    /// A node and its disk.
-    type Node;
+    /// One instance of the implementation: a node together with its disk.
+    type Instance;
     /// A message in the implementation's own format. The kit only carries it.
     type Body: Clone;
+    /// The error of [`Driver::step`]. Any error type fits, and so does a boxed one. A driver that
+    /// cannot fail uses [`Infallible`](std::convert::Infallible).
+    type Error: Into<Box<dyn Error + Send + Sync>>;
 
     /// The optional parts of Raft that the implementation has.
     fn features(&self) -> Vec<Feature>;
 
     /// Creates a node with an empty disk. Its first input is [`Input::Boot`].
-    fn create(&self, id: Id, config: &Config) -> Self::Node;
+    fn create(&self, id: Id, config: &Config) -> Self::Instance;
 
     /// Handles one input deterministically and to its end: writes the disk, and applies what is
     /// committed.
@@ -29,9 +34,9 @@ pub trait Driver {
     /// If the driver cannot go on. A refused call or an ignored message is no error.
     fn step(
         &self,
-        node: &mut Self::Node,
+        instance: &mut Self::Instance,
         input: Input<Self::Body>,
-    ) -> Result<Output<Self::Body>, String>;
+    ) -> Result<Output<Self::Body>, Self::Error>;
 }
 
 /// An optional part of Raft. Sections are those of Ongaro's thesis.

@@ -1,6 +1,22 @@
 #![doc = include_str!("README.md")]
+//!
+//! Play every script to a program that answers in JSON lines. An implementation in Rust provides
+//! its own [`Driver`] in place of [`Process`].
+//!
+//! ```no_run
+//! use std::process::Command;
+//! use std::time::Duration;
+//!
+//! use quorate_raft_kit::{Process, Verdict, play_all};
+//!
+//! let driver = Process::start(Command::new("python3").arg("raft.py"), Duration::from_secs(30))?;
+//! let report = play_all(&driver)?;
+//! assert!(report.bugs(Verdict::Exposed).is_empty(), "{report}");
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 mod cluster;
+mod error;
 mod history;
 mod interface;
 mod process;
@@ -11,28 +27,19 @@ mod script;
 mod situations;
 
 use cluster::{Cluster, Stop};
+pub use error::{DriverError, DriverFault};
 pub use interface::*;
-pub use process::{Process, StartError};
+pub use process::{LineError, Process, StartError, StepError};
 pub use report::{Outcome, Report, Verdict};
 pub use script::{Script, Step, scripts};
+// Only the test that generates `scripts.jsonl` needs this function.
+#[doc(hidden)]
 pub use situations::situation;
 
 /// The number of variations of a script in which its critical situation is sought.
 const VARIATIONS: u64 = 1000;
 /// The number of random continuations of the run in which it arose.
 const SEQUELS: u64 = 20;
-
-/// A driver has failed, or its output was malformed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{bug}, step {step}: {reason}")]
-pub struct DriverError {
-    /// The bug whose script was being played.
-    pub bug: String,
-    /// The number of the step that failed, counted from 1.
-    pub step: usize,
-    /// The driver's own error, or the fault in its output.
-    pub reason: String,
-}
 
 /// Plays all scripts.
 ///
@@ -72,11 +79,11 @@ pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, DriverErro
     let run = |variation, sequel| {
         let mut cluster = Cluster::new(driver, &config, situation);
         let (verdict, reason) = match cluster.run(&script.steps, variation, sequel) {
-            Err(Stop::Driver(reason)) => {
+            Err(Stop::Driver(fault)) => {
                 return Err(DriverError {
                     bug: script.bug.clone(),
                     step: cluster.events.len() + 1,
-                    reason,
+                    fault,
                 });
             }
             Err(Stop::Violation(violation)) => (Verdict::Exposed, violation),

@@ -32,9 +32,41 @@ pub enum StartError {
         /// The error of the operating system.
         error: io::Error,
     },
-    /// The program did not begin by printing its features. The text says what it did instead.
+    /// The program did not begin by printing its features.
     #[error("{0}\n  expected a first line such as {{\"features\":[]}}")]
-    FirstLine(String),
+    FirstLine(LineError),
+}
+
+/// The reason why a program's next line of output is missing or unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum LineError {
+    /// The program printed no whole line within this time.
+    #[error("no line within {0:?}: flush standard output after each line")]
+    Timeout(Duration),
+    /// The program closed its standard output.
+    #[error("the program ended")]
+    Ended,
+    /// The program's standard output cannot be read, or is not UTF-8.
+    #[error(transparent)]
+    Read(io::Error),
+    /// The line is not the JSON that the kit expects.
+    #[error("{error} (logs belong on standard error)\n  output: {line:.2000}")]
+    Malformed {
+        /// The line that the program printed.
+        line: String,
+        /// The error of the JSON parser.
+        error: serde_json::Error,
+    },
+}
+
+/// A program did not answer an input.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}\n  input: {input}")]
+pub struct StepError {
+    /// The line of JSON that the program was given.
+    pub input: String,
+    /// The problem with the program's answer.
+    pub error: LineError,
 }
 
 impl Process {
@@ -84,42 +116,35 @@ impl Process {
         Ok(process)
     }
 
-    fn read<T: DeserializeOwned>(&self) -> Result<T, String> {
-        let line = self
-            .answers
-            .recv_timeout(self.timeout)
-            .map_err(|error| match error {
-                RecvTimeoutError::Timeout => format!(
-                    "no line within {:?}: flush standard output after each",
-                    self.timeout
-                ),
-                RecvTimeoutError::Disconnected => "the program ended".into(),
-            })?;
-        let line = line.map_err(|error| error.to_string())?;
-        serde_json::from_str(&line).map_err(|error| {
-            format!("{error} (logs belong on standard error)\n  output: {line:.2000}")
-        })
+    fn read<T: DeserializeOwned>(&self) -> Result<T, LineError> {
+        let line = match self.answers.recv_timeout(self.timeout) {
+            Ok(line) => line.map_err(LineError::Read)?,
+            Err(RecvTimeoutError::Timeout) => return Err(LineError::Timeout(self.timeout)),
+            Err(RecvTimeoutError::Disconnected) => return Err(LineError::Ended),
+        };
+        serde_json::from_str(&line).map_err(|error| LineError::Malformed { line, error })
     }
 }
 
 impl Driver for Process {
     /// The node, and its settings until the program has them.
-    type Node = (Id, Option<Config>);
+    type Instance = (Id, Option<Config>);
     type Body = Value;
+    type Error = StepError;
 
     fn features(&self) -> Vec<Feature> {
         self.features.clone()
     }
 
-    fn create(&self, id: Id, config: &Config) -> Self::Node {
+    fn create(&self, id: Id, config: &Config) -> Self::Instance {
         (id, Some(config.clone()))
     }
 
     fn step(
         &self,
-        (id, config): &mut Self::Node,
+        (id, config): &mut Self::Instance,
         input: Input<Value>,
-    ) -> Result<Output<Value>, String> {
+    ) -> Result<Output<Value>, StepError> {
         let mut request = json!(input);
         request["node"] = json!(id);
         if let Some(config) = config.take() {
@@ -127,8 +152,10 @@ impl Driver for Process {
         }
         // If the program has ended, reading says so.
         let _ = self.requests.send(format!("{request}\n"));
-        self.read()
-            .map_err(|error| format!("{error}\n  input: {request}"))
+        self.read().map_err(|error| StepError {
+            input: request.to_string(),
+            error,
+        })
     }
 }
 

@@ -146,12 +146,12 @@ impl Tally {
     }
 
     /// All counters, by name.
-    pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.0.iter().map(|(what, count)| (*what, *count))
     }
 
     /// Adds the counters of another tally.
-    pub fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         for (what, count) in other.counts() {
             self.count_many(what, count);
         }
@@ -206,7 +206,8 @@ enum Event {
     Fault,
 }
 
-struct Node<M: Served> {
+/// The computer on which a node runs. Its disk and its clock outlive the node's restarts.
+struct SimulatedHost<M: Served> {
     disk: SimulatedDisk,
     running: Option<Running<M>>,
     boots: u64,
@@ -283,7 +284,7 @@ struct Simulation<M: Served> {
     now: Duration,
     sequence: u64,
     events: BinaryHeap<Reverse<Scheduled>>,
-    nodes: Vec<Node<M>>,
+    nodes: Vec<SimulatedHost<M>>,
     clients: Vec<Client>,
     /// Links that drop everything, as sender and receiver.
     cut: BTreeSet<(usize, usize)>,
@@ -379,7 +380,7 @@ impl<M: Served> Simulation<M> {
             // An acknowledged write may be on a single disk still, so that disk must not lose it.
             rates.weights[Fault::BitFlip as usize] = 0;
         }
-        let node = |_| Node {
+        let node = |_| SimulatedHost {
             disk: SimulatedDisk::new(plan.bug),
             running: None,
             boots: 0,

@@ -202,7 +202,7 @@ impl ClientHistory {
                 reply,
             ))
         });
-        (workload.check)(&calls.collect::<Vec<_>>())
+        (workload.check)(&calls.collect::<Vec<_>>()).map_err(|error| error.to_string())
     }
 
     /// See [`check_store`].

@@ -1,13 +1,17 @@
 //! Tests the deployed runtime under faults. The models check the protocols, and this crate tests
 //! the code that runs them.
 //!
-//! - [`cluster`] simulates whole clusters in one thread, with clock, network and disks drawn from a
-//!   seed.
-//! - `many` measures gossip and SWIM with up to 1,000 members.
-//! - [`nemesis`] injects faults into clusters of real processes.
-//! - [`trace_replay`] lets real processes replay a counterexample of the model checker.
-//! - [`recordings`] replays what members recorded, and checks the history of their clients.
 //! - [`program`] builds one program that checks, simulates and serves a protocol of your own.
+//! - [`replicated`] builds the world of a state machine that Raft replicates.
+//! - [`workload`] describes the clients of a machine that you register yourself.
+//! - [`recordings`] replays what members recorded, and checks the history of their clients.
+//!
+//! The other tests are commands of such a program, or of `cargo simulator`:
+//!
+//! - `simulate-cluster` simulates whole clusters in one thread, with clock, network and disks drawn
+//!   from a seed. With `--members` it measures gossip and SWIM with up to 1,000 members.
+//! - `nemesis` injects faults into clusters of real processes.
+//! - `replay --live` lets real processes replay a counterexample of the model checker.
 //!
 //! Check the recordings of two members whose clocks differ by at most 500 microseconds:
 //!
@@ -18,21 +22,28 @@
 //! println!("{}", checked.report);
 //! # Ok::<(), RecordingsError>(())
 //! ```
-#![allow(missing_docs, reason = "the names say it")]
 #![cfg_attr(
     not(feature = "built-in"),
-    allow(dead_code, reason = "of the scenarios")
+    allow(dead_code, reason = "only the scenarios use it")
 )]
 
-pub mod cli;
-pub mod cluster;
 mod history;
 mod lasting_cuts;
-#[cfg(feature = "built-in")]
-pub mod many;
-pub mod nemesis;
 pub mod program;
 pub mod recordings;
 pub mod replicated;
-pub mod trace_replay;
 pub mod workload;
+
+// These modules implement the commands. They are public only because `cargo simulator` and the
+// repository's tests call them, and may change in any release.
+#[doc(hidden)]
+pub mod cli;
+#[doc(hidden)]
+pub mod cluster;
+#[cfg(feature = "built-in")]
+#[doc(hidden)]
+pub mod many;
+#[doc(hidden)]
+pub mod nemesis;
+#[doc(hidden)]
+pub mod trace_replay;

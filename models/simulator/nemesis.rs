@@ -85,24 +85,15 @@ pub struct Plan {
 }
 
 /// The reason why a round did not succeed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// A guarantee was violated. The text names the directory of the recordings.
+    #[error("{0}")]
     Violation(String),
     /// The round could not run on this system.
+    #[error("the nemesis cannot run here: {0}")]
     Environment(String),
 }
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Violation(why) => f.write_str(why),
-            Self::Environment(why) => write!(f, "the nemesis cannot run here: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for Failure {}
 
 fn environment(error: impl fmt::Display) -> Failure {
     Failure::Environment(error.to_string())
@@ -131,7 +122,7 @@ pub struct Tally {
 
 impl Tally {
     /// Adds the counts of another round.
-    pub fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         self.answered += other.answered;
         self.failed += other.failed;
         self.kept += other.kept;

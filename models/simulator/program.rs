@@ -14,7 +14,7 @@ use quorate_machine::protocol::{Member, Protocol};
 use quorate_server::served::{Served, ServedVisitor as _, calls};
 use quorate_server::{cli as runtime, registry, serve};
 
-use crate::workload::Workload;
+use crate::workload::{HistoryError, Workload};
 use crate::{cli, cluster, recordings};
 
 /// Provides the whole `main` function of a protocol's program.
@@ -70,8 +70,11 @@ fn workload<P: Protocol>(world: &WorldOf<P>) -> Result<Workload, String> {
             .iter()
             .map(|call| serde_json::to_string(&call.1))
             .collect();
-        let calls =
-            calls.map_err(|why| format!("a call is no JSON ({why}): use a list of pairs"))?;
+        let calls = calls.map_err(|why| {
+            format!(
+                "a call cannot be encoded as JSON ({why}): use a list of pairs in place of a map"
+            )
+        })?;
         scripts.push((contacts, calls));
     }
     let failures = world
@@ -92,11 +95,11 @@ fn workload<P: Protocol>(world: &WorldOf<P>) -> Result<Workload, String> {
 fn check_history<P: Protocol>(
     specification: &Specification<P>,
     history: &[Operation<'_, String, String>],
-) -> Result<String, String> {
+) -> Result<String, HistoryError> {
     let mut values: Vec<(P::Call, _)> = Vec::new();
     for one in history {
         values.push((
-            calls::parse(one.call).map_err(|error| error.to_string())?,
+            calls::parse(one.call)?,
             one.reply.cloned().map(AnyValue::new),
         ));
     }
@@ -114,24 +117,20 @@ fn check_history<P: Protocol>(
     let report = specification(&typed.collect::<Vec<_>>(), form, limits);
     match (report.violations.first(), report.undecided.first()) {
         (None, None) => Ok(format!("{} calls are linearizable", history.len())),
-        (None, Some(open)) => Err(format!(
-            "unknown whether it is linearizable: {} was reached",
-            open.limit
-        )),
+        (None, Some(open)) => Err(HistoryError::Undecided { limit: open.limit }),
         (Some(violation), _) => {
             let conflict = history
                 .iter()
                 .filter(|one| violation.conflict.contains(&one.id));
             let lines = conflict.map(|one| match one.returned_at.zip(one.reply) {
                 Some((at, reply)) => {
-                    format!("\n    {}..{at}: {} -> {reply}", one.called_at, one.call)
+                    format!("{}..{at}: {} -> {reply}", one.called_at, one.call)
                 }
-                None => format!("\n    {}..: {}", one.called_at, one.call),
+                None => format!("{}..: {}", one.called_at, one.call),
             });
-            Err(format!(
-                "not linearizable: no order explains these calls{}",
-                lines.collect::<String>()
-            ))
+            Err(HistoryError::NotLinearizable {
+                conflict: lines.collect(),
+            })
         }
     }
 }

@@ -35,19 +35,31 @@ pub enum RecordingsError {
     /// A recording, or the configuration in its header, cannot be read.
     #[error("{path}: {error}")]
     Open {
+        /// The file of the recording.
         path: PathBuf,
+        /// The error in opening the file, or in decoding its header.
         error: Box<dyn Error + Send + Sync>,
     },
     /// The recordings are of different protocols.
-    #[error("{path}: the protocol differs from that of the first")]
-    MixedProtocols { path: PathBuf },
+    #[error("{path}: the protocol differs from that of the first recording")]
+    MixedProtocols {
+        /// The first file whose protocol differs.
+        path: PathBuf,
+    },
     /// A recording cannot be replayed, or disagrees with the machine or with another recording.
     #[error("{path}: {reason}")]
-    Replay { path: PathBuf, reason: String },
+    Replay {
+        /// The file of the recording.
+        path: PathBuf,
+        /// A description of the obstacle or the disagreement.
+        reason: String,
+    },
     /// The clients' history violates the protocol's guarantee, or could not be checked.
     #[error("{reason}")]
     History {
+        /// The protocol of the recordings.
         protocol: ServedProtocol,
+        /// A description of the offending calls, or of the obstacle to the check.
         reason: String,
     },
 }

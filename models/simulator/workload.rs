@@ -1,7 +1,10 @@
 //! The calls that clients make of a registered protocol, and the check of their replies.
 
-use quorate_checker::histories::Operation;
+use std::error::Error;
+
+use quorate_checker::histories::{Limit, Operation};
 use quorate_machine::NodeSet;
+use quorate_server::ParseError;
 use quorate_server::configuration::ServedProtocol;
 
 /// The clients of a registered protocol. Calls and replies are JSON.
@@ -11,8 +14,36 @@ pub struct Workload {
     pub scripts: Vec<(NodeSet, Vec<String>)>,
     /// The members of which any one may fail permanently.
     pub dispensable: NodeSet,
-    /// Checks a history, and describes the result.
-    pub check: Box<dyn Fn(&[Operation<'_, String, String>]) -> Result<String, String> + Sync>,
+    /// Checks a history of calls and replies. If the history is valid, returns a line for the
+    /// report, such as "120 calls are linearizable".
+    pub check: Box<dyn Fn(&[Operation<'_, String, String>]) -> Result<String, HistoryError> + Sync>,
+}
+
+/// The reason why a history did not pass [`Workload::check`].
+#[derive(Debug, thiserror::Error)]
+pub enum HistoryError {
+    /// The text of a call does not denote a call of the protocol.
+    #[error(transparent)]
+    Call(#[from] ParseError),
+    /// The check gave up without a verdict.
+    #[error("unknown whether it is linearizable: {limit} was reached")]
+    Undecided {
+        /// The limit that stopped the check.
+        limit: Limit,
+    },
+    /// No sequential order of the calls explains their replies.
+    #[error("not linearizable: no order explains these calls{}", indented(.conflict))]
+    NotLinearizable {
+        /// The calls that contradict each other, each with its times and its reply.
+        conflict: Vec<String>,
+    },
+    /// The history violates a guarantee other than linearizability.
+    #[error(transparent)]
+    Other(Box<dyn Error + Send + Sync>),
+}
+
+fn indented(lines: &[String]) -> String {
+    lines.iter().map(|line| format!("\n    {line}")).collect()
 }
 
 impl Workload {

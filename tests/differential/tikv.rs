@@ -131,8 +131,9 @@ fn described(entry: &Entry) -> kit::Entry {
 pub struct Tikv;
 
 impl Driver for Tikv {
-    type Node = (Host, kit::Config);
+    type Instance = (Host, kit::Config);
     type Body = Message;
+    type Error = raft::Error;
 
     fn features(&self) -> Vec<Feature> {
         use Feature as F;
@@ -149,7 +150,7 @@ impl Driver for Tikv {
         ]
     }
 
-    fn create(&self, id: Id, config: &kit::Config) -> Self::Node {
+    fn create(&self, id: Id, config: &kit::Config) -> Self::Instance {
         let disk = Durable::new(config.voters.iter().copied().map(their_id));
         let host = Host::start(settings(their_id(id), config), disk);
         (host.expect("the configuration is sound"), config.clone())
@@ -157,16 +158,16 @@ impl Driver for Tikv {
 
     fn step(
         &self,
-        (host, config): &mut Self::Node,
+        (host, config): &mut Self::Instance,
         input: Input<Message>,
-    ) -> Result<Output<Message>, String> {
+    ) -> raft::Result<Output<Message>> {
         match host.handle(input, config) {
             Ok(()) | Err(raft::Error::ProposalDropped | raft::Error::StepPeerNotFound) => {}
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error),
         }
-        let sent = host.finish_step().map_err(|error| error.to_string())?;
+        let sent = host.finish_step()?;
         if config.has(Feature::Snapshots) {
-            host.compact().map_err(|error| error.to_string())?;
+            host.compact()?;
         }
         let state = host.state(config);
         let applied = host.applied.len() as u64;

@@ -55,7 +55,7 @@ pub struct Traffic {
     pub peers_max: usize,
 }
 
-pub(super) struct Node<M: Machine> {
+pub(super) struct SimulatedMember<M: Machine> {
     machine: M,
     pub(super) state: State<M>,
     /// The timers that are set, and their times.
@@ -70,7 +70,7 @@ pub(super) type Observer<'a, M> =
     &'a mut dyn FnMut(u32, usize, &State<M>, &[<M as Machine>::Event]);
 
 pub(super) struct Network<M: Machine> {
-    pub(super) nodes: Vec<Node<M>>,
+    pub(super) nodes: Vec<SimulatedMember<M>>,
     pub(super) now: u32,
     pub(super) rng: Rng,
     pub(super) traffic: Traffic,
@@ -109,7 +109,7 @@ impl<M: Machine> Network<M> {
             let (mut durable, mut out) = Default::default();
             let volatile = machine.boot(&mut durable, &mut out);
             let state = State { durable, volatile };
-            network.nodes.push(Node {
+            network.nodes.push(SimulatedMember {
                 machine,
                 state,
                 timers,
@@ -156,7 +156,7 @@ impl<M: Machine> Network<M> {
 
     /// Gives an input to a node. Nodes never restart here, so nothing is persisted.
     pub(super) fn step(&mut self, at: usize, input: Input<M>, observe: Observer<'_, M>) {
-        let Node { machine, state, .. } = &mut self.nodes[at];
+        let SimulatedMember { machine, state, .. } = &mut self.nodes[at];
         let mut out = Outbox::default();
         match input {
             Input::Call(call) => machine.on_call(state, call, &mut out),
@@ -199,7 +199,7 @@ impl<M: Machine> Network<M> {
         self.traffic.messages += datagrams as u64;
         self.traffic.bytes += (bytes + datagrams * FRAME_BYTES) as u64;
         for (one, other) in [(from, to), (to, from)] {
-            let Node { peers, is_dead, .. } = &mut self.nodes[one];
+            let SimulatedMember { peers, is_dead, .. } = &mut self.nodes[one];
             if let (false, Err(place)) = (*is_dead, peers.binary_search(&other)) {
                 peers.insert(place, other);
                 self.traffic.peers_max = self.traffic.peers_max.max(peers.len());

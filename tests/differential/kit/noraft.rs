@@ -121,24 +121,25 @@ impl Host {
 }
 
 impl Driver for Noraft {
-    type Node = (Host, Config);
+    type Instance = (Host, Config);
     type Body = Body;
+    type Error = Box<dyn Error + Send + Sync>;
 
     fn features(&self) -> Vec<Feature> {
         use Feature::{JointConsensus, Learners, Membership, Snapshots};
         vec![Snapshots, Membership, Learners, JointConsensus]
     }
 
-    fn create(&self, id: Id, config: &Config) -> Self::Node {
+    fn create(&self, id: Id, config: &Config) -> Self::Instance {
         let disk = Durable::new(config.voters.iter().map(|id| *id as u64));
         (Host::start(id as u64, disk), config.clone())
     }
 
     fn step(
         &self,
-        (host, config): &mut Self::Node,
+        (host, config): &mut Self::Instance,
         input: Input<Body>,
-    ) -> Result<Output<Body>, String> {
+    ) -> Result<Output<Body>, Self::Error> {
         host.handle(input).map_err(|error| error.to_string())?;
         let sent = host.finish_step().into_iter().map(outgoing).collect();
         // The library drops conflicting entries from its memory first, and votes by what is left.

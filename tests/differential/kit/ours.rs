@@ -1,6 +1,7 @@
 //! Our Raft and its seeded bugs behind the interface of the kit.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_checker::variant::Variant;
@@ -179,8 +180,9 @@ impl Host {
 }
 
 impl Driver for Ours {
-    type Node = Host;
+    type Instance = Host;
     type Body = Message;
+    type Error = Infallible;
 
     fn features(&self) -> Vec<Feature> {
         self.features.clone()
@@ -199,7 +201,7 @@ impl Driver for Ours {
         }
     }
 
-    fn step(&self, host: &mut Host, input: Input<Message>) -> Result<Output<Message>, String> {
+    fn step(&self, host: &mut Host, input: Input<Message>) -> Result<Output<Message>, Infallible> {
         let (mut out, mut sent, mut answers) = (Outbox::default(), Vec::new(), Vec::new());
         host.handle(input, &mut out);
         for output in out.drain() {

@@ -1,0 +1,76 @@
+//! The errors of rendering.
+
+use std::error::Error;
+use std::io;
+use std::path::PathBuf;
+
+pub(crate) type Result<T> = std::result::Result<T, RenderError>;
+
+/// The reason why the atlas could not be rendered.
+#[derive(Debug, thiserror::Error)]
+pub enum RenderError {
+    /// A file or a folder cannot be read.
+    #[error("cannot read {path}: {error}")]
+    Read {
+        /// The file or the folder.
+        path: PathBuf,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+    /// A file is not valid JSON, TOML or Rust.
+    #[error("cannot parse {path}: {error}")]
+    Parse {
+        /// The file.
+        path: PathBuf,
+        /// The error of the parser.
+        error: Box<dyn Error + Send + Sync>,
+    },
+    /// A file of the site cannot be written.
+    #[error("cannot write {path}: {error}")]
+    Write {
+        /// The file.
+        path: PathBuf,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+    /// A template failed, for example on JSON that another version of the checker exported.
+    #[error(transparent)]
+    Template(#[from] minijinja::Error),
+    /// A protocol or a world has an empty name, or the name `index`, which the site itself uses.
+    #[error("no page can be called {name}: rename it")]
+    PageName {
+        /// The name, as JSON.
+        name: String,
+    },
+    /// A note or a real bug cites a trace that was not exported.
+    #[error("notes.toml or real_bugs.toml names the trace {id:?}, which does not exist")]
+    UnknownTrace {
+        /// The path of the trace in the site, without the extension.
+        id: String,
+    },
+    /// A note explains a step that its trace does not have.
+    #[error("notes.toml: {world} has no such step any more: {note}")]
+    UnknownStep {
+        /// The name of the trace's world, as JSON.
+        world: String,
+        /// The note, as JSON.
+        note: String,
+    },
+}
+
+impl RenderError {
+    pub(crate) fn read(path: impl Into<PathBuf>, error: io::Error) -> Self {
+        let path = path.into();
+        Self::Read { path, error }
+    }
+
+    pub(crate) fn parse(
+        path: impl Into<PathBuf>,
+        error: impl Error + Send + Sync + 'static,
+    ) -> Self {
+        Self::Parse {
+            path: path.into(),
+            error: Box::new(error),
+        }
+    }
+}
