@@ -46,7 +46,8 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
             read(&root.join("models/atlas").join(file))
         })
     };
-    let (notes, bugs) = (ours("notes.toml")?, ours("real_bugs.toml")?["bugs"].take());
+    let notes = ours("notes.toml")?;
+    let bugs = ours("real_bugs.toml")?["bugs"].take();
     let all_sources = repository.map_or(Ok(Sources::default()), Sources::read)?;
     let resolvers = repository
         .map(|_| read(&out.join("resolvers.json")))
@@ -61,7 +62,8 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
             .render(context! { root, file, ..context })?;
         write(&out.join(file), &html)
     };
-    let (mut protocols, mut ids) = (Vec::new(), Vec::new());
+    let mut protocols = Vec::new();
+    let mut ids = Vec::new();
     for listed in items(&read(&out.join("list.json"))?) {
         let sources = all_sources.of(text(&listed["name"]));
         let (mut protocol, traces) = load(out, listed, &bugs)?;
@@ -140,7 +142,8 @@ fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)>
         }),
         Some(name) => Ok(name.replace(|letter| !is_in_name(letter), "-")),
     };
-    let (mut entries, mut traces) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut traces = Vec::new();
     let folder = file_name(listed)?;
     for world in items(&listed["worlds"])
         .iter()

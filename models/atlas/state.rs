@@ -36,7 +36,9 @@ struct Scanned {
 
 /// The characters outside of strings, each with its byte offset and its bracket depth.
 fn scan(text: &str) -> impl Iterator<Item = Scanned> {
-    let (mut depth, mut is_quoted, mut is_escaped) = (0, false, false);
+    let mut depth = 0;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     text.char_indices().filter_map(move |(at, letter)| {
         is_quoted ^= letter == '"' && !is_escaped;
         is_escaped = letter == '\\' && !is_escaped;
@@ -54,7 +56,8 @@ fn scan(text: &str) -> impl Iterator<Item = Scanned> {
 
 /// Splits a text at the separators that are outside all brackets.
 fn split<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
-    let (mut parts, mut start) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut start = 0;
     for Scanned { at, .. } in
         scan(text).filter(|it| it.depth == 0 && text[it.at..].starts_with(separator))
     {
@@ -79,7 +82,8 @@ impl<'a> Tree<'a> {
         if let (Some(open), Some(close)) = (brackets.next(), brackets.next()) {
             let start = close - text[open + 1..close].trim_start().len();
             let inner = text[start..close].trim_end();
-            (tree.head, tree.tail) = (&text[..start], &text[start + inner.len()..]);
+            tree.head = &text[..start];
+            tree.tail = &text[start + inner.len()..];
             for child in split(inner, ", ") {
                 tree.children.push(match split(child, ": ")[..] {
                     [key, _, ..] if tree.head.contains('{') => {
@@ -161,10 +165,8 @@ impl<'a> Fields<'a> {
     pub(crate) fn html(&self, node: &Value, before: &Value) -> String {
         let mut html = String::new();
         for part in PARTS.into_iter().filter(|part| node[part].is_string()) {
-            let (new, old) = (
-                Tree::parse("", text(&node[part])),
-                Tree::parse("", text(&before[part])),
-            );
+            let new = Tree::parse("", text(&node[part]));
+            let old = Tree::parse("", text(&before[part]));
             let class = |path: &str| if self.is_quiet(path) { " class=q" } else { "" };
             html += &format!("<div{}><dt>{part}<dd>", class(part));
             if new.is_struct() && new.tail == " }" && (old.text.is_empty() || old.head == new.head)
@@ -196,7 +198,8 @@ impl<'a> Fields<'a> {
             .collect();
         let path = |child: &Tree<'_>| new.path(path, child);
         let is_quiet = |child: &Tree<'_>| new.is_struct() && self.is_quiet(&path(child));
-        let (mut children, mut length) = (Vec::new(), new.head.len() + new.tail.len());
+        let mut children = Vec::new();
+        let mut length = new.head.len() + new.tail.len();
         for (at, child) in new.children.iter().enumerate() {
             let (html, shown) = self.value(&path(child), child, old.counterpart(new, at));
             let comma = match &new.children[at + 1..] {

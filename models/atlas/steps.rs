@@ -32,7 +32,8 @@ pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
     let first: Vec<String> = nodes.iter().map(|node| fields.html(node, node)).collect();
     let mut rows = Vec::new();
     for (at, (id, step)) in steps.iter().enumerate() {
-        let (result, correct) = (&step["result"], &step["correct"]);
+        let result = &step["result"];
+        let correct = &step["correct"];
         let mut row = json!({ "id": id, "step": step, "sends": sends(result) });
         let place = step["node"]
             .as_u64()

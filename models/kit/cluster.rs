@@ -90,9 +90,15 @@ impl<'a, D: Driver> Cluster<'a, D> {
     pub(crate) fn deliver(&mut self, place: usize) -> Played {
         let packet = &mut self.network[place];
         packet.in_flight = false;
-        let (from, body) = (packet.envelope.from, packet.body.clone());
-        let (own, body) = (Input::Message { from, body }, packet.envelope.clone());
-        self.handle(body.to, own, Input::Message { from, body })
+        let envelope = packet.envelope.clone();
+        let Envelope { from, to, .. } = *envelope;
+        let body = packet.body.clone();
+        let own = Input::Message { from, body };
+        let seen = Input::Message {
+            from,
+            body: envelope,
+        };
+        self.handle(to, own, seen)
     }
 
     fn handle(&mut self, id: Id, own: Input<D::Body>, input: Input<Rc<Envelope>>) -> Played {
@@ -103,7 +109,8 @@ impl<'a, D: Driver> Cluster<'a, D> {
             self.driver.step(&mut self.instances[id], own)
         }));
         let Ok(output) = output else {
-            let (before, after) = (self.state(id).clone(), self.state(id).clone());
+            let before = self.state(id).clone();
+            let after = self.state(id).clone();
             self.judge(Event {
                 id,
                 input,
@@ -118,7 +125,8 @@ impl<'a, D: Driver> Cluster<'a, D> {
             .map_err(|error| DriverFault::Failed(error.into()))
             .and_then(|output| validated(output, self.config.nodes))
             .map_err(Stop::Driver)?;
-        let (before, after) = (self.state(id).clone(), self.uncompacted(id, output.state)?);
+        let before = self.state(id).clone();
+        let after = self.uncompacted(id, output.state)?;
         let mut sent = Vec::new();
         for message in output.sent {
             let has_span = matches!(message.kind, Kind::Append | Kind::Snapshot);

@@ -30,12 +30,21 @@ pub(crate) struct Member {
     pub votes: BTreeMap<u64, (Id, usize)>,
     /// The votes received, by term.
     pub supporters: BTreeSet<(u64, Id)>,
-    /// The last message of a leader since the election timer fired: its term, the tick, and the
-    /// value of `boots`.
-    pub heard: Option<(u64, usize, usize)>,
+    /// The last message of a leader since the election timer fired.
+    pub heard: Option<Heard>,
     pub boots: usize,
     /// All inputs, with their ticks.
     pub inputs: Vec<(usize, Input<Rc<Envelope>>)>,
+}
+
+/// The arrival of a leader's message at a node.
+#[derive(Clone, Copy)]
+pub(crate) struct Heard {
+    /// The leader's term.
+    term: u64,
+    tick: usize,
+    /// The value of [`Member::boots`] at that time.
+    boots: usize,
 }
 
 #[derive(Default)]
@@ -132,7 +141,7 @@ impl History {
     /// election timeout.
     pub(crate) fn restarts_since_leader(&self, id: Id) -> Option<usize> {
         let member = &self.members[id];
-        let (term, tick, boots) = member.heard?;
+        let Heard { term, tick, boots } = member.heard?;
         (term == member.state.term && self.now < tick + ELECTION_TICKS)
             .then_some(member.boots - boots)
     }
@@ -151,7 +160,8 @@ impl History {
     /// Adds an event. Where it contradicts the history, the earlier fact stays, for the properties
     /// to find.
     pub(crate) fn record(&mut self, event: &Event) {
-        let (member, after) = (&mut self.members[event.id], &event.after);
+        let member = &mut self.members[event.id];
+        let after = &event.after;
         member.state = after.clone();
         member.inputs.push((self.now, event.input.clone()));
         member.boots += usize::from(matches!(event.input, Input::Boot));
@@ -164,7 +174,11 @@ impl History {
         if let Some(vote) = event.input.message(&[Kind::Vote]) {
             member.supporters.insert((vote.term, vote.from));
         } else if let Some(message) = event.of_leader() {
-            member.heard = Some((message.term, self.now, member.boots));
+            member.heard = Some(Heard {
+                term: message.term,
+                tick: self.now,
+                boots: member.boots,
+            });
         } else if event.input.fires(Timer::Election) {
             member.heard = None;
         } else if let Input::Read { id } = event.input {

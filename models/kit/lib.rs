@@ -103,7 +103,8 @@ pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, DriverErro
     if config.has(Feature::Leases) || config.has(Feature::Sessions) {
         return Ok(plain);
     }
-    let (mut variation, mut outcome) = (0, plain.clone());
+    let mut variation = 0;
+    let mut outcome = plain.clone();
     while outcome.verdict == Verdict::CannotBePlayed {
         if variation == VARIATIONS {
             return Ok(plain);

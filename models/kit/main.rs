@@ -39,7 +39,8 @@ fn print(line: &str) {
 }
 
 fn run(arguments: &Arguments) -> Result<ExitCode, String> {
-    let (mut scripts, Arguments { bug, skip, .. }) = (scripts(), arguments);
+    let Arguments { bug, skip, .. } = arguments;
+    let mut scripts = scripts();
     let Some((program, rest)) = arguments.program.split_first() else {
         scripts
             .iter()

@@ -93,7 +93,8 @@ impl Process {
             .expect("both are piped");
         // Threads do the waiting, so that a program that neither reads nor writes runs into the
         // timeout.
-        let ((requests, unwritten), (read, answers)) = (channel::<String>(), sync_channel(1));
+        let (requests, unwritten) = channel::<String>();
+        let (read, answers) = sync_channel(1);
         thread::spawn(move || {
             unwritten
                 .iter()

@@ -28,7 +28,8 @@ pub(crate) fn check(history: &mut History, event: &Event, config: &Config) -> Re
 }
 
 fn elections(history: &History, event: &Event) -> Result<(), String> {
-    let (id, term) = (event.id, event.after.term);
+    let id = event.id;
+    let term = event.after.term;
     let member = &history.members[id];
     for (term, candidate) in event.votes() {
         let (first, _) = member.votes[&term];
@@ -83,7 +84,9 @@ fn pre_votes(history: &History, event: &Event) -> Result<(), String> {
 }
 
 fn logs(history: &History, event: &Event) -> Result<(), String> {
-    let (id, before, after) = (event.id, &event.before, &event.after);
+    let id = event.id;
+    let before = &event.before;
+    let after = &event.after;
     let index = common(&before.log, &after.log) + 1;
     if let Some(dropped) = before.log.get(index - 1) {
         ensure!(
@@ -130,7 +133,9 @@ fn logs(history: &History, event: &Event) -> Result<(), String> {
 }
 
 fn commits(history: &History, event: &Event, committed: usize) -> Result<(), String> {
-    let (id, after, index) = (event.id, &event.after, event.after.commit);
+    let id = event.id;
+    let after = &event.after;
+    let index = event.after.commit;
     ensure!(
         index <= after.log.len(),
         "committed entries survive: n{id} commits entry {index}, and does not have it"
@@ -175,7 +180,9 @@ fn majorities(history: &History) -> Result<(), String> {
 }
 
 fn clients(history: &History, event: &Event) -> Result<(), String> {
-    let (id, sum, due) = (event.id, event.after.sum, history.sum(event.after.commit));
+    let id = event.id;
+    let sum = event.after.sum;
+    let due = history.sum(event.after.commit);
     ensure!(
         sum == due,
         "stores match the log: n{id} has the sum {sum}, and its committed writes make {due}"

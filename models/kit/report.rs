@@ -116,7 +116,8 @@ impl fmt::Display for Event {
             (true, _) => format!("change@t{}", it.term),
             (_, add) => format!("+{add}@t{}", it.term),
         };
-        let (id, state) = (self.id, &self.after);
+        let id = self.id;
+        let state = &self.after;
         let log = state.log.iter().map(entry).collect::<Vec<_>>().join(" ");
         write!(
             f,

@@ -197,7 +197,8 @@ impl<D: Driver> Cluster<'_, D> {
     fn random_step(&mut self, rng: &mut Rng) -> Played {
         let [node, other] = [(); 2].map(|()| rng.usize(..self.config.nodes));
         let leader = rng.choice(self.leaders()).unwrap_or(node);
-        let (sent, had_arisen) = (self.network.len(), self.critical.is_some());
+        let sent = self.network.len();
+        let had_arisen = self.critical.is_some();
         match rng.u8(..10) {
             0 => self.write(leader),
             1 => self.fire(leader, Timer::Heartbeat),

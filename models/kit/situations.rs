@@ -19,7 +19,8 @@ pub fn situation(bug: &str) -> Option<&'static str> {
 }
 
 pub(crate) fn arises(situation: &str, history: &History, event: &Event) -> bool {
-    let (member, state) = (&history.members[event.id], &*event.before);
+    let member = &history.members[event.id];
+    let state = &*event.before;
     let moment = Moment {
         history,
         event,

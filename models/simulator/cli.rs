@@ -296,7 +296,8 @@ fn simulate(arguments: SimulateArguments) -> ExitCode {
     let mut status = ExitCode::SUCCESS;
     for protocol in protocols {
         let report = cluster::run_seeds(protocol, seeds.clone(), bug);
-        let (name, violations) = (protocol.name(), report.violations.len());
+        let name = protocol.name();
+        let violations = report.violations.len();
         println!(
             "{name}: {} runs, {violations} with a violation",
             report.runs

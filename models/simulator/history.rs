@@ -188,10 +188,13 @@ impl ClientHistory {
     /// Checks the calls of a registered protocol.
     pub(crate) fn fits(&self, workload: &Workload) -> Result<String, String> {
         let calls = (0..).zip(&self.calls).filter_map(|(id, call)| {
-            let (Operation::Put { value, .. }, false) = (&call.operation, call.has_no_effect)
-            else {
+            // A call of a registered protocol is recorded as a write of its text.
+            let Operation::Put { value, .. } = &call.operation else {
                 return None;
             };
+            if call.has_no_effect {
+                return None;
+            }
             let reply = match &call.reply {
                 Some((at, Reply::Value(Some(reply)))) => Some((*at, reply)),
                 _ => None,

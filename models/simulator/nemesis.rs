@@ -142,7 +142,8 @@ impl Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (answered, failed) = (self.answered, self.failed);
+        let answered = self.answered;
+        let failed = self.failed;
         write!(
             f,
             "{answered} commands answered, {failed} failed, {} keys read back, down for at most \
@@ -165,7 +166,8 @@ pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
     for id in 0..plan.members {
         members.start(id, true).map_err(Failure::Environment)?;
     }
-    let (answered, failed) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let answered = AtomicUsize::new(0);
+    let failed = AtomicUsize::new(0);
     let stop = AtomicBool::new(false);
     let mut tally = Tally::default();
     let servers = members.client_addresses.clone();
@@ -174,7 +176,10 @@ pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
         let keeps_last = plan.protocol == ServedProtocol::Membership;
         let clients = if keeps_last { 0 } else { plan.clients };
         for client in 0..workload.map_or(clients, |it| it.scripts.len()) {
-            let (servers, answered, failed, stop) = (&servers, &answered, &failed, &stop);
+            let servers = &servers;
+            let answered = &answered;
+            let failed = &failed;
+            let stop = &stop;
             scope
                 .spawn(move || run_client(servers, workload, client, plan, answered, failed, stop));
         }
@@ -239,7 +244,8 @@ fn run_client(
     let mut servers = contacts.iter().map(|id| &servers[*id]).cycle().skip(client);
     let mut replies = 0;
     let mut remote: Option<Remote> = None;
-    let (began, mut turn) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut turn = 0;
     for count in 0.. {
         if stop.load(Ordering::Relaxed) {
             return;
@@ -248,7 +254,8 @@ fn run_client(
         // same member, and move to the next one every three seconds.
         let shares = plan.protocol == ServedProtocol::CapCp;
         if shares && turn < began.elapsed().as_secs() / 3 {
-            (turn, remote) = (turn + 1, None);
+            turn += 1;
+            remote = None;
             shared.next();
         }
         if remote.is_none() {
@@ -316,8 +323,10 @@ fn overwrite(
     failed: &AtomicUsize,
     stop: &AtomicBool,
 ) -> Result<usize, String> {
-    let (mut replaced, mut last) = (BTreeSet::new(), String::from("written:"));
-    let (mut worker, mut kept) = (0, 0);
+    let mut replaced = BTreeSet::new();
+    let mut last = String::from("written:");
+    let mut worker = 0;
+    let mut kept = 0;
     for count in (0..usize::MAX).take_while(|_| !stop.load(Ordering::Relaxed)) {
         let is_answered = matches!(
             ask(servers[worker], &["SET", "k", &count.to_string()]),
@@ -546,7 +555,8 @@ impl<'a> Members<'a> {
     /// Waits until every member takes a write, or names the leader that does, and the clients are
     /// served.
     fn recover(&self, answered: &AtomicUsize) -> Result<Duration, String> {
-        let (began, before) = (Instant::now(), answered.load(Ordering::Relaxed));
+        let began = Instant::now();
+        let before = answered.load(Ordering::Relaxed);
         let workload = Workload::of(self.plan.protocol);
         let wanted = workload.map_or(100, |it| {
             it.scripts.iter().map(|script| script.1.len()).sum()

@@ -240,7 +240,9 @@ impl Replay<'_> {
         let machine = machine.map_err(|error| format!("it cannot be replayed: {error}"))?;
         let replayed =
             recording::replay(&machine, &mut self.recording).map_err(|error| error.to_string())?;
-        let (steps, outputs, unsent) = (replayed.steps, replayed.outputs, replayed.unsent);
+        let steps = replayed.steps;
+        let outputs = replayed.outputs;
+        let unsent = replayed.unsent;
         Ok(format!(
             "{node} of {}: {steps} steps gave the {outputs} recorded outputs, and {unsent} that \
              were never sent",
@@ -453,7 +455,9 @@ fn client_history(events: Vec<ClientEvent>) -> ClientHistory {
 /// Checks that each quorum read returns at least the version that any quorum operation had written
 /// or read before the read began.
 fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<Checked, String> {
-    let (mut writes, mut reads, mut unknown) = (0, 0, 0);
+    let mut writes = 0;
+    let mut reads = 0;
+    let mut unknown = 0;
     let mut newest: BTreeMap<String, Option<Stamp>> = BTreeMap::new();
     let mut pending = BTreeMap::new();
     for event in events {

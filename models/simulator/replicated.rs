@@ -34,7 +34,8 @@ const ELECTED: [&str; 5] = [
 /// Raft's own worlds do not need. With two terms and a crash, checking two calls takes seconds, and
 /// each further call multiplies that time.
 pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> WorldOf<Replicated<S>> {
-    let (protocol, members) = (Replicated::<S>::small(), NodeSet::first(3));
+    let protocol = Replicated::<S>::small();
+    let members = NodeSet::first(3);
     let rules = Rules::new(&protocol.raft(NodeId(0), members), u32::MAX);
     World::of(name, members.len(), protocol)
         .describe(&format!(

@@ -215,7 +215,8 @@ impl Cluster {
     fn step(&mut self, plan: &Plan, rng: &mut Rng) -> Result<(), Violation> {
         let place = rng.usize(..self.members.len());
         let draw = rng.u32(..100);
-        let (crashes, campaigns) = (plan.crashes, plan.crashes + plan.campaigns);
+        let crashes = plan.crashes;
+        let campaigns = plan.crashes + plan.campaigns;
         if draw < crashes {
             self.restart(place)
         } else if draw < campaigns {

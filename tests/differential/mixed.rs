@@ -19,17 +19,19 @@ fn members_of_both_kinds_agree_on_what_is_committed() {
     }
     // Each event occurs at least once in four runs, for each kind of member and of leader.
     let often = |counts: &[u64]| counts.iter().all(|count| SEEDS / 4 < *count);
-    let [elections, restarts] = [counts.elections, counts.restarts];
-    let [committed, indirect] = [counts.committed, counts.indirect];
-    assert!(
-        [elections, restarts, committed, indirect]
-            .iter()
-            .all(|counts| often(counts)),
-        "{counts:?}"
-    );
-    let [replicated, truncated] = [counts.replicated, counts.truncated];
-    let [received, conflicts] = [counts.received, counts.conflicts];
-    let each = [replicated, truncated, received, conflicts];
+    let by_kind = [
+        counts.elections,
+        counts.restarts,
+        counts.committed,
+        counts.indirect,
+    ];
+    assert!(by_kind.iter().all(|counts| often(counts)), "{counts:?}");
+    let each = [
+        counts.replicated,
+        counts.truncated,
+        counts.received,
+        counts.conflicts,
+    ];
     assert!(
         each.iter().flatten().all(|counts| often(counts)),
         "{counts:?}"

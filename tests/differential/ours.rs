@@ -243,7 +243,8 @@ impl Ours {
                     ..
                 },
             ) => {
-                let (matched, until) = (previous.index.0 + entries.len() as u64, *commit);
+                let matched = previous.index.0 + entries.len() as u64;
+                let until = *commit;
                 if bug == Bug::NoConsistencyCheck && !entries.is_empty() {
                     *previous = self.last();
                 }

@@ -237,7 +237,9 @@ fn end(log: &[Entry]) -> Position {
 /// The state after a message of this term.
 fn adopted(mut before: MemberState, term: Term) -> MemberState {
     if before.term < term {
-        (before.term, before.vote, before.leads) = (term, None, false);
+        before.term = term;
+        before.vote = None;
+        before.leads = false;
     }
     before
 }

@@ -123,7 +123,8 @@ fn outgoing(body: Message) -> kit::Message<Message> {
 }
 
 fn described(entry: &Entry) -> kit::Entry {
-    let (term, change) = (entry.term, entry.entry_type != EntryType::EntryNormal);
+    let term = entry.term;
+    let change = entry.entry_type != EntryType::EntryNormal;
     let add = if change { 0 } else { number(&entry.data) };
     kit::Entry { term, add, change }
 }

@@ -107,7 +107,8 @@ fn position(term: u64, index: u64) -> Position {
 
 pub fn from_theirs(theirs: &eraftpb::Message) -> Message {
     let term = Term(theirs.get_term());
-    let (index, commit) = (Index(theirs.get_index()), Index(theirs.get_commit()));
+    let index = Index(theirs.get_index());
+    let commit = Index(theirs.get_commit());
     let there = position(theirs.get_log_term(), theirs.get_index());
     let kind = theirs.get_msg_type();
     match (kind, theirs.get_reject()) {

@@ -108,7 +108,8 @@ fn plan(protocol: ServedProtocol, seed: u64) -> Plan {
 #[test]
 fn a_run_is_a_function_of_its_seed() {
     for protocol in ServedProtocol::ALL {
-        let (one, again) = (run(plan(protocol, 5)), run(plan(protocol, 5)));
+        let one = run(plan(protocol, 5));
+        let again = run(plan(protocol, 5));
         assert_eq!(one.digest, again.digest);
         assert_eq!(one.tally, again.tally);
         assert_eq!(one.log, again.log);
@@ -144,7 +145,8 @@ fn every_bug_is_caught() {
             let plan = plan(protocol, seed);
             run(Plan { bug, log, ..plan }).violation
         };
-        let (name, of) = (bug.name(), protocol.name());
+        let name = bug.name();
+        let of = protocol.name();
         let caught = (0..seeds).find(|seed| with(*seed, Some(*bug)).is_some());
         let seed = caught.unwrap_or_else(|| panic!("no seed of {seeds} of {of} catches {name}"));
         // Without the bug the same seed finds nothing.
@@ -171,7 +173,9 @@ impl ServedVisitor for Replay {
 #[test]
 fn recordings_replay() {
     for protocol in ServedProtocol::ALL {
-        let (mut boots, mut steps, mut outputs) = (0, 0, 0);
+        let mut boots = 0;
+        let mut steps = 0;
+        let mut outputs = 0;
         for seed in 0..20 {
             for recording in run(plan(protocol, seed)).recordings {
                 let counts = visit_simulated(protocol, Replay(recording)).unwrap();

@@ -13,13 +13,11 @@ use quorate_server::served::{Answer, Command};
 /// The bytes of a recording of one call.
 fn record(command: Command, answer: Answer) -> Vec<u8> {
     let folder = tempfile::tempdir().unwrap();
-    let (path, settings) = (
-        folder.path().join("n2"),
-        Settings {
-            id: Some(2),
-            ..Settings::default()
-        },
-    );
+    let path = folder.path().join("n2");
+    let settings = Settings {
+        id: Some(2),
+        ..Settings::default()
+    };
     let mut recorder = recording::create(&path, &settings, Instant::now()).unwrap();
     recorder
         .request::<Register>(Duration::ZERO, 300, command)
@@ -55,7 +53,8 @@ fn read(bytes: &[u8]) -> String {
 
 #[test]
 fn check_history_reads_every_command_and_answer() {
-    let (k, v) = (|| "k".to_owned(), || "v".to_owned());
+    let k = || "k".to_owned();
+    let v = || "v".to_owned();
     let get = || Command::Get { key: k() };
     let mut cases = vec![
         (get(), Answer::Value(None), r#"n2 "k" 520 get -> nil;"#),

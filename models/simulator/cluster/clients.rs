@@ -145,7 +145,8 @@ impl<M: Served> Simulation<M> {
         );
         let long = if is_short { 200 } else { 600 };
         let padding = "-".repeat([0, 0, long][self.rng.usize(..3)]);
-        let (key, value) = (key.to_owned(), format!("v{}{padding}", self.values));
+        let key = key.to_owned();
+        let value = format!("v{}{padding}", self.values);
         if self.plan.protocol == ServedProtocol::Log {
             Command::Append { key, value }
         } else {

@@ -254,7 +254,8 @@ impl Storage for SimulatedDisk {
     }
 
     fn write(&mut self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let (offset, bytes) = (position(offset)?, bytes.to_vec());
+        let offset = position(offset)?;
+        let bytes = bytes.to_vec();
         self.enqueue(Change::Write {
             name,
             offset,
@@ -268,7 +269,8 @@ impl Storage for SimulatedDisk {
     }
 
     fn grow(&mut self, name: FileName, from: u64, to: u64) -> io::Result<()> {
-        let (from, to) = (position(from)?, position(to)?);
+        let from = position(from)?;
+        let to = position(to)?;
         self.enqueue_flush(Change::Grow { name, from, to })
     }
 

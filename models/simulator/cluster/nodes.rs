@@ -207,7 +207,8 @@ impl<M: Served> Simulation<M> {
 
     /// Runs a batch of a node, unless it is down or paused.
     pub(super) fn run_batch(&mut self, node: usize) {
-        let (clock, state) = (self.micros(), &mut self.nodes[node]);
+        let clock = self.micros();
+        let state = &mut self.nodes[node];
         let Some(running) = state.running.as_mut().filter(|_| !state.paused) else {
             return;
         };
@@ -294,7 +295,8 @@ impl<M: Served> Simulation<M> {
         }
         let copies = 1 + usize::from(chance(&mut self.rng, self.rates.duplication));
         for _ in 0..copies {
-            let (mut to, mut datagram) = (to, datagram.clone());
+            let mut to = to;
+            let mut datagram = datagram.clone();
             if chance(&mut self.rng, self.rates.corruption) {
                 self.tally.count("datagrams corrupted");
                 flip_bit(&mut datagram, self.rng.usize(..));

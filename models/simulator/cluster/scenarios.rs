@@ -210,8 +210,8 @@ fn clock_ahead(run: &mut Simulation<Rebalance>) -> Verdict {
     run.nodes[0].clock_error = 0;
     run.write_many(1, (0..66_000).map(|_| set(0, 1)))?;
     (0..3).zip(1..).try_for_each(|(node, count)| {
-        let (key, by) = (COUNTER.into(), 1);
-        run.expect(node, Command::Add { key, by }, Answer::Number(count))
+        let key = COUNTER.into();
+        run.expect(node, Command::Add { key, by: 1 }, Answer::Number(count))
     })
 }
 
@@ -327,7 +327,8 @@ fn deletes_while_cut(run: &mut Simulation<Gossip>) -> Verdict {
 
 /// A write of a value that is `bytes` long.
 fn set(key: u32, bytes: usize) -> Command {
-    let (key, value) = (key.to_string(), "-".repeat(bytes));
+    let key = key.to_string();
+    let value = "-".repeat(bytes);
     Command::Set { key, value }
 }
 

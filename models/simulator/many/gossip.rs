@@ -36,7 +36,8 @@ struct Writes {
 
 impl Writes {
     fn observe(&mut self, now: u32, at: usize, state: &State<Gossip>) {
-        let (cells, lacking) = (&state.durable.cells, &mut self.lacking[at]);
+        let cells = &state.durable.cells;
+        let lacking = &mut self.lacking[at];
         if self.times.len() < cells.len() + lacking.len() {
             lacking.retain(|key, write| {
                 let (written, arrivals) = &mut self.times[*write];
@@ -67,7 +68,8 @@ pub fn run(plan: Plan, seeds: Range<u64>) -> Report {
             let is_cut = plan.is_cut && now < end;
             network.side = 0..if is_cut { plan.members / 2 } else { 0 };
             if now < end && plan.is_due(now) {
-                let (number, at) = (writes.times.len(), up[network.rng.usize(..up.len())]);
+                let number = writes.times.len();
+                let at = up[network.rng.usize(..up.len())];
                 writes
                     .times
                     .push((if is_cut { end } else { now }, Vec::new()));
@@ -109,7 +111,8 @@ pub(super) const HEADER: &str = "| loss | writes | messages per write | per seco
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (loss, writes) = (self.plan.loss, self.reached[0].len() as u64);
+        let loss = self.plan.loss;
+        let writes = self.reached[0].len() as u64;
         let per_write = self.traffic.messages.checked_div(writes).unwrap_or(0);
         let per_second = self.traffic.messages * 1_000 / self.elapsed_ms;
         let bytes = self.traffic.bytes * 1_000
@@ -156,13 +159,15 @@ pub(super) fn plot(reports: &[Report]) -> String {
     }
     for (row, report) in reports.iter().enumerate() {
         let all = report.arrivals.len() + report.missed;
-        let (mut lacking, mut path) = (all, String::new());
+        let mut lacking = all;
+        let mut path = String::new();
         for column in report.arrivals.chunk_by(|one, next| x(*one) == x(*next)) {
             lacking -= column.len();
             path += &format!("H{}V{}", x(column[0]), y(lacking as f64 / all as f64));
         }
         let colour = ["#0072b2", "#009e73", "#d55e00", "#cc79a7"][row % 4];
-        let (loss, top) = (report.plan.loss, 62 + 16 * row);
+        let loss = report.plan.loss;
+        let top = 62 + 16 * row;
         svg += &format!(
             "<path d='M80 50{path}M590 {top}h24' fill='none' stroke='{colour}' stroke-width='2'/>\
              <text x='692' y='{top}' dy='4' text-anchor='end'>{loss} % loss</text>\n"

@@ -105,14 +105,15 @@ impl<M: Machine> Network<M> {
         };
         let group = Group::first(plan.members);
         for &me in group.ids() {
-            let (machine, timers) = (machine(me, group.clone()), Vec::new());
-            let (mut durable, mut out) = Default::default();
+            let machine = machine(me, group.clone());
+            let mut durable = M::Durable::default();
+            let mut out = Outbox::default();
             let volatile = machine.boot(&mut durable, &mut out);
             let state = State { durable, volatile };
             network.nodes.push(SimulatedMember {
                 machine,
                 state,
-                timers,
+                timers: Vec::new(),
                 is_dead: false,
                 peers: Vec::new(),
             });
@@ -206,7 +207,8 @@ impl<M: Machine> Network<M> {
             }
         }
         if self.are_linked(from, to) && (0..datagrams).all(|_| self.loss <= self.rng.u8(..100)) {
-            let (delay, from) = (self.rng.u32(self.latency_ms.clone()), NodeId(from as u64));
+            let delay = self.rng.u32(self.latency_ms.clone());
+            let from = NodeId(from as u64);
             self.schedule(delay, to, Input::Message { from, message });
         }
     }

@@ -102,12 +102,14 @@ impl Report {
         reason = "estimates"
     )]
     fn run_all(&mut self, network: &mut Network<Swim>, failure: f64) {
-        let (plan, end) = (self.plan, self.plan.seconds * 1_000);
+        let plan = self.plan;
+        let end = self.plan.seconds * 1_000;
         let probes_per_ms = |network: &Network<Swim>| {
             let probes = network.nodes.iter().map(|it| it.state.volatile.number);
             probes.sum::<u64>() as f64 / f64::from(network.now)
         };
-        let (mut owed, mut skipped) = (0, 0);
+        let mut owed = 0;
+        let mut skipped = 0;
         network.side = 0..if plan.is_cut { plan.members / 2 } else { 0 };
         while network.now + skipped < end {
             owed += u32::from(plan.is_due(network.now));
@@ -142,7 +144,8 @@ impl Report {
     /// Kills members, and runs until all survivors know of the deaths and every earlier false
     /// suspicion has been refuted or confirmed.
     fn run_survivors(&mut self, network: &mut Network<Swim>) {
-        let (start, up) = (network.now, network.kill(self.plan.deaths));
+        let start = network.now;
+        let up = network.kill(self.plan.deaths);
         self.dead = (0..self.plan.members)
             .filter(|it| !up.contains(it))
             .collect();
@@ -157,7 +160,8 @@ impl Report {
             self.informed
                 .extend((!held.is_live()).then_some((at, gone)));
         }
-        let (pairs, mut detected) = (up.len() * dead.len(), None);
+        let pairs = up.len() * dead.len();
+        let mut detected = None;
         while network.now < start + DEADLINE_MS
             && (detected.is_none() || self.open.values().any(|since| *since < start))
         {
@@ -166,7 +170,10 @@ impl Report {
         }
         self.detected.extend(detected);
         self.missed += pairs - self.informed.len();
-        (self.open, self.disputed, self.dead, self.informed) = Default::default();
+        self.open.clear();
+        self.disputed.clear();
+        self.dead.clear();
+        self.informed.clear();
     }
 }
 

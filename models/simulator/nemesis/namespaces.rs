@@ -44,7 +44,8 @@ impl Namespaces {
     fn create(&self) -> Result<(), String> {
         let Self { name, net, count } = self;
         let router = self.router();
-        let (outer, inner) = (format!("{name}o"), format!("{name}i"));
+        let outer = format!("{name}o");
+        let inner = format!("{name}i");
         let gateway = format!("10.{net}.255.2");
         run(&format!("ip netns add {router}"))?;
         run(&format!(
@@ -58,8 +59,10 @@ impl Namespaces {
         let forwarding = "tee /proc/sys/net/ipv4/ip_forward";
         run_with_input(&format!("ip netns exec {router} {forwarding}"), "1")?;
         for id in 0..*count {
-            let (member, link) = (self.namespace(id), format!("m{id}"));
-            let (address, gateway) = (self.address(id), format!("10.{net}.{id}.1"));
+            let member = self.namespace(id);
+            let link = format!("m{id}");
+            let address = self.address(id);
+            let gateway = format!("10.{net}.{id}.1");
             run(&format!("ip netns add {member}"))?;
             run(&format!(
                 "ip -n {router} link add {link} type veth peer name eth0 netns {member}"
@@ -110,7 +113,8 @@ impl Namespaces {
                          chain f { type filter hook forward priority 0;\n"
             .to_owned();
         for (from, to) in &faults.cut {
-            let (from, to) = (self.address(*from), self.address(*to));
+            let from = self.address(*from);
+            let to = self.address(*to);
             let _ = writeln!(rules, "ip saddr {from} ip daddr {to} drop");
         }
         if faults.loss > 0 {

@@ -23,13 +23,21 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> T {
     postcard::from_bytes(bytes).expect("the checker encoded it")
 }
 
+/// A message of a trace, as the checker encoded it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SentMessage {
+    from: Id,
+    to: Id,
+    bytes: Vec<u8>,
+}
+
 #[derive(Default)]
 struct Translation {
     bug: String,
     steps: Vec<Step>,
     needs: Vec<Feature>,
     /// The step that first sent each message.
-    sent: BTreeMap<(Id, Id, Vec<u8>), usize>,
+    sent: BTreeMap<SentMessage, usize>,
     /// The step that created the entry of each term and index.
     entries: BTreeMap<(u64, u64), usize>,
     writes: BTreeMap<(RequestId, Operation), u64>,
@@ -38,7 +46,8 @@ struct Translation {
 }
 
 pub(crate) fn script(check: &Check) -> Script {
-    let (bug, member) = (check.name(), quorate_models::raft::member(&check.world()));
+    let bug = check.name();
+    let member = quorate_models::raft::member(&check.world());
     let mut raft = member.machine().clone();
     let mut translation = Translation {
         needs: needs(&bug, &raft),
@@ -144,9 +153,12 @@ impl Translation {
         };
         let (outcome, sent) = line.expected.as_ref().expect("the node runs");
         for (to, message) in sent {
-            self.sent
-                .entry((node, *to, message.clone()))
-                .or_insert(self.steps.len());
+            let message = SentMessage {
+                from: node,
+                to: *to,
+                bytes: message.clone(),
+            };
+            self.sent.entry(message).or_insert(self.steps.len());
         }
         // A state begins with its disk.
         let last = decode::<Durable>(&outcome.state).log.last();
@@ -167,7 +179,9 @@ impl Translation {
         {
             entry_of = Some(self.entries[&(last.term.0, previous.index.0 + entries.len() as u64)]);
         }
-        let (kind, sent_in) = (message.kind, self.sent[&(from, to, bytes.to_vec())]);
+        let kind = message.kind;
+        let bytes = bytes.to_vec();
+        let sent_in = self.sent[&SentMessage { from, to, bytes }];
         self.steps.push(Step::Deliver {
             from,
             to,

@@ -37,7 +37,8 @@ fn bugs() -> Vec<quorate_checker::check::Check> {
 
 #[test]
 fn scripts_are_those_of_the_traces() {
-    let (mut lines, mut unplayable) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut unplayable = Vec::new();
     for script in bugs().iter().map(generate::script) {
         lines.push(serde_json::to_string(&script));
         lines.extend(script.steps.iter().map(serde_json::to_string));

@@ -97,10 +97,11 @@ impl Host {
             change: record.changes_members,
         });
         let ids = |ids: &BTreeSet<NodeId>| ids.iter().map(|id| id.get() as Id).collect();
-        let (mut voters, mut outgoing) =
-            (ids(&node.config().voters), ids(&node.config().new_voters));
+        let mut voters = ids(&node.config().voters);
+        let mut outgoing = ids(&node.config().new_voters);
         if node.config().is_joint_consensus() {
-            (voters, outgoing) = (outgoing, voters);
+            // The kit calls the new voters `voters`, and the old ones `outgoing`.
+            std::mem::swap(&mut voters, &mut outgoing);
         }
         let matched = (0..config.nodes).map(|id| node.follower_match_index(node_id(id)));
         State {

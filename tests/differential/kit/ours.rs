@@ -86,7 +86,8 @@ fn entry(Entry { term, command }: &Entry) -> kit::Entry {
     {
         add = by.cast_unsigned();
     }
-    let (term, change) = (term.0, matches!(command, Command::Members(_)));
+    let term = term.0;
+    let change = matches!(command, Command::Members(_));
     kit::Entry { term, add, change }
 }
 
@@ -98,7 +99,8 @@ impl Host {
     }
 
     fn handle(&mut self, input: Input<Message>, out: &mut Outbox<Variant<Raft>>) {
-        let (node, key) = (|id| NodeId(id as u64), "x".to_owned());
+        let node = |id| NodeId(id as u64);
+        let key = "x".to_owned();
         let members = |change| Call::Members { call_id: 0, change };
         let call = match input {
             Input::Boot => {
@@ -133,7 +135,8 @@ impl Host {
             }
             Input::Write { add, request } => {
                 let index = self.state.durable.log.last().index.0 + 1;
-                let ((client, serial), by) = (request.unwrap_or((0, index)), add.cast_signed());
+                let (client, serial) = request.unwrap_or((0, index));
+                let by = add.cast_signed();
                 Call::Command {
                     // A retry is another call.
                     call_id: index << 32 | add,
@@ -156,8 +159,10 @@ impl Host {
     }
 
     fn state(&self) -> State {
-        let (memory, log) = (&self.state.volatile, &self.disk.log);
-        let (members, mut matched) = (memory.members.membership, vec![0; self.nodes as usize]);
+        let memory = &self.state.volatile;
+        let log = &self.disk.log;
+        let members = memory.members.membership;
+        let mut matched = vec![0; self.nodes as usize];
         if let Role::Leader(leader) = &memory.role {
             leader
                 .progress
@@ -190,7 +195,8 @@ impl Driver for Ours {
 
     fn create(&self, id: Id, config: &Config) -> Host {
         let mut raft = self.member.machine().clone();
-        (raft.me, raft.members) = (NodeId(id as u64), NodeSet::first(config.voters.len()));
+        raft.me = NodeId(id as u64);
+        raft.members = NodeSet::first(config.voters.len());
         let member = self.member.seeded_in(raft);
         Host {
             state: machine::boot(&member, Durable::default()).state,
@@ -202,7 +208,9 @@ impl Driver for Ours {
     }
 
     fn step(&self, host: &mut Host, input: Input<Message>) -> Result<Output<Message>, Infallible> {
-        let (mut out, mut sent, mut answers) = (Outbox::default(), Vec::new(), Vec::new());
+        let mut out = Outbox::default();
+        let mut sent = Vec::new();
+        let mut answers = Vec::new();
         host.handle(input, &mut out);
         for output in out.drain() {
             match output {

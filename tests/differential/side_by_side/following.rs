@@ -141,7 +141,9 @@ fn leader(mut pair: Pair, again: impl Fn() -> Pair, message: &Message) -> Result
     same(&ours.seen.term, term)?;
     if position(&before.log, previous.index.0) != Some(*previous) {
         let conflict = |hint| {
-            let (term, at, round) = (*term, previous.index, 0);
+            let term = *term;
+            let at = previous.index;
+            let round = 0;
             let conflict = Message::Conflict {
                 term,
                 at,

@@ -62,7 +62,8 @@ pub(crate) fn conflicts(bug: Option<Bug>) -> Result<Cases, String> {
     let mut cases = Cases::new();
     let hints: BTreeSet<Position> = logs(TERMS).iter().map(|log| end(log)).collect();
     for seen in followers(&[None]).iter().filter(|seen| seen.commit == 0) {
-        let (term, round) = (Term(seen.term.0 + 1), 0);
+        let term = Term(seen.term.0 + 1);
+        let round = 0;
         // Index 0 never conflicts.
         for at in (1..=seen.log.len() as u64).map(Index) {
             for hint in hints.iter().copied() {
@@ -90,7 +91,8 @@ pub(crate) fn conflicts(bug: Option<Bug>) -> Result<Cases, String> {
 /// the hint.
 pub(crate) fn gaps(bug: Option<Bug>) -> Result<Cases, String> {
     let mut cases = Cases::new();
-    let (messages_max, round) = (3, 0);
+    let messages_max = 3;
+    let round = 0;
     let settings = Settings {
         flow: Flow::Pipelined { messages_max },
         batch: 1,
@@ -155,7 +157,8 @@ pub(crate) fn votes(bug: Option<Bug>) -> Result<Cases, String> {
             pair.campaign();
             let mut rest = number;
             for _ in 0..3 {
-                let (from, term) = (NodeId(1 + rest / 2 % others), Term(seen.term.0 + rest % 2));
+                let from = NodeId(1 + rest / 2 % others);
+                let term = Term(seen.term.0 + rest % 2);
                 rest /= 2 * others;
                 pair.receive(from, &Message::Vote { term });
                 let mismatch = |mismatch| format!("{members} members, {number}: {mismatch}");
@@ -186,7 +189,9 @@ pub(crate) fn answers(bug: Option<Bug>) -> Result<Cases, String> {
 }
 
 fn answers_of(term: Term) -> [Message; 4] {
-    let (at, hint, round) = (Index(1), Position::default(), 0);
+    let at = Index(1);
+    let hint = Position::default();
+    let round = 0;
     let matching = Index(0);
     [
         Message::Vote { term },
