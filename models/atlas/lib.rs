@@ -39,7 +39,8 @@ macro_rules! files {
 ///
 /// # Errors
 ///
-/// If a file cannot be read or written, or a note or a real bug names a trace that is not there.
+/// If a file cannot be read or written, or a note or a real bug cites a trace or a step that does
+/// not exist.
 pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
     let ours = |file| {
         repository.map_or(Ok(Value::Null), |root| {
@@ -112,6 +113,7 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
     Ok(ids.len())
 }
 
+/// Checks that every trace that a note or a real bug cites is among `ids`.
 fn check_citations(notes: &Value, bugs: &Value, ids: &[String]) -> Result<()> {
     let noted = notes["traces"]
         .as_object()
@@ -209,7 +211,8 @@ fn templates() -> Result<Environment<'static>> {
     Ok(templates)
 }
 
-/// A doc comment as HTML. Its links lead into rustdoc, so only their text stays.
+/// Renders a doc comment as HTML. Its links point into rustdoc, which the site lacks, so only their
+/// text is kept.
 fn markdown(text: &str) -> String {
     let item = |link: BrokenLink<'_>| {
         link.reference

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 const USAGE: &str = "usage: quorate-atlas DIR [REPOSITORY]
 Writes pages beside the JSON in DIR, which `cargo model atlas --out DIR` exports.
-With quorate's REPOSITORY they show its sources, notes and real bugs, too.";
+Given the path of quorate's REPOSITORY, the pages also show its sources, notes and real bugs.";
 
 fn main() -> ExitCode {
     let paths: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();

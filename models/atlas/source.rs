@@ -86,8 +86,8 @@ impl Sources {
         Some((title, text.split("\n#").next()?))
     }
 
-    /// The definitions of a protocol's properties by name, including the properties of other models
-    /// that its model uses.
+    /// The definitions of a protocol's properties, by name, including the properties of other
+    /// models that its model uses.
     pub(crate) fn definitions(&self, protocol: &Self) -> Value {
         let outlines = || protocol.0.iter().map(|file| &file.outline);
         let used: Vec<&str> = outlines()

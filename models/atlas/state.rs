@@ -10,7 +10,8 @@ use serde_json::Value;
 use crate::data::{escape, is_in_name, text};
 
 const PARTS: [&str; 4] = ["disk", "memory", "timers", "unflushed"];
-/// The children of a value get a line each if together they show more characters than this.
+/// The children of a value are shown on separate lines if together they have more characters than
+/// this.
 const LINE_MAX: usize = 80;
 
 /// A parsed value. Its text consists of `head` (up to and including any opening bracket), the
@@ -160,8 +161,8 @@ impl<'a> Fields<'a> {
         self.0.get(path).is_some_and(Option::is_some)
     }
 
-    /// A node as a list of its parts, with the differences from `before`. Quiet fields have the
-    /// class `q`.
+    /// Renders a node's state as a list of its parts, and marks the differences from `before`.
+    /// Quiet fields have the class `q`.
     pub(crate) fn html(&self, node: &Value, before: &Value) -> String {
         let mut html = String::new();
         for part in PARTS.into_iter().filter(|part| node[part].is_string()) {

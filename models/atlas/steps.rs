@@ -66,6 +66,8 @@ pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
             .collect();
         rows.push(row);
     }
+    // A note has three elements: the id of a step, the beginning of that step's text, and the
+    // remark. Comparing the text detects a note whose trace has changed.
     for note in notes {
         let fits = |row: &&mut Value| {
             row["id"] == note[0] && text(&row["step"]["text"]).starts_with(text(&note[1]))

@@ -14,13 +14,13 @@ use quorate_checker::engine::network::{Hosts, NetworkError};
 use timely::communication::allocator::zero_copy::stream::Stream;
 use timely::communication::networking::{await_connections, start_connections};
 
-/// The time for all processes to start.
+/// The longest wait for the other processes to start and connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time without a byte after which a process counts as lost: twenty missed heartbeats.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// The connection to each process; none to this one.
+/// The connection to each process, by its index. The entry of this process is `None`.
 pub(crate) type Sockets = Vec<Option<TcpStream>>;
 
 /// A function of timely that opens the connections to the earlier processes, or to the later ones.
@@ -35,8 +35,8 @@ pub(crate) fn setup_failed(hosts: &Hosts, reason: &dyn Display) -> NetworkError 
     }
 }
 
-/// Lets timely accept the later processes of the list and call the earlier ones. timely would wait
-/// for ever, so it does both on threads that are abandoned at the deadline.
+/// Connects to the earlier processes of the list, and accepts connections from the later ones.
+/// timely would wait forever, so both happen on threads that are abandoned at the deadline.
 pub(crate) fn open(hosts: &Hosts) -> Result<Sockets, NetworkError> {
     #[cfg(unix)]
     let _diversion = Diversion::begin();
@@ -71,7 +71,10 @@ pub(crate) fn open(hosts: &Hosts) -> Result<Sockets, NetworkError> {
             }
             Ok((_, Ok(Err(error)))) => return Err(setup_failed(hosts, &error)),
             Ok((_, Err(_))) => {
-                return Err(setup_failed(hosts, &"a caller is no process of the list"));
+                return Err(setup_failed(
+                    hosts,
+                    &"a process that is not listed has connected",
+                ));
             }
             Err(_) => {
                 let names: Vec<_> = suspects.clone().map(|it| hosts.name(it)).collect();
@@ -124,7 +127,8 @@ pub(crate) struct Connection {
     pub(crate) process: usize,
     pub(crate) failures: Sender<(usize, io::Error)>,
     pub(crate) courier: Thread,
-    /// Set once the timely worker is gone, so that the end of a reading thread cannot poison it.
+    /// Set once the timely worker has been dropped. A reading thread waits for this before it
+    /// panics, so that the panic cannot poison the worker.
     pub(crate) closed: Arc<OnceLock<()>>,
 }
 
@@ -146,8 +150,8 @@ impl Read for Connection {
     }
 }
 
-/// Errors are ignored: the reading end fails too, but only after it has delivered the last words
-/// of the other process, which may name the real cause.
+/// Errors are ignored: the reading end fails too, but only after it has delivered the farewell of
+/// the other process, which may name the real cause.
 impl Write for Connection {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         drop((&*self.socket).write_all(bytes));

@@ -1,5 +1,5 @@
-//! The timely worker of a process. It does not search, so its heartbeats go on while the workers
-//! of the search grow a table, write a checkpoint or look for a trace.
+//! The courier: the timely worker of a process. The courier does not search, so its heartbeats
+//! continue while the workers of the search grow a table, write a checkpoint or look for a trace.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
@@ -28,10 +28,14 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 /// The longest wait for the other processes to answer a farewell.
 const LINGER: Duration = Duration::from_secs(3);
 
+/// A request of the search to the courier.
 pub(crate) enum Command {
+    /// Sends a message to the process with this index.
     Send(usize, Vec<u8>),
+    /// Sends this process's share of the current epoch to all processes, and moves on to the next
+    /// epoch.
     Gather(Vec<u8>),
-    /// Ends the connections, with the reason if it is an error.
+    /// Ends the connections. A process that leaves because of an error gives the reason.
     Leave(Option<String>),
 }
 
@@ -51,12 +55,15 @@ enum Content {
     Farewell(Farewell),
 }
 
+/// The last record that a process sends before it leaves.
 #[derive(Clone, Serialize, Deserialize)]
 struct Farewell {
-    /// The number of epochs that the sender has seen end. The others can still end those.
+    /// The number of epochs that the sender has seen end. The other processes can still complete
+    /// these epochs, so they report the loss only afterwards.
     epochs: u64,
-    /// The process that left first, and its reason if that was an error.
+    /// The process that left first.
     origin: usize,
+    /// The error that made `origin` leave, if there was one.
     reason: Option<String>,
 }
 
@@ -76,7 +83,7 @@ struct Courier<'a> {
     shares: Vec<VecDeque<Vec<u8>>>,
     farewells: BTreeMap<usize, Farewell>,
     failures: Receiver<(usize, io::Error)>,
-    /// The connections that have failed, in that order.
+    /// The connections that have failed, in the order of their failures.
     failed: Vec<(usize, io::Error)>,
     worker: Worker,
 }
@@ -179,7 +186,8 @@ impl<'a> Courier<'a> {
         (0..self.shares.len()).for_each(|to| self.send(to, content.clone()));
     }
 
-    /// Serves the search. Returns the last words of this process.
+    /// Carries out the search's commands until this process leaves or another is lost. Returns the
+    /// farewell that this process has to send.
     fn serve(&mut self, commands: &Receiver<Command>) -> Farewell {
         let mut heartbeat_due = Instant::now();
         loop {
@@ -215,7 +223,8 @@ impl<'a> Courier<'a> {
 
     /// Lets timely work or sleep, and delivers what has arrived.
     fn step(&mut self) {
-        // Failures are taken first, so that all that was read before them is delivered below.
+        // Failures are taken first, so that every record that was read before a failure is
+        // delivered below.
         let known = self.failed.len();
         self.failed.extend(self.failures.try_iter());
         let is_quiet = known == self.failed.len();
@@ -235,7 +244,8 @@ impl<'a> Courier<'a> {
         }
     }
 
-    /// Tells the search if another process is gone, and returns the last words of this one then.
+    /// If another process is gone, tells the search so, and returns the farewell that this process
+    /// has to send.
     fn report_loss(&mut self) -> Option<Farewell> {
         if let Some(farewell) = self.farewells.values().find(|it| it.epochs <= self.epochs) {
             let process = self.hosts.name(farewell.origin);
@@ -260,8 +270,9 @@ impl<'a> Courier<'a> {
         Some(farewell)
     }
 
-    /// Says why this process leaves, and waits until the others leave too. Without that they would
-    /// see only a closed connection, and blame this process instead of the one that failed.
+    /// Says why this process leaves, and waits until the others leave too. Without the farewell
+    /// they would see only a closed connection, and blame this process instead of the one that
+    /// failed.
     fn leave(&mut self, farewell: Farewell) {
         self.deliver = Box::new(drop);
         self.broadcast(&Content::Farewell(farewell));

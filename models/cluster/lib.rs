@@ -51,7 +51,7 @@ impl Connector for Timely {
     }
 }
 
-/// The way to the thread of the timely worker.
+/// The search's handle to the courier, which is the thread of the timely worker.
 struct Handle {
     commands: Sender<Command>,
     thread: Option<JoinHandle<()>>,
@@ -59,7 +59,8 @@ struct Handle {
 
 impl Handle {
     fn tell(&self, command: Command) {
-        // A thread that has ended has delivered the reason already.
+        // Sending fails only if the courier has ended, and then the search has already been told
+        // why.
         drop(self.commands.send(command));
         if let Some(thread) = &self.thread {
             thread.thread().unpark();

@@ -25,7 +25,9 @@ pub(crate) struct Bounds<L: Library> {
 }
 
 impl<L: Library> Bounds<L> {
-    /// False if the node itself can tell that the timer must not fire.
+    /// False if the timer has a budget of zero, or a condition forbids it. A node cannot tell
+    /// whether a larger budget is used up, because budgets count over all nodes; the world's
+    /// observer enforces those.
     pub(crate) fn allow(&self, id: NodeId, view: Option<Opaque>, timer: Opaque) -> bool {
         let mut conditions = self.conditions.iter();
         self.budgets_of(timer)

@@ -21,8 +21,9 @@ use crate::{Hosted, Input, Library, Opaque};
 /// A world whose nodes run the library `L`, with the history variable `H`.
 pub type LibraryWorld<L, H = NoGhost> = World<Hosted<L>, Observer<H>>;
 
-/// A memory of the past, which properties read as `state.ghost.history`. Each distinct
-/// value multiplies the states of the world, so keep as little as possible.
+/// A history variable: a record of past calls and views, which properties read as
+/// `state.ghost.history`. Each distinct value multiplies the states of the world, so keep as little
+/// as possible.
 pub trait History<L: Library>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// Records that a client makes a call.
     fn on_call(&mut self, _node: NodeId, _call: &L::Call) {}
@@ -118,7 +119,7 @@ impl<L: Library> Cluster<L> {
         self
     }
 
-    /// Lets the timers whose `Debug` output begins with `prefix` fire at most so many `times` in a
+    /// Lets the timers whose `Debug` output begins with `prefix` fire at most `times` times in a
     /// run, over all nodes together. Only whole words match: `Ping` covers `Ping(3)`, but not
     /// `PingTimeout`. The limit is lifted for `recovers`, but not for `eventually`. A budget that
     /// no run uses up fails the check, since its prefix is probably misspelt.
@@ -136,6 +137,14 @@ impl<L: Library> Cluster<L> {
 
     /// Lets a timer fire only if `may_fire` is true of its node, that node's view and the timer.
     /// The limit is lifted for `recovers`, but not for `eventually`.
+    ///
+    /// ```
+    /// # use quorate_foreign::prelude::*;
+    /// # fn bound<L: Library>(cluster: Cluster<L>) -> Cluster<L> {
+    /// // Only the timers of the first two nodes fire.
+    /// cluster.timers_fire_if(|node, _view, _timer| node < NodeId(2))
+    /// # }
+    /// ```
     pub fn timers_fire_if(
         mut self,
         may_fire: impl Fn(NodeId, &L::View, &L::Timer) -> bool + Send + Sync + 'static,
@@ -163,7 +172,8 @@ impl<L: Library> Cluster<L> {
 
     /// Builds a world whose properties may also read a history variable.
     ///
-    /// The world uses its one assumption for budgets and draws, so do not call `assuming` on it.
+    /// A world has only one assumption, and this world needs it for timer budgets and random draws.
+    /// Do not call `assuming` on the result.
     pub fn world_with<H: History<L>>(self, name: &str, history: H) -> LibraryWorld<L, H> {
         let nodes = self.seeded.nodes;
         let library: Arc<dyn Replay> = Arc::new(self.seeded);
@@ -219,7 +229,8 @@ impl<L: Library> Cluster<L> {
     }
 }
 
-/// Starts a core to see whether the glue has a digest. If in doubt, returns true.
+/// Starts a core to see whether the glue has a digest. Returns true also if the start does not
+/// finish, since the answer is then unknown.
 fn has_digest(library: &dyn Replay) -> bool {
     let start = Step {
         cause: Cause::Start(None),

@@ -69,7 +69,7 @@ pub struct Volatile {
     timers: BTreeMap<Opaque, Duration>,
     /// A step that waits for a draw, and the number of outcomes of that draw.
     suspended: Option<(Step, usize)>,
-    /// The number of draws so far in a recovery, which seeds the next.
+    /// The number of draws so far in a recovery, which seeds the next draw.
     recovery_draws: u8,
 }
 
@@ -136,8 +136,8 @@ impl<L: Library> Hosted<L> {
         }
     }
 
-    /// The generator for the next draw of a recovery. A constant outcome would be unfair, say to
-    /// all peers but the first.
+    /// The generator for the next draw of a recovery. A constant outcome would be unfair: a node
+    /// that picks a random peer would always pick the same one.
     fn generator(&self, memory: &mut Volatile) -> fastrand::Rng {
         memory.recovery_draws = memory.recovery_draws.wrapping_add(1);
         let seed = self.id.0 << 8 | u64::from(memory.recovery_draws);
@@ -194,8 +194,8 @@ impl<L: Library> Hosted<L> {
             out.emit(Event::View(effect.view));
         }
         for output in effect.outputs {
-            // The checker takes a timer with another delay for another timer, so the old one has
-            // to be cancelled even when it is set again.
+            // To the checker, the same timer with a different delay is a different timer. So the
+            // old timer has to be cancelled even when the library sets it again.
             if let Output::SetTimer(timer, _) | Output::CancelTimer(timer) = output
                 && let Some(delay) = memory.timers.remove(&timer)
             {
@@ -260,6 +260,7 @@ impl<L: Library> Machine for Hosted<L> {
         };
         if let Some(bounds) = &self.bounds {
             if !bounds.allow(self.id, state.volatile.view, timer) {
+                // Setting the timer again leaves the state as it was.
                 return out.set_timer(fired);
             }
             bounds

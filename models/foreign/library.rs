@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 
-/// The result of glue. An error ends the run and is reported with a trace, as a panic is. So
-/// return an error only for what should never happen; a refused call is `Ok`.
+/// The result of a method of the glue. An error ends the run and is reported with a trace, as a
+/// panic is. So return an error only for what should never happen; a refused call should return
+/// `Ok`.
 pub type Fallible<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 /// Data that the search keeps: calls, messages, timers, disks and views.
@@ -87,10 +88,10 @@ pub trait Library: Sized + Send + Sync + 'static {
     /// With `None`, the default, each list of inputs is a state of its own. That is always sound,
     /// but it is finite only on a network that does not repeat messages.
     ///
-    /// A digest that omits something hides states. So the search takes each step from a second
-    /// list of inputs with the same digest, and ends with an error if the results differ. This
-    /// audit is a test and no proof, and the verdict says that it rests on the digest. Return
-    /// `Some` from the start on, or never.
+    /// A digest that omits something hides states. So the search takes each step from a second list
+    /// of inputs with the same digest, and ends with an error if the results differ. This audit is
+    /// a test, not a proof, and the verdict says that it rests on the digest. Return `Some` either
+    /// for every core, including a newly started one, or for none.
     fn digest(&self, _core: &Self::Core) -> Option<String> {
         None
     }

@@ -81,15 +81,16 @@ pub enum Entry {
 pub struct View {
     /// The term, ballot or view in which this node leads, or `None` if it does not lead.
     pub leads: Option<u64>,
-    /// The entries that this node knows to be committed, from the first on, including those in its
-    /// snapshot. The list may be shorter after a restart.
+    /// The entries that this node knows to be committed, beginning with the first entry and
+    /// including those in its snapshot. The list may be shorter after a restart.
     pub committed: Vec<Entry>,
     /// The id and the read index of each read that the library has granted. The read counts as
-    /// answered from `committed` as soon as that list has at least so many entries.
+    /// answered from `committed` as soon as that list is at least as long as the read index.
     pub reads: BTreeMap<u8, u64>,
 }
 
-/// All that nodes have reported in their views, as far as the properties need it.
+/// The history variable of a [`LogWorld`]: what the nodes have reported in their views, as far as
+/// the properties need it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LogHistory {
     leaders: BTreeMap<u64, NodeId>,
@@ -111,7 +112,8 @@ impl LogHistory {
         &self.committed
     }
 
-    /// True if the call has had its effect. A compaction has none that a view shows.
+    /// True if the call has had its effect. A compaction has no effect that a view shows, so it
+    /// always counts as served.
     fn has_served(&self, call: Call) -> bool {
         match call {
             Call::Write(value) => self.committed.contains(&Entry::Write(value)),

@@ -47,7 +47,8 @@ fn table() -> MutexGuard<'static, BTreeMap<u128, Opaque>> {
 pub struct Opaque(&'static Interned);
 
 impl Opaque {
-    /// Wraps a value. Ends the check if a different value has printed alike.
+    /// Wraps a value. Ends the check with an error if a different value had the same `Debug`
+    /// output.
     pub fn new<T: Plain>(value: T) -> Self {
         Self::described(value, None)
     }

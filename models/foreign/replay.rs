@@ -13,7 +13,8 @@ use crate::opaque::fingerprint;
 use crate::{Fallible, Input, Io, Library, Opaque};
 
 state! {
-    /// An input without the library's types. A start, from a disk or without one, counts as one.
+    /// An input without the library's types. A start, with or without a disk, also counts as an
+    /// input.
     #[derive(Copy)]
     pub(crate) enum Cause {
         Start(Option<Opaque>),
@@ -52,7 +53,7 @@ pub(crate) struct Effect {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Outcome {
     Finished(Effect),
-    /// The step needs a further random draw, which has so many outcomes.
+    /// The step needs a further random draw, which has this number of outcomes.
     Draws(usize),
     /// The step panicked or returned an error, with this message.
     Failed(String),

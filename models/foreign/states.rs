@@ -25,7 +25,8 @@ const THOROUGH_AUDITS: usize = 1_000;
 /// The number of inputs by which a second list may exceed the first. Detours are what reveals a
 /// hidden counter, but they slow every replay down.
 const DETOUR_MAX: usize = 6;
-/// The number of replays of a list that tell a nondeterministic core from an incomplete digest.
+/// The number of times that a list is replayed to distinguish a nondeterministic core from an
+/// incomplete digest.
 const REPEATS: usize = 20;
 /// The number of a node's first steps that are replayed [`REPEATS`] times, and whose lists are
 /// followed. A single replay often meets the same order of a small hash map by chance.
@@ -34,8 +35,8 @@ const EARLY_STEPS: usize = 64;
 const FOLLOWED_STEPS: usize = 16;
 /// The number of times that a loop, which is a step that returns to its own state, is repeated.
 const LAPS: usize = 32;
-/// The number of a node's loops that are repeated, for timers and for other inputs each. Timers
-/// count separately because ignored messages would use up a common allowance.
+/// The number of a node's loops that are repeated. The limit applies once to timers and once to
+/// other inputs. Timers count separately because ignored messages would use up a common allowance.
 const LOOPS: usize = 16;
 /// The longest list of inputs. The cost of reaching a list grows with the square of its length.
 const INPUTS_MAX: usize = 2_000;
@@ -80,8 +81,11 @@ impl Inputs {
 
 #[derive(Default)]
 struct State {
+    /// The first list of inputs that reached the state.
     first: Inputs,
+    /// The latest other list that reached the state.
     second: Option<Inputs>,
+    /// The steps that were taken from the state, with their outcomes.
     taken: Vec<(Step, Outcome)>,
 }
 

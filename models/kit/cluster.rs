@@ -1,5 +1,5 @@
-//! The nodes of one run, and the network between them. Every input passes through here, and is
-//! judged.
+//! The nodes of one run, and the network between them. Every input passes through this module,
+//! which checks the properties afterwards.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
@@ -17,9 +17,11 @@ pub(crate) enum Stop {
 
 pub(crate) type Played<T = ()> = Result<T, Stop>;
 
-/// A message in the network. It stays there after it has arrived, and may arrive again.
+/// A message in the network. A packet stays in the network after its delivery, so that it can be
+/// delivered again.
 pub(crate) struct Packet<B> {
     pub envelope: Rc<Envelope>,
+    /// False once the message has been delivered or lost.
     pub in_flight: bool,
     body: B,
 }
@@ -35,7 +37,7 @@ pub(crate) struct Cluster<'a, D: Driver> {
     pub events: Vec<Event>,
     /// The step of the script that is being played; 0 between steps.
     pub step: usize,
-    /// The number of the first event in which the critical situation arose.
+    /// The number of the first event in which the critical situation arose, counted from 1.
     pub critical: Option<usize>,
 }
 
@@ -65,6 +67,7 @@ impl<'a, D: Driver> Cluster<'a, D> {
         &self.history.members[id].state
     }
 
+    /// Replaces a node by one with an empty disk, and boots the new node.
     pub(crate) fn empty_disk(&mut self, id: Id) -> Played {
         self.instances[id] = self.driver.create(id, self.config);
         self.history.members[id] = Member::default();
@@ -75,7 +78,9 @@ impl<'a, D: Driver> Cluster<'a, D> {
         self.give(id, &Input::Timeout { timer })
     }
 
-    /// Gives a node an input other than a message, if that is for a node in its role.
+    /// Gives a node an input other than a message, if the input suits the node's role. Any node
+    /// gets boots, ticks and reads. The election timer fires only at a node that does not lead, and
+    /// all other inputs go only to a leader.
     pub(crate) fn give(&mut self, id: Id, input: &Input<()>) -> Played {
         self.is_up[id] |= *input == Input::Boot;
         let is_for_all = matches!(input, Input::Boot | Input::Tick | Input::Read { .. });
@@ -87,8 +92,8 @@ impl<'a, D: Driver> Cluster<'a, D> {
         Ok(())
     }
 
-    pub(crate) fn deliver(&mut self, place: usize) -> Played {
-        let packet = &mut self.network[place];
+    pub(crate) fn deliver(&mut self, position: usize) -> Played {
+        let packet = &mut self.network[position];
         packet.in_flight = false;
         let envelope = packet.envelope.clone();
         let Envelope { from, to, .. } = *envelope;
@@ -101,6 +106,8 @@ impl<'a, D: Driver> Cluster<'a, D> {
         self.handle(to, own, seen)
     }
 
+    /// Steps a node, unless it is down. `own` is the input as the driver takes it, and `input` is
+    /// the same input as the history records it.
     fn handle(&mut self, id: Id, own: Input<D::Body>, input: Input<Rc<Envelope>>) -> Played {
         if !self.is_up[id] {
             return Ok(());
@@ -160,7 +167,10 @@ impl<'a, D: Driver> Cluster<'a, D> {
         })
     }
 
+    /// Notes whether the critical situation arises in this event, and checks the properties.
     fn judge(&mut self, event: Event) -> Played {
+        // Situations read the history before the event, and `properties::check` then adds the
+        // event.
         if self.critical.is_none() && situations::arises(self.situation, &self.history, &event) {
             self.critical = Some(self.events.len() + 1);
         }
@@ -169,7 +179,8 @@ impl<'a, D: Driver> Cluster<'a, D> {
         checked.map_err(Stop::Violation)
     }
 
-    /// Fills in the compacted entries, from the first log that had the last of them.
+    /// Fills in the compacted entries, so that properties can compare whole logs. They are copied
+    /// from the first log that contained the last compacted entry.
     fn uncompacted(&self, id: Id, mut state: State) -> Played<Rc<State>> {
         let (index, term) = state.compacted;
         let prefix = match self.history.origins.get(&state.compacted) {
@@ -194,7 +205,7 @@ impl<'a, D: Driver> Cluster<'a, D> {
     }
 }
 
-/// Converts an input that has no message.
+/// Converts an input to another type of message body. Returns `None` if the input is a message.
 fn local<B>(input: &Input<()>) -> Option<Input<B>> {
     Some(match input.clone() {
         Input::Message { .. } => return None,

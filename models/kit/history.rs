@@ -11,13 +11,16 @@ pub(crate) struct Envelope {
     pub to: Id,
     pub kind: Kind,
     pub term: u64,
+    /// The [span](crate::Message::span) of an append or a snapshot; both are 0 for other messages.
     pub previous: usize,
     pub last: usize,
-    /// The step of the script, and the tick, in which it was sent.
+    /// The step of the script in which the message was sent.
     pub step: usize,
+    /// The tick at which the message was sent.
     pub tick: usize,
-    /// The sender, after the input that caused the message.
+    /// The sender's state after the input that caused the message.
     pub sender: Rc<State>,
+    /// The input that caused the message.
     pub cause: Input<Rc<Envelope>>,
 }
 
@@ -26,9 +29,10 @@ pub(crate) struct Envelope {
 pub(crate) struct Member {
     /// The latest state. Its log is whole: compacted entries are filled in.
     pub state: Rc<State>,
-    /// The vote of each term, for itself too, and the value of `boots` at that time.
+    /// For each term, the candidate that the node voted for, which may be the node itself, and the
+    /// value of `boots` at that time.
     pub votes: BTreeMap<u64, (Id, usize)>,
-    /// The votes received, by term.
+    /// The votes that the node has received, each as its term and its voter.
     pub supporters: BTreeSet<(u64, Id)>,
     /// The last message of a leader since the election timer fired.
     pub heard: Option<Heard>,
@@ -50,7 +54,9 @@ pub(crate) struct Heard {
 #[derive(Default)]
 pub(crate) struct History {
     pub members: Vec<Member>,
+    /// The number of ticks since the run began.
     pub now: usize,
+    /// The first node that led each term.
     pub leaders: BTreeMap<u64, Id>,
     /// The first state whose log had an entry of this index and term.
     pub origins: BTreeMap<(usize, u64), Rc<State>>,
@@ -59,6 +65,7 @@ pub(crate) struct History {
     pub commits: BTreeMap<u64, usize>,
     /// The number of committed entries when each read began.
     pub reads: BTreeMap<u64, usize>,
+    /// The request id of each write that has one, by the number that the write adds.
     pub requests: BTreeMap<u64, (u64, u64)>,
     /// The messages that were in flight when a recovery began.
     pub lost: Vec<Rc<Envelope>>,
@@ -80,21 +87,25 @@ pub(crate) fn common(one: &[Entry], other: &[Entry]) -> usize {
 }
 
 impl State {
-    /// The end of the log, in the order of §5.4.1.
+    /// The term and the index of the last entry. Of two logs, the one with the greater pair is more
+    /// up to date (§5.4.1 of the paper).
     pub(crate) fn end(&self) -> (u64, usize) {
         (self.term_at(self.log.len()), self.log.len())
     }
 
+    /// The term of the entry at an index, or 0 if the log has no such entry.
     pub(crate) fn term_at(&self, index: usize) -> u64 {
         self.log.get(index.wrapping_sub(1)).map_or(0, |it| it.term)
     }
 
+    /// True if the log has an uncommitted change of the membership.
     pub(crate) fn is_changing(&self) -> bool {
         self.log.iter().skip(self.commit).any(|entry| entry.change)
     }
 }
 
 impl Input<Rc<Envelope>> {
+    /// The message that this input delivers, if it is of one of these kinds.
     pub(crate) fn message(&self, kinds: &[Kind]) -> Option<&Envelope> {
         let Self::Message { body, .. } = self else {
             return None;
@@ -108,7 +119,7 @@ impl Input<Rc<Envelope>> {
 }
 
 impl Event {
-    /// The message, if it is from a leader whose term is not over for this node.
+    /// The received append or snapshot, unless its term is earlier than the receiver's.
     pub(crate) fn of_leader(&self) -> Option<&Envelope> {
         let message = self.input.message(&[Kind::Append, Kind::Snapshot]);
         message.filter(|it| self.before.term <= it.term)
@@ -118,7 +129,8 @@ impl Event {
         self.sent.iter().any(|it| it.kind == kind)
     }
 
-    /// The terms and candidates that the node votes for.
+    /// The votes that the node casts in this event, as term and candidate. A request for votes
+    /// counts as a vote for its sender.
     pub(crate) fn votes(&self) -> impl Iterator<Item = (u64, Id)> {
         self.sent.iter().filter_map(|it| {
             let own = (it.kind == Kind::VoteRequest).then_some((it.term, it.from));
@@ -132,13 +144,13 @@ impl History {
         self.members.iter().map(|it| &*it.state).enumerate()
     }
 
-    /// True if a node has the log of `of` up to an index.
+    /// True if the log of node `id` equals the log of the state `of` up to `index`.
     pub(crate) fn holds(&self, id: Id, of: &State, index: usize) -> bool {
         index <= common(&self.members[id].state.log, &of.log)
     }
 
-    /// The number of restarts since a node heard the leader of its term, if that was within an
-    /// election timeout.
+    /// The number of restarts since a node last heard from the leader of its term. `None` if the
+    /// node has not heard from that leader within an election timeout.
     pub(crate) fn restarts_since_leader(&self, id: Id) -> Option<usize> {
         let member = &self.members[id];
         let Heard { term, tick, boots } = member.heard?;
@@ -146,7 +158,8 @@ impl History {
             .then_some(member.boots - boots)
     }
 
-    /// The committed writes that take effect, up to an index.
+    /// The committed writes that take effect, up to an index. A write whose request id an earlier
+    /// write had is a retry, and is left out.
     pub(crate) fn writes(&self, index: usize) -> impl Iterator<Item = u64> {
         let mut seen = BTreeSet::new();
         let writes = self.committed.iter().take(index).map(|entry| entry.add);
@@ -157,8 +170,8 @@ impl History {
         self.writes(index).fold(0, u64::wrapping_add)
     }
 
-    /// Adds an event. Where it contradicts the history, the earlier fact stays, for the properties
-    /// to find.
+    /// Adds an event. Where the event contradicts the history, the earlier fact is kept, so that
+    /// the properties can detect the contradiction.
     pub(crate) fn record(&mut self, event: &Event) {
         let member = &mut self.members[event.id];
         let after = &event.after;

@@ -1,10 +1,11 @@
-//! The interface that an implementation answers. Over standard input, these types are JSON.
+//! The interface between the kit and an implementation of Raft. A program that runs as a
+//! [`Process`](crate::Process) reads and writes these types as JSON.
 
 use std::error::Error;
 
 use serde::{Deserialize, Serialize};
 
-/// A node, counted from 0.
+/// The id of a node. Ids count from 0.
 pub type Id = usize;
 
 /// The number of [`Input::Tick`]s in the shortest election timeout.
@@ -26,12 +27,12 @@ pub trait Driver {
     /// Creates a node with an empty disk. Its first input is [`Input::Boot`].
     fn create(&self, id: Id, config: &Config) -> Self::Instance;
 
-    /// Handles one input deterministically and to its end: writes the disk, and applies what is
-    /// committed.
+    /// Handles one input deterministically and completely: before this method returns, the node has
+    /// written its disk and applied all committed entries.
     ///
     /// # Errors
     ///
-    /// If the driver cannot go on. A refused call or an ignored message is no error.
+    /// If the driver cannot continue. A refused call or an ignored message is not an error.
     fn step(
         &self,
         instance: &mut Self::Instance,
@@ -43,8 +44,8 @@ pub trait Driver {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Feature {
-    /// Pre-votes, which a node refuses from a leader's message until its own election timeout
-    /// (§9.6).
+    /// Pre-votes (§9.6). After a message from a leader, a node refuses pre-votes until its own
+    /// election timeout has passed.
     PreVote,
     /// A leader that no majority answers steps down at [`Timer::Quorum`] (§6.2).
     CheckQuorum,
@@ -64,20 +65,20 @@ pub enum Feature {
     JointConsensus,
     /// [`Input::Transfer`] and [`Timer::Transfer`] (§3.10).
     Transfer,
-    /// Of the writes with one request id, only the first takes effect (§6.3).
+    /// Among writes with the same request id, only the first takes effect (§6.3).
     Sessions,
-    /// Only the session of the latest client is kept; retries of the others have no effect.
+    /// Only the session of the latest client is kept; retries of other clients have no effect.
     SessionExpiry,
 }
 
 /// The settings of a cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Config {
-    /// The number of nodes, with those that may join later.
+    /// The number of nodes, including those that may join later.
     pub nodes: usize,
     /// The initial voters.
     pub voters: Vec<Id>,
-    /// The features to switch on. The others should be off.
+    /// The features to switch on. All other features should be switched off.
     pub features: Vec<Feature>,
 }
 
@@ -96,7 +97,7 @@ pub enum Timer {
     Election,
     /// Heartbeats and retransmissions are due.
     Heartbeat,
-    /// The check that a majority has answered is due.
+    /// The leader must check whether a majority has answered it.
     Quorum,
     /// The time for a transfer of the leadership is over, if one is under way.
     Transfer,
@@ -108,17 +109,17 @@ pub enum Timer {
 #[serde(tag = "input", rename_all = "snake_case")]
 #[allow(missing_docs, reason = "each variant explains its fields")]
 pub enum Input<B> {
-    /// Forget all that is not on the disk, and start from it.
+    /// Forget everything that is not on the disk, and restart from the disk.
     Boot,
-    /// Receive a message, perhaps late or again.
+    /// Receive a message, which may be late or a duplicate.
     Message { from: Id, body: B },
     /// Act as if this timer had expired.
     Timeout { timer: Timer },
-    /// Advance the clock, with [`Feature::Leases`] only. All clocks tick together. A tick starts no
-    /// election.
+    /// Advance the clock by one tick. The kit does so only with [`Feature::Leases`]. All clocks
+    /// tick together. A tick starts no election.
     Tick,
     /// Propose to add a number to the state machine, which is a sum. With [`Feature::Sessions`],
-    /// `request` is a client and its serial number.
+    /// `request` is the id of a client and the serial number of its request.
     Write {
         add: u64,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -142,12 +143,12 @@ pub enum Input<B> {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Output<B> {
-    /// The state after it.
+    /// The node's state after the input.
     pub state: State,
     /// The messages to other nodes.
     pub sent: Vec<Message<B>>,
-    /// The calls that succeeded, each with the sum: reads by their `id`, and writes that have a
-    /// `request` by their `add`.
+    /// The calls that succeeded in this step, as pairs of a call and the sum. A read is identified
+    /// by its `id`, and a write that has a `request` by its `add`.
     #[serde(default)]
     pub answers: Vec<(u64, u64)>,
 }
@@ -158,7 +159,7 @@ pub struct Output<B> {
 pub struct State {
     /// The current term.
     pub term: u64,
-    /// True of a leader.
+    /// True if the node is a leader.
     pub leads: bool,
     /// The index and the term of the entry before `log`; zeros if nothing is compacted.
     #[serde(default)]
@@ -169,8 +170,8 @@ pub struct State {
     pub commit: usize,
     /// The state machine: the sum of the applied writes.
     pub sum: u64,
-    /// A leader's match index for each of the [`Config::nodes`]; 0 where it has none. Ignored of
-    /// other nodes.
+    /// A leader's match index for each of the [`Config::nodes`]; 0 where it has none. The kit
+    /// ignores this field if the node does not lead.
     #[serde(default)]
     pub matched: Vec<usize>,
     /// The voters of the configuration in use; the new ones during joint consensus.
@@ -184,6 +185,8 @@ pub struct State {
 }
 
 impl State {
+    /// True if a majority of the voters agrees. During joint consensus, a majority of the old
+    /// voters must agree as well.
     pub(crate) fn is_quorum(&self, agrees: impl Fn(Id) -> bool) -> bool {
         let is_majority = |of: &[Id]| of.len() < 2 * of.iter().filter(|id| agrees(**id)).count();
         is_majority(&self.voters) && (self.outgoing.is_empty() || is_majority(&self.outgoing))
@@ -202,28 +205,29 @@ impl State {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
-    /// The term in which it was created.
+    /// The term in which the entry was created.
     pub term: u64,
     /// The number that a write adds; 0 for any other entry.
     #[serde(default)]
     pub add: u64,
-    /// True of a change of the membership.
+    /// True if the entry changes the membership.
     #[serde(default)]
     pub change: bool,
 }
 
-/// A message, and the little that the kit has to know of it.
+/// A message that a node sends, with the facts that the kit needs to know about it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Message<B> {
     /// The receiver.
     pub to: Id,
-    /// The purpose.
+    /// The purpose of the message, by which scripts choose what to deliver.
     pub kind: Kind,
-    /// The term that it carries.
+    /// The term that the message carries.
     pub term: u64,
-    /// Of an append, the index before its entries and that of the last one; equal if it has none.
-    /// Of a snapshot, 0 and the last index that it includes. Otherwise not needed.
+    /// For an append: the index before its entries, and the index of its last entry. The two are
+    /// equal if the append has no entries. For a snapshot: 0, and the last index that the snapshot
+    /// includes. Other messages need no span.
     pub span: Option<(usize, usize)>,
     /// The message itself.
     pub body: B,
@@ -247,7 +251,7 @@ pub enum Kind {
     Snapshot,
     /// Any answer to an append or a snapshot, also a rejection.
     Reply,
-    /// The request to a transferee to campaign.
+    /// A leader's request that the target of a leadership transfer start an election.
     TimeoutNow,
     /// Anything else, such as a refused vote.
     Other,

@@ -36,9 +36,10 @@ pub use script::{Script, Step, scripts};
 #[doc(hidden)]
 pub use situations::situation;
 
-/// The number of variations of a script in which its critical situation is sought.
+/// The largest number of random variations that are tried if a script, played as written, does not
+/// reach its critical situation.
 const VARIATIONS: u64 = 1000;
-/// The number of random continuations of the run in which it arose.
+/// The number of random continuations of the run that reached the critical situation.
 const SEQUELS: u64 = 20;
 
 /// Plays all scripts.
@@ -99,7 +100,8 @@ pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, DriverErro
         })
     };
     let plain = run(0, 0)?;
-    // Random steps respect neither clocks nor sessions.
+    // Random steps respect neither clocks nor sessions, so these scripts are played only as
+    // written.
     if config.has(Feature::Leases) || config.has(Feature::Sessions) {
         return Ok(plain);
     }
@@ -112,6 +114,8 @@ pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, DriverErro
         variation += 1;
         outcome = run(variation, 0)?;
     }
+    // A script that ends in a recovery ignores `sequel`, so continuing it would repeat the same
+    // run.
     let recovers = matches!(script.steps.last(), Some(Step::Recover { .. }));
     if outcome.verdict == Verdict::Immune && !recovers {
         for sequel in 1..=SEQUELS {

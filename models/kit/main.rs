@@ -9,7 +9,8 @@ use quorate_raft_kit::{Process, Report, Verdict, play, scripts};
 
 /// Plays the counterexamples of known Raft bugs to a program that answers JSON lines.
 ///
-/// Exits with 1 if it is exposed to a bug, and with 2 if it fails or nothing can be played.
+/// The exit status is 1 if the program is exposed to a bug, and 2 if the program fails or no script
+/// can be played.
 #[derive(Parser)]
 #[command(name = "raft-kit", version)]
 struct Arguments {
@@ -25,7 +26,7 @@ struct Arguments {
     /// Print each outcome as a line of JSON
     #[arg(long)]
     json: bool,
-    /// The time to wait for each line of the program
+    /// The time to wait for each line of the program's output
     #[arg(long, default_value_t = 30, value_name = "SECONDS")]
     timeout: u32,
     /// The program and its arguments

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::interface::{Config, Driver, Feature, Id, Input, Output};
 
-/// A program that hosts all nodes. It is killed when this is dropped.
+/// A program that hosts all nodes. Dropping this value kills the program.
 pub struct Process {
     child: Child,
     requests: Sender<String>,
@@ -70,12 +70,12 @@ pub struct StepError {
 }
 
 impl Process {
-    /// Starts a program, and reads its features. `timeout` is the time that each of its lines may
-    /// take.
+    /// Starts a program, and reads its features. `timeout` is the longest wait for each line of the
+    /// program's output.
     ///
     /// # Errors
     ///
-    /// If it does not start, or does not print its features.
+    /// If the program does not start, or does not print its features.
     pub fn start(command: &mut Command, timeout: Duration) -> Result<Self, StartError> {
         #[derive(Deserialize)]
         struct FirstLine {
@@ -91,8 +91,8 @@ impl Process {
             .take()
             .zip(child.stdout.take())
             .expect("both are piped");
-        // Threads do the waiting, so that a program that neither reads nor writes runs into the
-        // timeout.
+        // Reads and writes on a pipe block without a timeout. They run on threads of their own, so
+        // that a program that neither reads nor writes cannot hang the kit.
         let (requests, unwritten) = channel::<String>();
         let (read, answers) = sync_channel(1);
         thread::spawn(move || {
@@ -128,7 +128,7 @@ impl Process {
 }
 
 impl Driver for Process {
-    /// The node, and its settings until the program has them.
+    /// The node's id, and its settings until the first request has passed them to the program.
     type Instance = (Id, Option<Config>);
     type Body = Value;
     type Error = StepError;
@@ -151,7 +151,7 @@ impl Driver for Process {
         if let Some(config) = config.take() {
             request["create"] = json!(config);
         }
-        // If the program has ended, reading says so.
+        // If the program has ended, the following read reports it.
         let _ = self.requests.send(format!("{request}\n"));
         self.read().map_err(|error| StepError {
             input: request.to_string(),

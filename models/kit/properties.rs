@@ -1,5 +1,6 @@
 //! The properties, checked after every input: Figure 3 of the paper, and the rules of Figure 2 on
-//! which it rests. A broken rule shows at once, where the loss of data would take more steps.
+//! which Figure 3 rests. A broken rule is detected at once, whereas the resulting loss of data
+//! would take further steps to appear.
 
 use crate::history::{Event, History, common};
 use crate::interface::{Config, Feature, Id, Input, Kind, State, Timer};
@@ -13,7 +14,7 @@ macro_rules! ensure {
     };
 }
 
-/// Records an event, and returns the first violation.
+/// Records an event, and describes the first property that it violates.
 pub(crate) fn check(history: &mut History, event: &Event, config: &Config) -> Result<(), String> {
     let committed = history.committed.len();
     history.record(event);
@@ -33,7 +34,7 @@ fn elections(history: &History, event: &Event) -> Result<(), String> {
     let member = &history.members[id];
     for (term, candidate) in event.votes() {
         let (first, _) = member.votes[&term];
-        // A vote for the node that has won the term already changes nothing.
+        // A second vote is harmless if it goes to the node that has already won the term.
         ensure!(
             first == candidate || history.leaders.get(&term) == Some(&candidate),
             "Election Safety: n{id} votes for n{first} and n{candidate} in term {term}"
@@ -87,6 +88,8 @@ fn logs(history: &History, event: &Event) -> Result<(), String> {
     let id = event.id;
     let before = &event.before;
     let after = &event.after;
+    // The first index at which the log has changed. If the old log had an entry there, the node has
+    // dropped that entry.
     let index = common(&before.log, &after.log) + 1;
     if let Some(dropped) = before.log.get(index - 1) {
         ensure!(
@@ -109,6 +112,8 @@ fn logs(history: &History, event: &Event) -> Result<(), String> {
             "Log Matching: n{id} shares entry {index} with a log that differs up to there"
         );
 
+        // If this state is the origin of an entry, no other log has had the entry. A follower
+        // cannot have received such an entry from a leader.
         let is_new = std::rc::Rc::ptr_eq(origin, after) && event.of_leader().is_some();
         ensure!(
             !is_new,
@@ -132,6 +137,7 @@ fn logs(history: &History, event: &Event) -> Result<(), String> {
     Ok(())
 }
 
+/// `committed` is the number of entries that were committed before the event.
 fn commits(history: &History, event: &Event, committed: usize) -> Result<(), String> {
     let id = event.id;
     let after = &event.after;
@@ -152,7 +158,8 @@ fn commits(history: &History, event: &Event, committed: usize) -> Result<(), Str
             event.before.is_quorum(holds) || after.is_quorum(holds),
             "committed entries survive: n{id} commits entry {index}, which no majority has on disk"
         );
-        // §5.4.2 permits it for an entry that every node has.
+        // §5.4.2 of the paper lets a leader commit an entry of an earlier term if every node has
+        // the entry.
         ensure!(
             after.term_at(index) == after.term || (0..history.members.len()).all(holds),
             "only entries of its own term are counted: n{id} commits the older entry {index}"
@@ -168,6 +175,8 @@ fn majorities(history: &History) -> Result<(), String> {
             |voter: Id| side >> voter & 1 == 1 && history.members[voter].state.end() <= state.end();
         (state.has_voter(id) || state.is_changing()) && state.is_quorum(would_vote)
     };
+    // `side` is a set of voters as a bit mask, and `!side` is its complement. The last node is
+    // always in the complement, so that each division is tried once.
     for side in 0..1 << (history.members.len() - 1) {
         let winner = |side| history.states().find(|it| could_win(*it, side));
         if let (Some((one, _)), Some((other, _))) = (winner(side), winner(!side)) {

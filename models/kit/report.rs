@@ -24,9 +24,10 @@ pub enum Verdict {
 pub struct Outcome {
     /// The name of the bug.
     pub bug: String,
-    /// The verdict.
+    /// The result of the script.
     pub verdict: Verdict,
-    /// The situation that was handled rightly, the violation, or the obstacle.
+    /// The reason for the verdict: the critical situation that was handled correctly, the
+    /// violation, or what kept the script from being played.
     pub reason: String,
     /// True if the run has random steps besides those of the script.
     pub varied: bool,
@@ -61,7 +62,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// The outcomes of several scripts. Prints as each of them, and the totals.
+/// The outcomes of several scripts. Prints one line for each outcome, and then the totals.
 #[derive(Clone, Debug)]
 pub struct Report(pub Vec<Outcome>);
 

@@ -15,8 +15,9 @@ const ROUNDS: usize = 24;
 const DELIVERIES_MAX: usize = 200;
 
 impl<D: Driver> Cluster<'_, D> {
-    /// Plays a script. Unless they are 0, `variation` seeds random steps until the critical
-    /// situation arises, and `sequel` those that follow it.
+    /// Plays a script. `variation` seeds random steps that are mixed into the script until the
+    /// critical situation arises. `sequel` seeds random steps that follow the script. Where a seed
+    /// is 0, there are no such steps.
     pub(crate) fn run(&mut self, steps: &[Step], variation: u64, sequel: u64) -> Played {
         for id in self.all() {
             self.give(id, &Input::Boot)?;
@@ -37,7 +38,8 @@ impl<D: Driver> Cluster<'_, D> {
                 self.seek(rng.usize(..5), &mut rng)?;
             }
         }
-        // Random elections could resolve by luck what a recovery has to resolve.
+        // No random steps follow a script that ends in a recovery: a random election could end the
+        // very deadlock that the recovery tests for.
         if let Some(down) = down {
             return self.recover(down);
         }
@@ -61,7 +63,8 @@ impl<D: Driver> Cluster<'_, D> {
         (0..self.config.nodes).filter(leads).collect()
     }
 
-    /// Plays a step. `ends` has the end of the log of the node that took each earlier step.
+    /// Plays a step. For each earlier step, `ends` has the term and the index of the last entry at
+    /// the node that acted last in that step.
     fn play(&mut self, step: &Step, ends: &BTreeMap<usize, (u64, usize)>) -> Played {
         match *step {
             Step::Give { node, ref input } => self.give(node, input)?,
@@ -106,6 +109,9 @@ impl<D: Driver> Cluster<'_, D> {
         sent_in: usize,
         entry: Option<(u64, usize)>,
     ) -> Played {
+        // The best match is a message that the step `sent_in` caused. The second criterion is that
+        // the message has entries if and only if the step replicates one. Among equals,
+        // `max_by_key` returns the latest.
         let best = |it: &Self| {
             let all = it.network.iter().map(|it| &it.envelope).enumerate();
             let fitting = all.filter(|(_, it)| [it.from, it.to] == pair && it.kind == kind);
@@ -115,7 +121,7 @@ impl<D: Driver> Cluster<'_, D> {
                     (it.previous < it.last) == entry.is_some(),
                 )
             });
-            best.map(|(place, _)| place)
+            best.map(|(position, _)| position)
         };
         if kind == Kind::VoteRequest && !self.config.has(Feature::PreVote) {
             // Some implementations cannot switch their pre-votes off.
@@ -123,8 +129,8 @@ impl<D: Driver> Cluster<'_, D> {
         } else if matches!(kind, Kind::Append | Kind::Snapshot | Kind::TimeoutNow) {
             self.exchange(&pair, |it| best(it).is_some())?;
         }
-        if let Some(place) = best(self) {
-            self.deliver(place)?;
+        if let Some(position) = best(self) {
+            self.deliver(position)?;
         }
         self.exchange(&pair, |it| {
             entry.is_none_or(|(term, index)| it.state(pair[1]).term_at(index) == term)
@@ -144,14 +150,15 @@ impl<D: Driver> Cluster<'_, D> {
                 .iter()
                 .position(|it| it.in_flight && is_chosen(&it.envelope))
             {
-                Some(place) if !goal(self) => self.deliver(place)?,
+                Some(position) if !goal(self) => self.deliver(position)?,
                 _ => break,
             }
         }
         Ok(())
     }
 
-    /// Delivers a candidate's requests of one kind, and the answers of the other.
+    /// Delivers a candidate's messages of the kind `request`, and the messages of the kind `answer`
+    /// that are addressed to the candidate.
     fn canvass(&mut self, id: Id, [request, answer]: [Kind; 2]) -> Played {
         self.flush(
             |it| (it.from, it.kind) == (id, request) || (it.to, it.kind) == (id, answer),
@@ -175,6 +182,7 @@ impl<D: Driver> Cluster<'_, D> {
         Ok(())
     }
 
+    /// Lets some nodes exchange all their messages, with two rounds of heartbeats.
     fn settle(&mut self, nodes: &[Id]) -> Played {
         self.exchange(nodes, |_| false)
     }
@@ -185,6 +193,7 @@ impl<D: Driver> Cluster<'_, D> {
         self.give(id, &Input::Write { add, request: None })
     }
 
+    /// Takes up to `steps` random steps, and stops once the critical situation has arisen.
     fn seek(&mut self, steps: usize, rng: &mut Rng) -> Played {
         for _ in 0..steps {
             if self.critical.is_none() {
@@ -231,11 +240,12 @@ impl<D: Driver> Cluster<'_, D> {
                     sent.saturating_sub(4)
                 };
                 rng.choice(oldest..sent)
-                    .map_or(Ok(()), |place| self.deliver(place))
+                    .map_or(Ok(()), |position| self.deliver(position))
             }
         }
     }
 
+    /// Plays [`Step::Recover`].
     fn recover(&mut self, down: &[Id]) -> Played {
         for packet in self.network.iter_mut().filter(|it| it.in_flight) {
             packet.in_flight = false;
@@ -249,6 +259,8 @@ impl<D: Driver> Cluster<'_, D> {
                 self.give(id, &Input::Boot)?;
             }
         }
+        // `write` adds 100 plus the number of events so far, so every write from here on adds at
+        // least this much.
         let first_write = 100 + self.events.len() as u64;
         let mut rng = Rng::with_seed(0);
         for _ in 0..ROUNDS {
@@ -291,7 +303,8 @@ impl<D: Driver> Cluster<'_, D> {
                 }
             }
         }
-        // Too few nodes may be left for a configuration that is still in use.
+        // The running nodes may be too few for a quorum of the membership that is still in use. A
+        // correct Raft makes no progress then either, so the run counts as not played.
         if up
             .iter()
             .any(|id| self.state(*id).leads && !self.state(*id).is_quorum(|id| up.contains(&id)))

@@ -4,27 +4,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::interface::{Config, Feature, Id, Input, Kind};
 
-/// The script of one bug. In `scripts.jsonl` it is one line, followed by one for each step.
+/// The script of one bug. In `scripts.jsonl` it is one line, followed by one line for each step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Script {
     /// The name of the bug.
     pub bug: String,
     /// The bug in a sentence.
     pub summary: String,
-    /// The critical situation, which must arise for the verdict *immune*. None if the trace shows
-    /// no bug of code.
+    /// The critical situation, which must arise for the verdict *immune*. `None` if the
+    /// counterexample is caused by bad settings, and not by a bug in the code.
     pub expect: Option<String>,
     /// The features without which the bug cannot exist.
     pub needs: Vec<Feature>,
-    /// The cluster. Features that an implementation lacks are left out when it is played.
+    /// The settings of the cluster. Features that an implementation lacks are left out when the
+    /// script is played.
     pub config: Config,
     /// The steps, which refer to each other by number, counted from 1.
     #[serde(skip)]
     pub steps: Vec<Step>,
 }
 
-/// A step of a script. One that does not apply, such as the delivery of a vote that was refused, is
-/// skipped.
+/// A step of a script. A step that does not apply, such as the delivery of a vote that was refused,
+/// is skipped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 #[allow(missing_docs, reason = "each variant explains its fields")]
@@ -36,7 +37,8 @@ pub enum Step {
         input: Input<()>,
     },
     /// Deliver the message that step `sent_in` caused, or else the latest of its kind. With
-    /// `entry_of`, the two nodes go on until the receiver has the entry which that step created.
+    /// `entry_of`, the two nodes keep exchanging messages until the receiver has the entry which
+    /// that step created.
     Deliver {
         from: Id,
         to: Id,
@@ -53,8 +55,8 @@ pub enum Step {
     Wait { ticks: usize },
     /// Let the leaders among these nodes send heartbeats, and deliver all messages among them.
     Settle { nodes: Vec<Id> },
-    /// Lose the messages in flight, and run all nodes but those that are `down` without faults.
-    /// Expect a new write to be applied by all members that run.
+    /// Lose the messages in flight, and run without further faults, while the nodes in `down` stay
+    /// down. Expect a new write to be applied by all members that run.
     Recover { down: Vec<Id> },
 }
 

@@ -1,4 +1,4 @@
-//! The critical situation of each bug: the one in which an implementation that has the bug goes
+//! The critical situation of each bug: the moment at which an implementation that has the bug goes
 //! wrong.
 
 use crate::history::{Envelope, Event, History, Member, common};
@@ -8,7 +8,9 @@ use crate::interface::{Input, Kind, State, Timer};
 pub(crate) struct Moment<'a> {
     history: &'a History,
     event: &'a Event,
+    /// The history of the event's node.
     member: &'a Member,
+    /// The state of the event's node before the event.
     state: &'a State,
 }
 
@@ -18,6 +20,8 @@ pub fn situation(bug: &str) -> Option<&'static str> {
     found.map(|it| it.description)
 }
 
+/// True if the situation with this description arises in the event. `history` does not include the
+/// event yet.
 pub(crate) fn arises(situation: &str, history: &History, event: &Event) -> bool {
     let member = &history.members[event.id];
     let state = &*event.before;
@@ -527,7 +531,7 @@ impl Moment<'_> {
         self.event.input.message(&[kind])
     }
 
-    /// The earlier messages of a kind, with the ticks of their arrival.
+    /// The messages of a kind that the node received earlier, with the ticks of their arrival.
     fn received(&self, kind: Kind) -> impl Iterator<Item = (usize, &Envelope)> {
         let inputs = self.member.inputs.iter();
         inputs.filter_map(move |(tick, it)| Some((*tick, it.message(&[kind])?)))
@@ -537,6 +541,7 @@ impl Moment<'_> {
         matches!(self.event.input, Input::Boot)
     }
 
+    /// True if the node accepts a write into its log.
     fn writes(&self) -> bool {
         matches!(self.event.input, Input::Write { .. }) && self.state.log != self.event.after.log
     }
@@ -545,19 +550,23 @@ impl Moment<'_> {
         matches!(self.event.input, Input::Remove { .. })
     }
 
+    /// True if a read reaches a node that has not applied every committed write.
     fn reads_behind(&self) -> bool {
         matches!(self.event.input, Input::Read { .. })
             && self.state.sum < self.history.sum(usize::MAX)
     }
 
+    /// True if the node has committed an entry of its current term.
     fn is_established(&self) -> bool {
         self.state.term_at(self.state.commit) == self.state.term
     }
 
+    /// True if node `id` has this node's log up to `index`.
     fn holds(&self, id: usize, index: usize) -> bool {
         self.history.holds(id, self.state, index)
     }
 
+    /// The number of nodes, including this one, that have this node's log up to `index`.
     fn copies(&self, index: usize) -> usize {
         self.history
             .states()
@@ -565,6 +574,8 @@ impl Moment<'_> {
             .count()
     }
 
+    /// True if no other node has the last entry of this node, which leads or has committed the
+    /// entry.
     fn has_only_copy(&self) -> bool {
         let after = &self.event.after;
         let mut others = self.history.states().filter(|(id, _)| *id != self.event.id);
@@ -572,7 +583,7 @@ impl Moment<'_> {
         decides && others.all(|(id, _)| !self.history.holds(id, after, after.log.len()))
     }
 
-    /// A vote that reaches a candidate.
+    /// The received vote, if the node is a candidate in a term that nobody has won yet.
     fn vote(&self) -> Option<&Envelope> {
         let (candidate, _) = self.member.votes.get(&self.state.term)?;
         let is_open = !self.history.leaders.contains_key(&self.state.term);
@@ -580,12 +591,14 @@ impl Moment<'_> {
             .filter(|_| *candidate == self.event.id && is_open)
     }
 
+    /// The received request for a vote, if its term is later than the node's.
     fn new_request(&self) -> Option<&Envelope> {
         self.message(Kind::VoteRequest)
             .filter(|it| self.state.term < it.term)
     }
 
-    /// The earlier vote, if it is the only reason to refuse this request.
+    /// The node's earlier vote in the term of the received request, if that vote is the only reason
+    /// to refuse the request. The vote is an entry of [`Member::votes`].
     fn second_request(&self) -> Option<(usize, usize)> {
         let request = self.message(Kind::VoteRequest)?;
         let vote = *self.member.votes.get(&request.term)?;
@@ -595,8 +608,8 @@ impl Moment<'_> {
         (is_eligible && !has_won && vote.0 != request.from).then_some(vote)
     }
 
-    /// The restarts since the node heard its leader, if that is the only reason to refuse this
-    /// request.
+    /// The number of restarts since the node heard from its leader, if having a leader is the only
+    /// reason to refuse the received request for a vote or a pre-vote.
     fn challenged(&self) -> Option<usize> {
         let request = self.message(Kind::PreVoteRequest).or(self.new_request())?;
         let is_eligible =
@@ -612,7 +625,7 @@ impl Moment<'_> {
         Some((append, common(&append.sender.log, &self.state.log)))
     }
 
-    /// The same, if the node has a stale entry after those.
+    /// The result of [`Self::append`], if the node has a stale entry after the shared entries.
     fn diverges(&self) -> Option<(&Envelope, usize)> {
         self.append()
             .filter(|(it, same)| *same < self.state.log.len() && self.state.end().0 < it.term)

@@ -45,8 +45,8 @@ pub enum Command {
     #[command(after_help = "Example, where `cargo build` has built the members:\n  \
                       cargo simulator nemesis raft --minutes 10")]
     Nemesis(NemesisArguments),
-    /// Replay recordings: the machines must give the recorded outputs. With --live, replay traces
-    /// of the model checker with real processes.
+    /// Replay recordings, and check that the machines give the recorded outputs. With --live,
+    /// replay traces of the model checker with real processes.
     #[command(after_help = "Examples:\n  cargo simulator replay n0.recording\n  \
                       cargo simulator replay --live tests/traces/register/no-write-back.txt")]
     Replay {
@@ -74,7 +74,7 @@ pub enum Command {
         after_help = "Example: cargo simulator check-history n0.recording n1.recording n2.recording"
     )]
     CheckHistory {
-        /// Files that `quorate serve --record` wrote, of every boot of every member.
+        /// Files that `quorate serve --record` wrote: one for every boot of every member.
         #[arg(required = true)]
         files: Vec<PathBuf>,
         /// The largest difference between the clocks of the members' machines, in microseconds.
@@ -343,7 +343,8 @@ fn run_scenarios(mut scenarios: Vec<cluster::Scenario>, seed: u64, log: bool) ->
     status
 }
 
-/// The program that the members run: the given one, or the one that serves this protocol.
+/// The program that the members run. Unless one is given, this is the `quorate` beside the running
+/// program for a built-in protocol, and the running program itself for any other.
 fn members_program(protocol: ServedProtocol, given: Option<PathBuf>) -> Result<PathBuf, String> {
     let here = std::env::current_exe().map_err(|error| error.to_string())?;
     let beside = if ServedProtocol::ALL.contains(&protocol) {
@@ -445,7 +446,8 @@ fn run_nemesis(arguments: NemesisArguments) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Replays the trace of this path, whose last two parts are the protocol and the seeded bug.
+/// Replays the trace that this path names. The last two components of the path are the protocol and
+/// the seeded bug; the file itself is not read.
 fn replay_trace(registry: &[check::Suite], trace: &Path) -> Result<(), String> {
     let bug = trace.file_stem().unwrap_or_default().to_string_lossy();
     let folder = trace.parent().and_then(Path::file_name);

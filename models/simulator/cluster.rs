@@ -16,9 +16,9 @@
 //! free its storage. A [`Scenario`] is a run whose faults are scripted.
 //!
 //! This tests the code between a machine and its environment: no message leaves before the state it
-//! depends on is durable, a restart finds that state again, a reply reaches the client that asked.
-//! The protocols themselves are checked exhaustively elsewhere. [`Bug`] lists seeded bugs of the
-//! runtime; each is caught.
+//! depends on is durable, a restart finds that state again, and a reply reaches the client that
+//! asked. The protocols themselves are checked exhaustively elsewhere. [`Bug`] lists seeded bugs
+//! of the runtime; each is caught.
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
@@ -101,7 +101,7 @@ pub struct Plan {
 pub struct Outcome {
     /// The first violation found.
     pub violation: Option<Violation>,
-    /// Counts of what happened.
+    /// The counts of faults, operations and other events of the run.
     pub tally: Tally,
     /// A digest of every datagram and the time at which it was sent. Equal runs have equal digests.
     pub digest: u64,
@@ -224,6 +224,7 @@ struct Running<M: Served> {
     member: Member<M, SimulatedFlush<M>, SimulatedSocket>,
     booted_at: Duration,
     requests: VecDeque<Request>,
+    /// The time of the earliest [`Event::Wake`] that is scheduled for a timer.
     wakes_at: Option<Duration>,
     connections: u64,
 }
@@ -262,11 +263,12 @@ enum Phase {
     Faults,
     /// Nothing fails.
     Recovery,
-    /// Nothing fails, unless the simulation says so.
+    /// Only the faults that an ending or a scenario scripts happen.
     Scripted,
 }
 
-/// A future event. Events happen by time, and at equal times in the order of their scheduling.
+/// A future event. Events happen in the order of their times, and events with equal times in the
+/// order in which they were scheduled.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Scheduled {
     at: Duration,
@@ -293,6 +295,7 @@ struct Simulation<M: Served> {
     phase: Phase,
     /// The least delay of a datagram outside the fault phase.
     latency: Duration,
+    /// The number of values written so far, which makes each new value unique.
     values: u64,
     history: ClientHistory,
     last: LastReads,
@@ -377,7 +380,7 @@ impl<M: Served> Simulation<M> {
         let workload = Workload::of(plan.protocol);
         let needs_a_disk = workload.is_some_and(|it| it.dispensable.len() < size);
         if needs_a_disk || guarantee(plan.protocol) != Guarantee::Linearizable {
-            // An acknowledged write may be on a single disk still, so that disk must not lose it.
+            // An acknowledged write may still be on a single disk only, so no disk may be damaged.
             rates.weights[Fault::BitFlip as usize] = 0;
         }
         let node = |_| SimulatedHost {
@@ -429,7 +432,8 @@ impl<M: Served> Simulation<M> {
     fn run(mut self, script: fn(&mut Self) -> Result<(), Violation>) -> Outcome {
         let ended =
             std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| script(&mut self).err()));
-        let violation = ended.unwrap_or_else(|_| Some(Violation::Stopped("it panicked".into())));
+        let violation =
+            ended.unwrap_or_else(|_| Some(Violation::Stopped("the run panicked".into())));
         if let Some(Violation::Unavailable(_) | Violation::Uncollected(_)) = violation {
             self.log_states();
         }
@@ -473,7 +477,8 @@ impl<M: Served> Simulation<M> {
             return Ok(());
         }
         self.serves()?;
-        // The other checks need the last reads of all members.
+        // The checks of the other guarantees need the last reads of all members, and one member has
+        // just failed.
         if guarantee(self.plan.protocol) == Guarantee::Linearizable {
             self.check()?;
         }

@@ -152,6 +152,7 @@ impl Call {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientHistory {
     calls: Vec<Call>,
+    /// The number of calls and replies so far.
     positions: usize,
 }
 
@@ -185,7 +186,7 @@ impl ClientHistory {
         self.positions
     }
 
-    /// Checks the calls of a registered protocol.
+    /// Checks the calls of a registered protocol with the check of its workload.
     pub(crate) fn fits(&self, workload: &Workload) -> Result<String, String> {
         let calls = (0..).zip(&self.calls).filter_map(|(id, call)| {
             // A call of a registered protocol is recorded as a write of its text.

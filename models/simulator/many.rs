@@ -23,7 +23,7 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with_all = ["log", "bug", "bugs"],
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(2..=MEMBERS_MAX))]
     pub(crate) members: Option<usize>,
-    /// The percentages of lost datagrams.
+    /// The percentages of lost datagrams. The table has a row for each.
     #[arg(
         long,
         requires = "members",
@@ -32,7 +32,8 @@ pub(crate) struct Arguments {
         value_parser = value_parser!(u8).range(..100)
     )]
     loss: Vec<u8>,
-    /// The simulated time of each seed in which clients write, or before a member dies.
+    /// The simulated seconds of each run: for gossip the time in which clients write, for
+    /// membership the time before members die.
     #[arg(
         long,
         requires = "members",
@@ -40,8 +41,8 @@ pub(crate) struct Arguments {
         value_parser = value_parser!(u32).range(1..=4_000_000)
     )]
     seconds: u32,
-    /// Each second: writes of gossip [default: 10], or forced false suspicions of membership
-    /// [default: 0]
+    /// For gossip, the writes per second [default: 10]. For membership, the forced false suspicions
+    /// per second [default: 0]
     #[arg(long, requires = "members", value_parser = value_parser!(u32).range(..=1_000))]
     rate: Option<u32>,
     /// The number of members that die: for gossip at the start [default: 0], for membership at the
@@ -51,7 +52,8 @@ pub(crate) struct Arguments {
     /// Cut half of the members off for the time given by --seconds.
     #[arg(long, requires = "members")]
     cut: bool,
-    /// For membership: skip from each quiet state to the next failed probe, whose time is drawn.
+    /// For membership: whenever all members agree, skip ahead to the next failed probe, whose time
+    /// is drawn at random.
     #[arg(long, requires = "members", conflicts_with_all = ["rate", "cut"])]
     skip: bool,
     /// Draw the spread of gossip's writes into this SVG file.
@@ -104,8 +106,8 @@ impl Arguments {
             }
             _ => {
                 return Err(
-                    "--members takes either gossip or membership, --plot gossip, and --skip \
-                     membership"
+                    "--members needs exactly one protocol, gossip or membership; --plot needs \
+                     gossip, and --skip needs membership"
                         .into(),
                 );
             }

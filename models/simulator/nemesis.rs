@@ -99,7 +99,7 @@ fn environment(error: impl fmt::Display) -> Failure {
     Failure::Environment(error.to_string())
 }
 
-/// Counts of a round.
+/// The counts and times of one round, or of several.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Commands that were answered.
@@ -306,7 +306,7 @@ fn write<'a>(protocol: ServedProtocol, key: &'a str, value: &'a str) -> [&'a str
     }
 }
 
-/// An acknowledged write of a key, whose value is its name.
+/// An acknowledged write. Its value equals its key.
 struct Written {
     key: String,
     member: usize,
@@ -335,6 +335,7 @@ fn overwrite(
         if is_answered {
             replaced.insert(std::mem::replace(&mut last, format!("written:k={count}")));
         } else {
+            // The last two members are the lease authority and the resource, not workers.
             worker = (worker + 1) % (servers.len() - 2);
         }
         (if is_answered { answered } else { failed }).fetch_add(1, Ordering::Relaxed);
@@ -356,7 +357,7 @@ fn key_written_once(number: usize) -> String {
     format!("once{number}")
 }
 
-/// Writes new keys at one member after the other. Returns the number of keys that it tried to
+/// Writes new keys, each at the next member in turn. Returns the number of keys that it tried to
 /// write, and the writes that were acknowledged.
 fn write_once(
     servers: &[SocketAddr],
@@ -481,6 +482,7 @@ impl<'a> Members<'a> {
         let count = self.plan.members;
         while began.elapsed() < self.plan.fault_phase {
             let lost = self.lose_disk(tally)?;
+            // The connections stay open until the end of this iteration.
             let _silent = self.flood(tally);
             let has_proxies = matches!(self.network, Network::Proxies(_));
             let faults = NetworkFaults::draw(&mut self.rng, count, has_proxies, tally);
@@ -552,8 +554,8 @@ impl<'a> Members<'a> {
             .and_then(|mut remote| remote.ask(&["CHAOS", "CLOCK", &ms.to_string()]));
     }
 
-    /// Waits until every member takes a write, or names the leader that does, and the clients are
-    /// served.
+    /// Waits until every member accepts a write or redirects to a leader, and until the clients are
+    /// answered again. Returns the time until service resumed.
     fn recover(&self, answered: &AtomicUsize) -> Result<Duration, String> {
         let began = Instant::now();
         let before = answered.load(Ordering::Relaxed);

@@ -19,8 +19,9 @@ use crate::{cli, cluster, recordings};
 
 /// Provides the whole `main` function of a protocol's program.
 pub trait Main: Sized {
-    /// Checks this world, or serves its protocol on at least as many members. In simulated clusters
-    /// and under the nemesis, clients make the calls of this world over and over.
+    /// Runs the command line, which checks this world, or serves its protocol on at least as many
+    /// members as the world has nodes. In simulated clusters and under the nemesis, clients make
+    /// the calls of this world over and over.
     ///
     /// `serve` and `nemesis` refuse to run unless some world has the default
     /// [network](quorate_checker::Network), since the runtime gives no further guarantees.
@@ -28,7 +29,7 @@ pub trait Main: Sized {
         self.main_with([])
     }
 
-    /// Like [`Self::main`], with further worlds and seeded bugs.
+    /// Like [`Self::main`], but `others` adds further worlds and seeded bugs to check.
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode;
 }
 
@@ -51,6 +52,7 @@ impl<P: Protocol> Main for WorldOf<P> {
 }
 
 /// Registers any machine with the runtime, as [`serve::register`] does, and with the simulator.
+/// `members` is the range of cluster sizes that the machine supports. Call [`main`] afterwards.
 pub fn register<M: Served>(
     name: &str,
     members: RangeInclusive<usize>,
@@ -63,6 +65,7 @@ pub fn register<M: Served>(
     protocol
 }
 
+/// Derives the clients of simulated and real clusters from the clients of a world.
 fn workload<P: Protocol>(world: &WorldOf<P>) -> Result<Workload, String> {
     let mut scripts = Vec::new();
     for (contacts, calls) in world.clients().filter(|(_, calls)| !calls.is_empty()) {
@@ -135,19 +138,19 @@ fn check_history<P: Protocol>(
     }
 }
 
-/// Checks a protocol in every state of a finite world, tests it under faults, and runs it. Without
-/// a command: check.
+/// Checks a protocol in every state of a finite world, tests it under faults, and runs it. The
+/// default command is `check`.
 #[derive(Subcommand)]
 enum Command {
     #[command(flatten)]
     Member(runtime::Command),
-    /// Make a call at the first member that takes it, and print the reply
+    /// Make a call at the first member that accepts it, and print the reply
     Call(runtime::Call),
     #[command(flatten)]
     Simulator(cli::Command),
 }
 
-/// Arguments that only built-in protocols need.
+/// The arguments that `--help` hides, because only built-in protocols need them.
 const HIDDEN: &str = "protocol protocols spares read_quorum write_quorum reads \
      snapshot_entries lease_drift_ms clock_tolerance_ms quota_bytes";
 

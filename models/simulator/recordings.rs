@@ -2,7 +2,7 @@
 //!
 //! A [`recording`] has the inputs and outputs of one boot of one member. [`replay`] runs the inputs
 //! through the machine, which must give the same outputs; a machine that signs needs its key for
-//! that. [`check_history`] does so with all recordings of a cluster, and checks across them that
+//! that. [`check_history`] replays all recordings of a cluster, and checks across them that
 //!
 //! - members executed the same commands in the same order, if the protocol has a total order;
 //! - the replies to clients are linearizable, or, if writes are ordered without consensus, that no
@@ -105,8 +105,8 @@ pub fn check_history(paths: &[PathBuf], clock_error_us: u64) -> Result<String, R
 
 /// Replays all recordings of a cluster, checks the history of its clients, and describes both.
 ///
-/// The clocks of the members' machines may differ by `clock_error_us` microseconds. Calls that are
-/// closer than that are taken as concurrent.
+/// The clocks of the members' machines may differ by `clock_error_us` microseconds. Each call is
+/// widened by that time at both ends, so that a clock error cannot put concurrent calls in order.
 ///
 /// # Errors
 ///
@@ -139,7 +139,7 @@ pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, Record
             .map_err(|why| replay_failed(path, why))?;
     }
     let protocol = protocol.ok_or(RecordingsError::Empty)?;
-    // A request and a reply at the same time are concurrent.
+    // A request and a reply at the same time are concurrent, so requests are sorted first.
     events.sort_by_key(|event| (event.at_us, matches!(event.kind, EventKind::Reply(..))));
     if let Some((last, _)) = executed.0.last_key_value() {
         let count = executed.0.len();
@@ -231,13 +231,14 @@ impl Replay<'_> {
         let address = self.cluster.members.get(&node);
         let local = LocalMember {
             node,
-            listen: *address.ok_or_else(|| format!("{node} is no member of its cluster"))?,
+            listen: *address.ok_or_else(|| format!("{node} is not a member of its cluster"))?,
             admin: None,
             data: PathBuf::new(),
             key: self.settings.key,
         };
         let machine = M::configured(self.cluster, &local);
-        let machine = machine.map_err(|error| format!("it cannot be replayed: {error}"))?;
+        let machine =
+            machine.map_err(|error| format!("the recording cannot be replayed: {error}"))?;
         let replayed =
             recording::replay(&machine, &mut self.recording).map_err(|error| error.to_string())?;
         let steps = replayed.steps;
@@ -257,7 +258,8 @@ impl Replay<'_> {
 struct Executed(BTreeMap<u64, (NodeId, String)>);
 
 impl Executed {
-    /// Adds a command of a boot whose previous position is `last`.
+    /// Adds a command that a node executed at `position`. `last` is the position of the previous
+    /// command in the same boot, and is updated.
     fn add(
         &mut self,
         node: NodeId,

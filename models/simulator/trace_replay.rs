@@ -34,7 +34,8 @@ pub(crate) use process::run_node;
 /// The time that a process has for one step. A step normally takes a few milliseconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Makes the command that starts the process of a node: the subcommand `run-node` of a simulator.
+/// A function that builds the command line of a node's process, which is the subcommand `run-node`
+/// of a simulator.
 pub type NodeCommand<'a> = dyn Fn(&NodeArguments) -> Command + 'a;
 
 /// The reason why processes did not replay a script.
@@ -87,11 +88,12 @@ struct NodeProcess {
 }
 
 fn send(stream: &mut TcpStream, value: &impl Serialize) -> Result<(), String> {
+    // COBS encoding has no zero byte but the last, which is how `receive` finds the end.
     let bytes = postcard::to_stdvec_cobs(value).map_err(|error| error.to_string())?;
     (stream.write_all(&bytes)).map_err(|error| format!("the connection is closed: {error}"))
 }
 
-/// Receives a value. None if the connection is closed.
+/// Receives a value. Returns `None` if the connection is closed.
 fn receive<T: DeserializeOwned>(stream: &mut BufReader<TcpStream>) -> Result<Option<T>, String> {
     let mut bytes = Vec::new();
     match stream.read_until(0, &mut bytes) {
@@ -271,7 +273,7 @@ impl<'a> Controller<'a> {
             stream: BufReader::new(stream),
         };
         let hello = receive(&mut process.stream)?;
-        let Hello { address } = hello.ok_or("the process ended at once")?;
+        let Hello { address } = hello.ok_or("the process exited before it sent its address")?;
         self.processes.insert(node, process);
         self.addresses[node] = address;
         let members = (self.update_transports())
@@ -342,7 +344,9 @@ fn accept(listener: &TcpListener, process: &mut Process) -> io::Result<TcpStream
             Err(_) => {}
         }
         if let Some(status) = process.0.try_wait()? {
-            return Err(io::Error::other(format!("it ended at once, {status}")));
+            return Err(io::Error::other(format!(
+                "it exited before connecting, {status}"
+            )));
         }
         if deadline < Instant::now() {
             return Err(io::Error::new(ErrorKind::TimedOut, "it does not connect"));

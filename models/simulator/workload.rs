@@ -9,10 +9,11 @@ use quorate_server::configuration::ServedProtocol;
 
 /// The clients of a registered protocol. Calls and replies are JSON.
 pub struct Workload {
-    /// The members that each client calls, and the calls that it makes, over and over. No script is
-    /// empty.
+    /// For each client, the members that it may contact, and the calls that it repeats in order. No
+    /// client may have an empty list of calls.
     pub scripts: Vec<(NodeSet, Vec<String>)>,
-    /// The members of which any one may fail permanently.
+    /// The members that the protocol can do without: the cluster must keep serving after any single
+    /// one of them has failed permanently.
     pub dispensable: NodeSet,
     /// Checks a history of calls and replies. If the history is valid, returns a line for the
     /// report, such as "120 calls are linearizable".

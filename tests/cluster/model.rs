@@ -23,9 +23,9 @@ fn small() -> Suite {
     protocol
 }
 
-/// A world whose memory is nearly all visited states. It has 6^10 + 4^10 + 2^10 of them.
-/// With one resource manager less, the memory that every process needs whatever it searches would
-/// be a quarter of the whole, and three processes could not stay below half.
+/// A world whose memory is nearly all visited states. The world has 6^10 + 4^10 + 2^10 states. With
+/// one resource manager less, the memory that every process needs whatever it searches would be a
+/// quarter of the whole, and three processes could not stay below half.
 fn large() -> Suite {
     Suite {
         name: "large",

@@ -45,7 +45,7 @@ pub struct Plan {
     campaigns: u32,
     /// The percentage of steps in which a member crashes.
     crashes: u32,
-    /// The percentage of deliveries that record the oldest message, not a random one.
+    /// The percentage of deliveries that take the oldest message, not a random one.
     in_order: u32,
     /// The seeded bug, and the member that has it.
     pub bug: Option<(Bug, usize)>,
@@ -87,7 +87,7 @@ impl Plan {
 /// then the sender.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Clusters of one kind.
+    /// The number of clusters whose members are all of one kind.
     pub homogeneous: [u64; 2],
     pub steps: u64,
     pub received: [[u64; 2]; 2],
@@ -183,10 +183,10 @@ pub fn run(plan: &Plan) -> Result<Counts, Violation> {
 
 impl Cluster {
     fn new(plan: &Plan) -> Self {
-        let member = |(place, kind): (usize, &Kind)| {
-            let bug = plan.bug.filter(|(_, who)| *who == place);
+        let member = |(index, kind): (usize, &Kind)| {
+            let bug = plan.bug.filter(|(_, who)| *who == index);
             let bug = bug.map(|(bug, _)| bug);
-            kind.member(node_id(place), plan.settings, bug, &MemberState::default())
+            kind.member(node_id(index), plan.settings, bug, &MemberState::default())
         };
         Self {
             members: plan.kinds.iter().enumerate().map(member).collect(),
@@ -213,44 +213,44 @@ impl Cluster {
     }
 
     fn step(&mut self, plan: &Plan, rng: &mut Rng) -> Result<(), Violation> {
-        let place = rng.usize(..self.members.len());
+        let index = rng.usize(..self.members.len());
         let draw = rng.u32(..100);
         let crashes = plan.crashes;
         let campaigns = plan.crashes + plan.campaigns;
         if draw < crashes {
-            self.restart(place)
+            self.restart(index)
         } else if draw < campaigns {
-            self.campaign(place)
+            self.campaign(index)
         } else if draw < 20 {
-            self.heartbeat(place)
+            self.heartbeat(index)
         } else if draw < 30 {
-            self.propose(place)
+            self.propose(index)
         } else {
             self.deliver(plan, rng)
         }
     }
 
-    fn restart(&mut self, place: usize) -> Result<(), Violation> {
-        let kind = self.members[place].kind();
+    fn restart(&mut self, index: usize) -> Result<(), Violation> {
+        let kind = self.members[index].kind();
         self.counts.restarts[kind as usize] += 1;
-        let effects = self.members[place].restart();
-        self.record(place, effects)
+        let effects = self.members[index].restart();
+        self.record(index, effects)
     }
 
-    fn campaign(&mut self, place: usize) -> Result<(), Violation> {
-        let effects = self.members[place].campaign();
-        self.record(place, effects)
+    fn campaign(&mut self, index: usize) -> Result<(), Violation> {
+        let effects = self.members[index].campaign();
+        self.record(index, effects)
     }
 
-    fn heartbeat(&mut self, place: usize) -> Result<(), Violation> {
-        let effects = self.members[place].heartbeat();
-        self.record(place, effects)
+    fn heartbeat(&mut self, index: usize) -> Result<(), Violation> {
+        let effects = self.members[index].heartbeat();
+        self.record(index, effects)
     }
 
-    fn propose(&mut self, place: usize) -> Result<(), Violation> {
+    fn propose(&mut self, index: usize) -> Result<(), Violation> {
         self.serial += 1;
-        let effects = self.members[place].propose(&command(self.serial));
-        self.record(place, effects)
+        let effects = self.members[index].propose(&command(self.serial));
+        self.record(index, effects)
     }
 
     /// Delivers, duplicates or loses a message.
@@ -278,8 +278,8 @@ impl Cluster {
 
     fn receive(&mut self, envelope: Envelope) -> Result<(), Violation> {
         let Envelope { from, to, message } = envelope;
-        let [receiver, sender] = [to, from].map(place);
-        let kinds = [receiver, sender].map(|place| self.members[place].kind() as usize);
+        let [receiver, sender] = [to, from].map(index);
+        let kinds = [receiver, sender].map(|index| self.members[index].kind() as usize);
         if kinds[0] != kinds[1] {
             assert!(round_trips(from, to, &message), "{message:?}");
         }
@@ -290,7 +290,7 @@ impl Cluster {
         self.record(receiver, effects)?;
         let after = self.history.log(receiver);
         let kept = after.starts_with(&before);
-        // A leader's first entry is its own.
+        // A new leader appends its first entry itself, which does not count as replication.
         let grew = before.len() < after.len() && !leads;
         count(&mut self.counts.replicated, kinds, grew);
         count(&mut self.counts.truncated, kinds, !kept);
@@ -332,13 +332,13 @@ impl Cluster {
         self.lossy = false;
         self.deliver_all()?;
         for turn in 0..2 * self.members.len() {
-            let place = turn % self.members.len();
-            self.campaign(place)?;
+            let index = turn % self.members.len();
+            self.campaign(index)?;
             self.deliver_all()?;
-            self.propose(place)?;
+            self.propose(index)?;
             for _ in 0..3 {
                 self.deliver_all()?;
-                self.heartbeat(place)?;
+                self.heartbeat(index)?;
             }
             self.deliver_all()?;
             if self.all_have_committed_the_last() {
@@ -381,10 +381,10 @@ fn count(counts: &mut [[u64; 2]; 2], [receiver, sender]: [usize; 2], happened: b
     counts[receiver][sender] += u64::from(happened);
 }
 
-fn node_id(place: usize) -> NodeId {
-    NodeId(place as u64)
+fn node_id(index: usize) -> NodeId {
+    NodeId(index as u64)
 }
 
-fn place(node: NodeId) -> usize {
+fn index(node: NodeId) -> usize {
     usize::try_from(node.0).expect("a small cluster")
 }

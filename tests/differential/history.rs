@@ -11,8 +11,8 @@ use quorate_protocols::consensus::raft::{Entry, Term};
 pub enum Property {
     /// Each term has at most one leader.
     ElectionSafety,
-    /// Two entries with one index and term are equal, and so are all before them, in any logs at
-    /// any time.
+    /// Two entries with the same index and term are equal, and so are all entries before them, in
+    /// any logs at any time.
     LogMatching,
     /// A committed entry is in the log of each leader of a later term.
     LeaderCompleteness,
@@ -120,7 +120,7 @@ impl History {
     }
 
     fn survives(&self, index: u64) -> Result<(), Violation> {
-        let at = place(index);
+        let at = offset(index);
         let entry = &self.committed[at].entry;
         let logs = self.logs.iter();
         let have = logs.filter(|log| log.get(at) == Some(entry)).count();
@@ -131,7 +131,8 @@ impl History {
         Err(Violation::new(Property::CommittedEntriesSurvive, details))
     }
 
-    /// Records that a member in term `by` has committed an entry. True if it is the first to do so.
+    /// Records that a member in term `by` has committed an entry. Returns true if it is the first
+    /// member to commit the entry.
     ///
     /// # Errors
     ///
@@ -143,10 +144,10 @@ impl History {
         index: u64,
         entry: &Entry,
     ) -> Result<bool, Violation> {
-        let details = match self.committed.get(place(index)) {
+        let details = match self.committed.get(offset(index)) {
             Some(known) if known.entry == *entry => return Ok(false),
             Some(known) => format!("where {:?} is committed", known.entry),
-            None if place(index) == self.committed.len() => {
+            None if offset(index) == self.committed.len() => {
                 let entry = entry.clone();
                 self.committed.push(Committed { entry, by });
                 self.survives(index)?;
@@ -194,6 +195,6 @@ impl History {
 }
 
 /// The offset of a log index; the first index is 1.
-fn place(index: u64) -> usize {
+fn offset(index: u64) -> usize {
     usize::try_from(index - 1).expect("a short log")
 }

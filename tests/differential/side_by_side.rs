@@ -56,7 +56,8 @@ enum Case {
     /// The entries begin before the commit index. Theirs only reports its commit index; ours skips
     /// the committed entries and appends the rest.
     BeginsBefore,
-    /// The entries end there too. Theirs reports its commit index; ours acknowledges them.
+    /// The entries also end at or before the commit index. Theirs reports its commit index; ours
+    /// acknowledges them.
     EndsBefore,
     /// The entries contradict committed ones, which no leader sends. Theirs reports its commit
     /// index; ours does not answer, or reports a conflict.
@@ -201,7 +202,7 @@ fn logs(term: u64) -> Vec<Vec<Entry>> {
     all
 }
 
-/// All states of a follower that voted for one of these.
+/// All states of a follower whose vote is one of `votes`.
 fn followers(votes: &[Option<NodeId>]) -> Vec<MemberState> {
     let mut all = Vec::new();
     for term in 0..=TERMS {

@@ -28,7 +28,7 @@ fn boot(me: NodeId, settings: Settings, disk: Durable) -> Host {
         // Nothing ticks here: the schedule says who campaigns, and when.
         election_tick: 10,
         heartbeat_tick: 1,
-        // One entry is always sent. It has some twenty bytes.
+        // The library always sends at least one entry, and an entry has about twenty bytes.
         max_size_per_msg: u64::from(settings.batch - 1) * 25,
         max_inflight_msgs: inflight,
         ..Config::default()

@@ -24,7 +24,7 @@ fn settings(id: u64, config: &kit::Config) -> Config {
         // One entry in each message.
         max_size_per_msg: 0,
         pre_vote: config.has(Feature::PreVote),
-        // Only with this does a follower refuse candidates while it has a leader.
+        // Only with `check_quorum` does a follower refuse candidates while it has a leader.
         check_quorum: config.has(Feature::CheckQuorum) || config.has(Feature::PreVote),
         ..Config::new(id)
     };
@@ -45,7 +45,7 @@ impl Host {
             Input::Timeout {
                 timer: Timer::Heartbeat,
             } => node.ping(),
-            // With a clock, the ticks have fired a leader's timers.
+            // With leases the clock ticks, and the ticks have already fired a leader's timers.
             Input::Timeout { timer } if timer != Timer::Election && config.has(Feature::Leases) => {
             }
             Input::Timeout { .. } => {

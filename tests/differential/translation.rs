@@ -51,7 +51,7 @@ pub fn round_trips(from: NodeId, to: NodeId, message: &AnyMessage) -> bool {
     }
 }
 
-/// Their id of a node; 0 means none.
+/// The id of a node in the crate `raft`, where ids count from 1 and 0 means no node.
 pub fn their_id(node: NodeId) -> u64 {
     node.0 + 1
 }
@@ -164,7 +164,7 @@ pub fn to_theirs(from: NodeId, to: NodeId, ours: &Message) -> eraftpb::Message {
             (MessageType::MsgRequestVoteResponse, term)
         }
         Message::AppendEntries { .. } => return append(from, to, ours),
-        // It answers a heartbeat, and so has committed all up to there.
+        // The sender answers a heartbeat, so it has committed every entry up to `matching`.
         Message::Appended {
             term,
             matching,

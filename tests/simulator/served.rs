@@ -1,4 +1,5 @@
-//! The worlds called `served-*` have the machines that `quorate serve` builds, but for their sizes.
+//! The worlds called `served-*` have the machines that `quorate serve` builds, except for their
+//! sizes.
 //!
 //! Machines are compared by their `Debug` text, field by field, so a new setting is compared
 //! without a change here. Only the fields that are listed below may differ.
@@ -20,13 +21,13 @@ use quorate_protocols::storage::{
 use quorate_server::configuration::{Cluster, Member, ServedProtocol, Settings};
 use quorate_server::served::{Served, ServedVisitor, visit};
 
-/// The fields that name nodes or hold their keys. They are not compared, but for the
-/// sizes of their quorums: see [`has_served_quorums`].
+/// The fields that name nodes or hold their keys. They are not compared, except for the sizes of
+/// their quorums: see [`has_served_quorums`].
 const NODES: &str = "me members spares nodes nearby first placement quorums sizes keys authority \
                      resource holders store caches server batchers";
 
-/// The fields that hold sizes. Their numbers may differ, and nothing else about them. Zero is no
-/// size: it turns a mechanism off.
+/// The fields that hold sizes. Their numbers may differ, and nothing else about them. Zero does not
+/// count as a size: it turns a mechanism off.
 const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept kept_max \
                      pieces_max snapshot_bytes clients_max pending_max drift_ms \
                      window_bytes_max election_doublings_max snapshot_resend_ms \
@@ -76,7 +77,8 @@ fn without_numbers(line: &str) -> String {
     line.replace(|letter: char| letter.is_ascii_digit(), "")
 }
 
-/// True if the quorums and the replication factor are those that `serve` gives so many members.
+/// True if the quorums and the replication factor are those that `serve` gives a cluster of this
+/// size.
 fn has_served_quorums(world: &AnyWorld) -> bool {
     if let Some(register) = correct::<Register>(world) {
         let members = register.quorums.members();

@@ -17,7 +17,7 @@ use super::{
 use crate::history::{Effect, effect, operation};
 
 const LOG: &str = "log";
-/// The items that a client reads from a log at a time.
+/// The number of items that a client reads from a log at a time.
 const PAGE: u32 = 40;
 
 impl<M: Served> Simulation<M> {
@@ -77,7 +77,8 @@ impl<M: Served> Simulation<M> {
     }
 
     /// Requires that every client writes and reads within [`FAILOVER_MAX`], at whichever member
-    /// serves it.
+    /// serves it. The clients of a registered protocol make all their calls instead, and have
+    /// [`RECOVERY_MAX`] to do so.
     pub(super) fn serves(&mut self) -> Result<(), Violation> {
         for client in 0..self.clients.len() {
             let key = KEYS[0].to_owned();
@@ -255,7 +256,7 @@ impl<M: Served> Simulation<M> {
             return self.schedule(Duration::from_millis(100), Event::ClientCall { client });
         }
         self.tally.count("operations");
-        // No client here is an operator.
+        // Only operator commands have no operation, and no client here sends one.
         let Some(operation) = operation(&command).or_else(|| log_operation(&command)) else {
             return;
         };

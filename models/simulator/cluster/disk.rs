@@ -11,7 +11,7 @@ use quorate_runtime::journal::{FileName, Storage};
 
 use super::Bug;
 
-/// The bytes that a disk writes atomically.
+/// The number of bytes that a disk writes atomically.
 const SECTOR: usize = 512;
 /// The longest file header in a run, in bytes.
 const HEADER: usize = 64;
@@ -170,7 +170,7 @@ impl SimulatedDisk {
         self.0.borrow_mut().next_write_fails = true;
     }
 
-    /// Flips a bit of a record in the journal. False if there is no record yet.
+    /// Flips a bit of a record in the journal. Returns false if the chosen file has no record yet.
     pub(super) fn flip_bit(&self, rng: &mut Rng) -> bool {
         let mut content = self.0.borrow_mut();
         // Files older than the last snapshot are never read again.
@@ -219,7 +219,7 @@ impl SimulatedDisk {
         content.pending.clear();
     }
 
-    /// The bytes that power cuts kept from being written.
+    /// The number of bytes that power cuts kept from being written.
     pub(super) fn lost_bytes(&self) -> u64 {
         self.0.borrow().lost_bytes
     }

@@ -67,7 +67,8 @@ impl<M: Served> Simulation<M> {
         Ok(())
     }
 
-    /// The term of each contact, or its view. Empty where the protocol has neither.
+    /// The term or the view of each member in `contacts`. The list is empty if the protocol has
+    /// neither.
     fn epochs(&self) -> Vec<String> {
         let epoch = |node: &usize| self.status(*node, "term") + &self.status(*node, "view");
         let epochs = self.contacts.iter().map(epoch);
@@ -83,8 +84,8 @@ impl<M: Served> Simulation<M> {
         self.phase = Phase::Scripted;
         self.tally.count("cleanups");
         if has_deletes(self.plan.protocol) {
-            // A write that its client gave up may still take effect, and must not follow the
-            // delete.
+            // A write that its client has given up on may still take effect. The wait keeps such a
+            // write from taking effect after the delete.
             self.wait(CALL_TIMEOUT)?;
             self.delete_all_keys()?;
         }

@@ -19,7 +19,7 @@ pub(super) struct FaultRates {
     pub(super) misrouting: u32,
     delay: Duration,
     flush_time: Duration,
-    /// The chance that the power of one node or of all fails during a flush.
+    /// The chance that the power of one node, or of all nodes, fails during a flush.
     pub(super) power_cut_in_flush: u32,
     /// The average time between two faults.
     pub(super) interval: Duration,
@@ -123,7 +123,7 @@ pub(super) fn random_duration(rng: &mut Rng, max: Duration) -> Duration {
     Duration::from_nanos(rng.u64(1_000..max.max(1_001)))
 }
 
-/// True with this chance per 1,000.
+/// Returns true with a probability of `per_thousand` in 1,000.
 pub(super) fn chance(rng: &mut Rng, per_thousand: u32) -> bool {
     rng.u32(..1000) < per_thousand
 }

@@ -21,6 +21,7 @@ pub(super) struct SimulatedFlush<M: Machine> {
     snapshot: Option<Snapshot<M::Durable, SimulatedDisk>>,
     failure: Option<JournalError>,
     submitted: usize,
+    /// The durable state of the previous batch, which a seeded bug writes into snapshots.
     previous: Option<M::Durable>,
     bug: Option<Bug>,
 }
@@ -45,7 +46,8 @@ impl<M: Machine> SimulatedFlush<M> {
         }
     }
 
-    /// Begins to flush all batches that wait. False if there are none, or a flush is in progress.
+    /// Begins to flush the waiting batches. Returns false if no batch waits, a flush is in
+    /// progress, or the disk has failed.
     pub(super) fn begin(&mut self) -> bool {
         if self.flushing.is_some() || self.failure.is_some() {
             return false;

@@ -1,4 +1,4 @@
-//! Signatures for a simulation in which nobody forges them.
+//! Signatures for a simulation in which no member forges a signature.
 
 use quorate_checker::value::fingerprint;
 use quorate_machine::NodeId;

@@ -12,7 +12,7 @@ use quorate_runtime::net::Socket;
 const WAITING_MAX: usize = 512;
 /// The position of the receiver's id in a datagram.
 const RECEIVER: Range<usize> = 26..34;
-/// The position of the message.
+/// The position in a datagram at which the message begins.
 const MESSAGE: usize = 34;
 
 /// A socket that the simulation fills and empties.
@@ -52,7 +52,8 @@ impl Socket for SimulatedSocket {
     }
 }
 
-/// Flips a bit of the message, chosen by a random number.
+/// Flips one bit of the message, between the header and the four bytes of the checksum. `random`
+/// chooses the bit.
 pub(super) fn flip_bit(datagram: &mut [u8], random: usize) {
     let length = datagram.len().saturating_sub(MESSAGE + 4);
     if length > 0 {

@@ -239,6 +239,7 @@ impl<M: Served> Simulation<M> {
         let due = event_loop.wakes_at().filter(|_| event_loop.has_room());
         let sent = event_loop.io_mut().transport.socket_mut().take_sent();
         let due = due.map(|due| (running.booted_at + due).max(self.now + Duration::from_micros(1)));
+        // A new wake-up event is needed only if no earlier one is scheduled.
         let wakes_at = due.filter(|at| running.wakes_at.is_none_or(|earlier| *at < earlier));
         running.wakes_at = wakes_at.or(running.wakes_at);
         if begins_flush {
@@ -457,7 +458,8 @@ impl<M: Served> Simulation<M> {
         self.start(node);
     }
 
-    /// A line of a node's `INFO`. Empty if the node is down, or has no such line.
+    /// The value of a line of a node's `INFO`. The value is empty if the node is down, or has no
+    /// such line.
     pub(super) fn status(&self, node: usize, what: &str) -> String {
         let running = self.nodes[node].running.iter();
         let lines = running.flat_map(|running| M::status(running.member.state()));

@@ -23,7 +23,7 @@ use super::keys::HashKeys;
 use super::{COUNTER, FAILOVER_MAX, Outcome, Plan, Simulation, Violation, id, settings};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// An hour on the clock of a member.
+/// An hour as the error of a member's clock, in microseconds.
 const HOUR: i64 = 3_600_000_000;
 
 type Verdict = Result<(), Violation>;
@@ -31,11 +31,13 @@ type Verdict = Result<(), Violation>;
 /// A run with scripted faults and the default settings of `quorate serve`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
-    /// raft: the leader of two removes itself, and the other fails before it has the change
+    /// raft: the leader of two members removes itself, and the other member fails before it has the
+    /// change
     RemovedLeader,
     /// raft: a follower needs a snapshot while clients write 400 times a second
     SnapshotUnderLoad,
-    /// pbft: one member is cut off with a request for 20 s, and two minutes later another fails
+    /// pbft: one member is cut off with a request for 20 s, and two minutes later another member
+    /// fails
     ViewsApart,
     /// database: a clock is an hour ahead for one write
     ClockJump,
@@ -222,7 +224,8 @@ fn dead_spare(run: &mut Simulation<Rebalance>) -> Verdict {
     run.fail(2);
     run.expect(1, Command::Members(Remove(id(3))), Answer::Done)?;
     run.write_many(0, (0..100).map(|key| set(key, 1)))?;
-    // The spare knows of neither step, and must not take the first for the answer to its own call.
+    // The spare has missed both its addition and its removal. It must not mistake that old addition
+    // for the result of its own call.
     run.restart(3);
     run.expect(3, Command::Members(AddLearner(id(3))), Answer::Busy)?;
     run.reaches(3, "ring", "e2 settled")?;

@@ -38,6 +38,8 @@ impl Writes {
     fn observe(&mut self, now: u32, at: usize, state: &State<Gossip>) {
         let cells = &state.durable.cells;
         let lacking = &mut self.lacking[at];
+        // Each write has a key of its own, so `cells` and `lacking` add up to the number of writes,
+        // unless a key has arrived since the last observation.
         if self.times.len() < cells.len() + lacking.len() {
             lacking.retain(|key, write| {
                 let (written, arrivals) = &mut self.times[*write];

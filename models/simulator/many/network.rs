@@ -31,7 +31,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// True `rate` times a second.
+    /// True in `rate` evenly spaced milliseconds of each second.
     pub(super) fn is_due(self, now_ms: u32) -> bool {
         now_ms % 1_000 * self.rate % 1_000 < self.rate
     }
@@ -58,7 +58,7 @@ pub struct Traffic {
 pub(super) struct SimulatedMember<M: Machine> {
     machine: M,
     pub(super) state: State<M>,
-    /// The timers that are set, and their times.
+    /// The timers that are set, each with the time at which it fires.
     timers: Vec<(M::Timer, u32)>,
     pub(super) is_dead: bool,
     /// The node's peers in the current ten-second period.
@@ -138,6 +138,8 @@ impl<M: Machine> Network<M> {
         for (at, input) in due.unwrap_or_default() {
             let happens = match &input {
                 Input::Timer(timer) => {
+                    // The calendar still holds timers that were cancelled or set again since, so a
+                    // timer fires only if the node has it set for now.
                     let is_due = |it: &mut (M::Timer, u32)| it.1 == self.now && it.0 == *timer;
                     self.nodes[at].timers.extract_if(.., is_due).count() > 0
                 }

@@ -108,6 +108,7 @@ impl Report {
             let probes = network.nodes.iter().map(|it| it.state.volatile.number);
             probes.sum::<u64>() as f64 / f64::from(network.now)
         };
+        // The number of probes that are due to be failed by force.
         let mut owed = 0;
         let mut skipped = 0;
         network.side = 0..if plan.is_cut { plan.members / 2 } else { 0 };
@@ -187,6 +188,8 @@ pub fn run(plan: Plan, seeds: Range<u64>, machine: fn(NodeId, Group) -> Swim) ->
     let helpers =
         (machine(NodeId(0), Group::first(plan.members)).helpers as usize).min(plan.members - 2);
     let lost = |hops| 1.0 - (1.0 - f64::from(plan.loss) / 100.0).powi(hops);
+    // A probe fails if the direct ping fails, which takes two hops, and so does the indirect ping
+    // through each helper, which takes four.
     let failure = (0..helpers).fold(lost(2), |all, _| all * lost(4));
     for seed in seeds {
         let mut network = Network::boot(plan, 1..=10, seed, machine);

@@ -22,7 +22,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(5);
 /// The time for which a cut is watched. It is longer than every lease and election timeout, since a
 /// cluster may serve for a while before it notices the cut.
 const WATCH_TIME: Duration = Duration::from_secs(4);
-/// The time after which the client that watches a cut gives up a write, and tries the next member.
+/// The timeout of a write while a cut is watched. The client then tries the next member.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(700);
 /// The time after the first delete by which the members must have cleaned up.
 const CLEANUP_MAX: Duration = Duration::from_secs(90);

@@ -89,7 +89,7 @@ enum Event {
 struct Replayed {
     node: NodeId,
     machine: Arc<dyn EncodedMachine>,
-    /// The parts of the arriving message. They are no part of the state that the trace compares.
+    /// The parts of the arriving message. They are not part of the state that the trace compares.
     arriving: Arc<Mutex<Vec<u8>>>,
 }
 
@@ -99,7 +99,7 @@ impl fmt::Debug for Replayed {
     }
 }
 
-// A trace has one machine for each node.
+// A trace has one machine for each node, so the node identifies the machine.
 
 impl PartialEq for Replayed {
     fn eq(&self, other: &Self) -> bool {
@@ -116,7 +116,8 @@ impl Hash for Replayed {
 }
 
 impl Replayed {
-    /// Outputs a step, and returns the new volatile state.
+    /// Passes the changes and the outputs of a step to the event loop, and returns the new volatile
+    /// state.
     fn output(&self, durable: &mut Changes, stepped: Stepped, out: &mut Outbox<Self>) -> Bytes {
         durable.0.extend(stepped.changes);
         for output in stepped.outputs {
@@ -200,7 +201,7 @@ pub(crate) fn run_node(
     let mut stream = BufReader::new(stream);
     send(stream.get_mut(), &Hello { address })?;
     let Some(Request::Boot { members }) = receive(&mut stream)? else {
-        return Err("the controller does not begin".into());
+        return Err("the controller did not ask the node to boot".into());
     };
     let identity = identity(arguments.node);
     let (journal, durable) = match Journal::open::<Changes>(&arguments.data, &identity) {

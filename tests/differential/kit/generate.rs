@@ -160,7 +160,7 @@ impl Translation {
             };
             self.sent.entry(message).or_insert(self.steps.len());
         }
-        // A state begins with its disk.
+        // An encoded state begins with its durable part.
         let last = decode::<Durable>(&outcome.state).log.last();
         self.entries
             .entry((last.term.0, last.index.0))
@@ -192,8 +192,8 @@ impl Translation {
     }
 
     fn timer(&mut self, node: Id, name: &str) {
-        // Each clock of the model has its own pace, and three ticks in a timeout. Those of the kit
-        // do not drift.
+        // In the model, each node's clock has its own pace, and an election timeout is three ticks.
+        // The clocks of the kit all tick together.
         if name == "Tick" {
             let count = self.ticks.entry(node).or_default();
             *count += 1;

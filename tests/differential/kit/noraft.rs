@@ -31,7 +31,7 @@ fn outgoing((to, mut body): (NodeId, Body)) -> kit::Message<Body> {
     let (term, (kind, span)) = match &mut body {
         Body::Raft(message, _) => {
             if let Message::AppendEntriesCall { entries, .. } = message {
-                // Figure 8 hides in larger batches.
+                // The bug of Figure 8 does not show if a message carries several entries.
                 entries.truncate(1);
             }
             (message.term(), kind_and_span(message))
@@ -144,7 +144,7 @@ impl Driver for Noraft {
         host.handle(input).map_err(|error| error.to_string())?;
         let sent = host.finish_step().into_iter().map(outgoing).collect();
         // The library drops conflicting entries from its memory first, and votes by what is left.
-        // The kit knows one log.
+        // The kit knows only one log for each node, so the disk drops them too.
         if host.node.log().entries().len() < host.disk.log.entries().len() {
             host.disk.log = host.node.log().clone();
         }

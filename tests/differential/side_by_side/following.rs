@@ -94,7 +94,7 @@ pub(crate) fn leaders(bug: Option<Bug>) -> Result<Cases, String> {
     for seen in followers(&[None, Some(ME)]) {
         for role in [Role::Follower, Role::Candidate, Role::Leader] {
             if role != Role::Follower && seen.vote.is_some() {
-                continue; // It votes for itself anyway.
+                continue; // A candidate replaces its vote by one for itself.
             }
             for message in &appends {
                 let again = || Pair::with_role(role, &seen, bug);
