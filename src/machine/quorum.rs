@@ -88,7 +88,8 @@ impl Quorums {
         if count == 0 {
             return Err(QuorumError::NoMembers);
         }
-        let (smaller, larger) = (read.min(write), read.max(write));
+        let smaller = read.min(write);
+        let larger = read.max(write);
         if smaller == 0 {
             return Err(QuorumError::Empty);
         }

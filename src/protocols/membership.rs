@@ -259,7 +259,8 @@ impl Machine for Membership {
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        let (durable, volatile) = (state.durable.clone(), state.volatile.clone());
+        let durable = state.durable.clone();
+        let volatile = state.volatile.clone();
         let swim = State {
             durable: durable.swim,
             volatile: volatile.swim,

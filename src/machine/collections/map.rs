@@ -220,7 +220,8 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
     /// The entries whose keys are in `range`, by increasing key. Empty if the range ends before it
     /// starts.
     pub fn range(&self, range: impl RangeBounds<K>) -> MapIter<'_, K, V> {
-        let (start, end) = (range.start_bound(), range.end_bound());
+        let start = range.start_bound();
+        let end = range.end_bound();
         let entries = match &self.0 {
             Entries::Few(entries) => entries,
             Entries::Many(entries) => return MapIter(Cursor::many(entries, start, end)),
@@ -506,7 +507,8 @@ fn with_bounds<K: Element + Ord, T>(
     end: Bound<&K>,
     with: impl FnOnce(Bounds<'_>) -> T,
 ) -> T {
-    let (start, end) = (start.map(Sought::<K, K>::new), end.map(Sought::<K, K>::new));
+    let start = start.map(Sought::<K, K>::new);
+    let end = end.map(Sought::<K, K>::new);
     with((
         start.as_ref().map(|key| key as &dyn Probe),
         end.as_ref().map(|key| key as &dyn Probe),

@@ -128,7 +128,8 @@ impl<T: Element + Eq> Seq<T> {
             return both;
         }
         // Search backwards, in doubling steps, for an element at the same address in both.
-        let (mut from, mut back) = (0, 1);
+        let mut from = 0;
+        let mut back = 1;
         while back <= both {
             if is_one(both - back) {
                 from = both - back + 1;

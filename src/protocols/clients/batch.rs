@@ -511,7 +511,8 @@ impl Batch {
     /// Returns how many items at the front of the queue fit in the next batch, and their size in
     /// bytes.
     fn measure(&self, volatile: &Volatile) -> (u32, u64) {
-        let (mut items, mut total) = (0, 0);
+        let mut items = 0;
+        let mut total = 0;
         for (_, value) in volatile.queue.iter().take(count(self.items_max)) {
             let with = total + bytes(value);
             if with > u64::from(self.bytes_max) {

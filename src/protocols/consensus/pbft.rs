@@ -615,7 +615,8 @@ impl<K: Keys> Machine for Pbft<K> {
     }
 
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        let (old, new) = (&before.durable, &after.durable);
+        let old = &before.durable;
+        let new = &after.durable;
         let is_lost = (old.view, old.status, old.low()) != (new.view, new.status, new.low())
             || new
                 .certificates

@@ -326,7 +326,8 @@ impl quorate_machine::Durable for Durable {
         if self.incarnation != older.incarnation {
             changes.push(Change::Booted(self.incarnation));
         }
-        let (ours, theirs) = (&self.authority, &older.authority);
+        let ours = &self.authority;
+        let theirs = &older.authority;
         if (ours.epoch, &ours.grant) != (theirs.epoch, &theirs.grant) {
             changes.push(Change::Lease(ours.epoch, ours.grant.clone()));
         }

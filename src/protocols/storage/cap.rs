@@ -546,7 +546,8 @@ impl Machine for Cap {
     }
 
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        let (old, new) = (&before.durable, &after.durable);
+        let old = &before.durable;
+        let new = &after.durable;
         let changed = new.versions.changed_since(&old.versions);
         let versions = changed.map(|(_, version)| version);
         old.epoch <= new.epoch && old.time <= new.time && self.is_sound(after, versions)

@@ -393,7 +393,8 @@ impl Machine for Causal {
     }
 
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        let (old, new) = (&before.durable, &after.durable);
+        let old = &before.durable;
+        let new = &after.durable;
         let mut stored = new.store.changed_since(&old.store);
         new.clock.dominates(&old.clock)
             && stored.all(|(key, version)| {

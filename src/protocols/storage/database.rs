@@ -306,7 +306,8 @@ impl Placement {
     /// True if `nodes` include a majority of the key's replicas in the old ring and a majority in
     /// the new ring.
     pub fn is_agreed(&self, key: &str, nodes: NodeSet) -> bool {
-        let (both, level) = (WriteQuorum::BothRings, Level::Quorum);
+        let both = WriteQuorum::BothRings;
+        let level = Level::Quorum;
         (self.writers(key)).is_enough(both, level, nodes, NodeSet::EMPTY)
     }
 

@@ -552,7 +552,8 @@ impl Machine for Gossip {
     }
 
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        let (old, new) = (&before.durable, &after.durable);
+        let old = &before.durable;
+        let new = &after.durable;
         let changed = new.cells.changed_since(&old.cells);
 
         new.seen.dominates(&old.seen) && self.is_sound(after, changed.map(|(_, cell)| cell))
@@ -699,7 +700,8 @@ impl Gossip {
             out.emit(Event::Refused { call_id, refusal });
             return;
         };
-        let (dot, past) = (version.dot, version.past.clone());
+        let dot = version.dot;
+        let past = version.past.clone();
         self.take(state, &key, &[version], out);
         let cell = state.durable.cell(&key);
         let update = Update {

@@ -631,7 +631,8 @@ impl Rebalance {
         message: Message,
         out: &mut Outbox<Self>,
     ) {
-        let (me, to) = (self.database.me, NodeSet::from_iter(to));
+        let me = self.database.me;
+        let to = NodeSet::from_iter(to);
         out.broadcast(to.iter().filter(|node| *node != me), &message);
         if to.contains(me) {
             self.on_message(state, me, message, out);

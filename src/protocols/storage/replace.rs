@@ -121,7 +121,8 @@ impl Rebuild for Cap {
     fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal> {
         let mut new = cap::Durable::default();
         for disk in disks(copies, self.members, self.me)? {
-            (new.epoch, new.time) = (new.epoch.max(disk.epoch), new.time.max(disk.time));
+            new.epoch = new.epoch.max(disk.epoch);
+            new.time = new.time.max(disk.time);
             disk.versions
                 .iter()
                 .for_each(|(key, version)| new.keep(key, version));
@@ -141,7 +142,8 @@ impl Rebuild for Gossip {
             // The missing members have ids that are too large for a `NodeSet`.
             return Err(Refusal::Missing(NodeSet::EMPTY));
         }
-        let (mut new, mut index) = (gossip::Durable::default(), gossip::Index::default());
+        let mut new = gossip::Durable::default();
+        let mut index = gossip::Index::default();
         // A tombstone is removed only once all have seen it, so no copy has what it deleted.
         for (key, cell) in disks.iter().flat_map(|disk| &disk.cells) {
             new.take(self.conflicts, key, cell.versions(), &mut index);
@@ -168,7 +170,8 @@ impl Rebuild for Causal {
                 .values()
                 .for_each(|update| new.take(update.clone()));
             for (key, version) in &disk.store {
-                let (key, version) = (key.clone(), version.clone());
+                let key = key.clone();
+                let version = version.clone();
                 new.take(causal::Update { key, version });
             }
         }
@@ -230,7 +233,8 @@ impl Rebuild for Rebalance {
             .first()
             .filter(|_| 1 < self.first.factor())
             .ok_or(Refusal::OnlyReplica)?;
-        let (mut new, view) = (first.clone(), self.view(first));
+        let mut new = first.clone();
+        let view = self.view(first);
         let mut databases = Vec::new();
         for (node, disk) in copies {
             if self.view(disk) != view || view.stage().step != Step::Settled {

@@ -97,7 +97,8 @@ impl Group {
     /// So a tree of N members has a depth of at most d = ⌈log N / log radix⌉, and in all N trees
     /// together a member has at most (radix − 1) · d different children.
     pub fn children(&self, radix: u8, root: NodeId, node: NodeId) -> Vec<NodeId> {
-        let (radix, count) = (usize::from(radix.max(2)), self.0.len());
+        let radix = usize::from(radix.max(2));
+        let count = self.0.len();
         let Some(at) = self.distance(root, node) else {
             return Vec::new();
         };

@@ -224,7 +224,8 @@ impl Cache {
             .collect();
         for call_id in call_ids {
             if let Some(Waiting::Get { since, need, .. }) = waiting.get_mut(&call_id) {
-                (*since, *need) = (number, Need::Current);
+                *since = number;
+                *need = Need::Current;
             }
         }
         state.volatile.waiting = waiting;

@@ -96,7 +96,8 @@ impl Leading {
         };
         answered.insert(from);
         if *accepted < ballot {
-            (*accepted, *values) = (ballot, found);
+            *accepted = ballot;
+            *values = found;
         } else if *accepted == ballot {
             // In ballot 0, different acceptors may have received different participants' votes, so
             // their values are merged.

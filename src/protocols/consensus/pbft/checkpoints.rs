@@ -145,7 +145,8 @@ impl<K: Keys> Pbft<K> {
     /// True if a quorum signed this checkpoint.
     pub(super) fn is_stable(&self, stable: &Stable) -> bool {
         let Stable { checkpoint, proof } = stable;
-        let (nodes, enough) = (self.sizes.replicas, self.sizes.checkpoints);
+        let nodes = self.sizes.replicas;
+        let enough = self.sizes.checkpoints;
         self.is_checkpoint(checkpoint.sequence)
             && self.keys.proves(proof, checkpoint, nodes, enough)
     }
@@ -210,7 +211,8 @@ impl<K: Keys> Pbft<K> {
         state.volatile.held_rounds = 0;
         if let Some(next) = rest {
             fetching.next = next;
-            let (checkpoint, index) = (fetching.stable.checkpoint, fetching.pages);
+            let checkpoint = fetching.stable.checkpoint;
+            let index = fetching.pages;
             return out.send(from, Message::Fetch { checkpoint, index });
         }
         let Some(Fetching {

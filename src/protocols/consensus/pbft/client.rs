@@ -121,7 +121,8 @@ impl<K: Keys> Pbft<K> {
         {
             return;
         }
-        let (by, value) = (reading.by, reading.value.0);
+        let by = reading.by;
+        let value = reading.value.0;
         if let Some(call) = state.volatile.waiting.get_mut(&value.request_id.client) {
             if !is_read(&call.request) {
                 return; // Only reads may be answered without an order.
@@ -161,7 +162,8 @@ impl<K: Keys> Pbft<K> {
         if state.volatile.waiting.is_empty() {
             out.cancel_timer(Timer::Retry);
         }
-        let (call_id, reply) = (call.call_id, answer.reply);
+        let call_id = call.call_id;
+        let reply = answer.reply;
         out.emit(Event::Replied { call_id, reply });
     }
 

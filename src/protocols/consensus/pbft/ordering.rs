@@ -95,7 +95,8 @@ impl<K: Keys> Pbft<K> {
             let is_ordered =
                 |request: &&Signed<Request>| ordered.iter().any(|batch| batch.0.contains(request));
             let waiting = state.volatile.queue();
-            let (mut bytes, mut is_first) = (0, true);
+            let mut bytes = 0;
+            let mut is_first = true;
             let requests: Vec<_> = waiting
                 .filter(|request| !is_ordered(request) && !durable.service.is_done(request))
                 .take(self.batch_requests_max as usize)

@@ -43,7 +43,8 @@ impl<K: Keys> Pbft<K> {
         if is_due || !awaits_long_page {
             out.broadcast(self.others(), &self.status(state));
             if let Some(fetching) = fetching {
-                let (checkpoint, index) = (fetching.stable.checkpoint, fetching.pages);
+                let checkpoint = fetching.stable.checkpoint;
+                let index = fetching.pages;
                 out.broadcast(self.others(), &Message::Fetch { checkpoint, index });
             }
         }

@@ -54,7 +54,8 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
         if (self.term, self.vote) != (older.term, older.vote) {
             changes.push(Change::Ballot(self.term, self.vote));
         }
-        let (new, old) = (&self.snapshot, &older.snapshot);
+        let new = &self.snapshot;
+        let old = &older.snapshot;
         let is_another = new != old;
         // If the log has all entries between both snapshots, the new one was taken here, not
         // installed.

@@ -278,7 +278,8 @@ impl<A: Application> Raft<A> {
     pub(super) fn complete_change(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let CurrentMembership { index, membership } = state.volatile.members;
         let log = &state.durable.log;
-        let (commit, last) = (state.volatile.commit, log.last().index);
+        let commit = state.volatile.commit;
+        let last = log.last().index;
         let Role::Leader(leader) = &mut state.volatile.role else {
             return;
         };

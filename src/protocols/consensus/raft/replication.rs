@@ -206,7 +206,8 @@ impl<A: Application> Raft<A> {
         }
         // §5.2: a candidate follows the leader of its term.
         self.follow(state, from, out);
-        let (previous, round) = (sent.previous, sent.round);
+        let previous = sent.previous;
+        let round = sent.round;
         let matching = Index(previous.index.0.saturating_add(sent.entries.len() as u64));
         let (previous, sent) = skip_compacted(state.durable.log.base(), sent);
         if !is_well_formed(term, &sent) {

@@ -215,7 +215,8 @@ impl Machine for Server {
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        let (durable, volatile) = (state.durable.clone(), state.volatile.raft.clone());
+        let durable = state.durable.clone();
+        let volatile = state.volatile.raft.clone();
         self.raft.holds(&State { durable, volatile })
     }
 }
@@ -330,7 +331,8 @@ impl Server {
             leader.waiting.insert(index, call_id);
             return;
         }
-        let (written, commit) = (state.durable.log.clone(), state.volatile.raft.commit);
+        let written = state.durable.log.clone();
+        let commit = state.volatile.raft.commit;
         self.run(state, out, |state, out| self.raft.on_call(state, call, out));
         let log = &mut state.durable.log;
         // A leader that is its own majority has counted the entry already.
@@ -398,21 +400,25 @@ impl Server {
             state.durable.log = log;
             out.cancel_timer(Timer::Write);
         }
-        let (leader, snapshot) = (self.leader(state), state.durable.snapshot.position);
-        let (durable, old) = (take(&mut state.durable), &mut state.volatile.raft);
+        let leader = self.leader(state);
+        let snapshot = state.durable.snapshot.position;
+        let durable = take(&mut state.durable);
+        let old = &mut state.volatile.raft;
         let volatile = super::Volatile {
             role: replace(&mut old.role, Role::Follower { leader: None }),
             store: take(&mut old.store),
             receiving: old.receiving.take(),
             ..*old
         };
-        let (mut raft, mut inner) = (State { durable, volatile }, Outbox::default());
+        let mut raft = State { durable, volatile };
+        let mut inner = Outbox::default();
         handler(&mut raft, &mut inner);
         self.pass_on(&mut state.volatile, inner, out);
         if self.snapshot_bytes <= state.volatile.applied_bytes {
             self.compact(&mut raft);
         }
-        (state.durable, state.volatile.raft) = (raft.durable, raft.volatile);
+        state.durable = raft.durable;
+        state.volatile.raft = raft.volatile;
         if snapshot != state.durable.snapshot.position {
             self.bound_log(state, snapshot.index);
             state.volatile.applied_bytes = 0;
@@ -437,7 +443,8 @@ impl Server {
         {
             let distance = state.volatile.commit.0 - state.durable.snapshot.position.index.0;
             *entries = distance.max(1).try_into().unwrap_or(u32::MAX);
-            (*kept, *kept_max) = (entries.saturating_mul(2), entries.saturating_mul(32));
+            *kept = entries.saturating_mul(2);
+            *kept_max = entries.saturating_mul(32);
         }
         raft.compact(state);
     }
@@ -445,7 +452,8 @@ impl Server {
     /// Compacts the log to [`Server::kept_bytes_max`] after a snapshot, but not past the `previous`
     /// snapshot: the journal would then have to store the whole new one.
     fn bound_log(&self, state: &mut State<Self>, previous: Index) {
-        let (snapshot, log) = (&state.durable.snapshot, &mut state.durable.log);
+        let snapshot = &state.durable.snapshot;
+        let log = &mut state.durable.log;
         let mut base = log.base_within(snapshot.position.index, self.kept_bytes_max, memory_of);
         // A follower that finds the entries after its snapshot gone needs another snapshot. A
         // larger store takes longer to send, so more entries arrive meanwhile.

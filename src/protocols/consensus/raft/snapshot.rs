@@ -219,7 +219,8 @@ impl<A: Application> Sending<A> {
         let is_forward = self.offset < offset;
         self.ahead
             .retain(|chunk| is_forward && offset < chunk.offset);
-        (self.offset, self.cursor) = (offset, cursor);
+        self.offset = offset;
+        self.cursor = cursor;
         true
     }
 }
@@ -249,7 +250,8 @@ impl<A: Application> Progress<A> {
             return has;
         } else if !self.is_catching_up || self.pace == Pace::Probing {
             // It does not answer: it gets a later snapshot when it does.
-            (self.sending, self.is_catching_up) = (None, false);
+            self.sending = None;
+            self.is_catching_up = false;
         }
         usual
     }
@@ -310,7 +312,9 @@ impl<A: Application> Raft<A> {
             Snapshots::Never => 1,
             Snapshots::Every { pieces_max, .. } => pieces_max as usize,
         };
-        let (mut bytes, mut pieces, mut rest) = (0, Vec::new(), Rest::Nothing);
+        let mut bytes = 0;
+        let mut pieces = Vec::new();
+        let mut rest = Rest::Nothing;
         for piece in snapshot.store.pieces(cursor) {
             bytes += A::piece_bytes(&piece);
             if !pieces.is_empty()
@@ -450,7 +454,8 @@ impl<A: Application> Raft<A> {
             return; // Forged: Election Safety excludes two leaders in one term.
         }
         self.follow(state, from, out);
-        let (position, round) = (chunk.position, chunk.round);
+        let position = chunk.position;
+        let round = chunk.round;
         // A snapshot of committed entries adds nothing.
         let known = position.index <= state.volatile.commit;
         // §7, step 6: nor does one whose last entry is in the log. All entries up to it are then

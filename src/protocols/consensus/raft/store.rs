@@ -209,7 +209,8 @@ impl<A: Application> Store<A> {
         operation: &A::Operation,
         clients_max: u32,
     ) -> A::Reply {
-        let (client, digest) = (request_id.client, A::digest(operation));
+        let client = request_id.client;
+        let digest = A::digest(operation);
         match self
             .sessions
             .look_up(&client, request_id, || digest, index.0)

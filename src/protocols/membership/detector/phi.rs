@@ -100,6 +100,7 @@ const SOFTENED: [u32; 34] = [
 fn softened(x: u64) -> u64 {
     let place = usize::try_from(x / STEP).unwrap_or(usize::MAX);
     let entry = |place: usize| SOFTENED.get(place).copied().map_or(0, u64::from);
-    let (this, next) = (entry(place), entry(place.saturating_add(1)));
+    let this = entry(place);
+    let next = entry(place.saturating_add(1));
     this - (this - next) * (x % STEP) / STEP
 }

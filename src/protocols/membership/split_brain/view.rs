@@ -64,7 +64,9 @@ impl View {
     /// member are the same side, because the common member would have reported the difference.
     pub fn side(&self) -> Option<NodeSet> {
         let heard: NodeSet = self.reports.keys().copied().collect();
-        let (mut all, mut by_all, mut hear_all) = (NodeSet::EMPTY, heard, NodeSet::EMPTY);
+        let mut all = NodeSet::EMPTY;
+        let mut by_all = heard;
+        let mut hear_all = NodeSet::EMPTY;
         for (node, reachable) in &self.reports {
             all = all.union(*reachable);
             by_all = by_all.intersection(*reachable);
@@ -174,7 +176,8 @@ pub fn resolve(strategy: &Strategy, view: &View) -> Verdict {
 
 /// True if `strategy` keeps `side` active in a cluster with exactly these members.
 fn keeps(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
-    let (ours, theirs) = (members.intersection(side), members.difference(side));
+    let ours = members.intersection(side);
+    let theirs = members.difference(side);
     match strategy {
         Strategy::StaticQuorum(size) => {
             let size = usize::try_from(*size).unwrap_or(usize::MAX);
@@ -204,7 +207,8 @@ fn keeps(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
 
 /// True if the side has more than half of the members, or exactly half including the lowest id.
 fn has_majority(members: NodeSet, side: NodeSet) -> bool {
-    let (ours, theirs) = (members.intersection(side), members.difference(side));
+    let ours = members.intersection(side);
+    let theirs = members.difference(side);
     let lowest = members.iter().next();
     ours.len() > theirs.len()
         || ours.len() == theirs.len() && lowest.is_some_and(|lowest| ours.contains(lowest))

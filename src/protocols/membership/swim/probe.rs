@@ -98,7 +98,8 @@ impl Swim {
         if volatile.round.is_empty() {
             volatile.round = self.neighbours(volatile).into_iter().collect();
         }
-        let (start, health) = (self.scatter(volatile, volatile.number), volatile.health);
+        let start = self.scatter(volatile, volatile.number);
+        let health = volatile.health;
         for &peer in volatile.round.range(start..).chain(&volatile.round).take(2) {
             if volatile.race.len() < 2 && volatile.race.insert(peer) {
                 out.set_timer(Timer::Probe { peer, health });
@@ -162,7 +163,8 @@ impl Swim {
         }
         self.cancel_race(volatile, out);
         volatile.number = volatile.number.wrapping_add(1);
-        let (number, asked) = (volatile.number, BTreeSet::new());
+        let number = volatile.number;
+        let asked = BTreeSet::new();
         volatile.probe = Some(Probe {
             target,
             number,
@@ -194,7 +196,8 @@ impl Swim {
         out: &mut Outbox<Self>,
     ) {
         self.merge(state, states, out);
-        let (target, states) = (self.me, self.with_updates(&state.volatile, from));
+        let target = self.me;
+        let states = self.with_updates(&state.volatile, from);
         out.send(
             from,
             Message::Ack {
@@ -246,7 +249,8 @@ impl Swim {
             let others = line.into_iter().flatten().filter(|it| **it != target);
             return others.copied().take(self.helpers as usize).collect();
         }
-        let (view, start) = (&volatile.view, self.scatter(volatile, !number));
+        let view = &volatile.view;
+        let start = self.scatter(volatile, !number);
         view.range(start..)
             .chain(view.range(..start))
             .filter(|(node, member)| member.is_live() && ![self.me, target].contains(node))
@@ -282,7 +286,8 @@ impl Swim {
             relays.clear(); // This is as safe as a restart, and most entries are stale by now.
         }
         relays.insert(from, Relay::open(number, target));
-        let (origin, states) = (from, self.about(&state.volatile, target));
+        let origin = from;
+        let states = self.about(&state.volatile, target);
         out.send(
             target,
             Message::Ping {

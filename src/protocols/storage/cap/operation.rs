@@ -183,7 +183,8 @@ impl Cap {
         } else if pending.version.tag == version.tag {
             holders.insert(from);
         }
-        let (answered, level) = (*answered, self.level(&pending.goal));
+        let answered = *answered;
+        let level = self.level(&pending.goal);
         if self.suffices(level, answered) {
             if volatile.role == Role::Candidate {
                 volatile.role = Role::Leader;
@@ -322,7 +323,8 @@ impl Cap {
         if !self.suffices(self.level(&pending.goal), stored) {
             return false;
         }
-        let (call_id, tag) = (pending.call_id, pending.version.tag);
+        let call_id = pending.call_id;
+        let tag = pending.version.tag;
         out.emit(match &pending.goal {
             Goal::Put(_) => Event::Done { call_id, tag },
             Goal::Get => Event::Got {
@@ -388,7 +390,8 @@ impl Cap {
         Self::end(state, number, out);
         match pending.claims_left.checked_sub(1) {
             None => {
-                let (call_id, effect) = (pending.call_id, Effect::None);
+                let call_id = pending.call_id;
+                let effect = Effect::None;
                 let refusal = Refusal::Deposed;
                 out.emit(Event::Refused {
                     call_id,

@@ -83,7 +83,8 @@ impl Database {
             return Err(Refusal::Malformed);
         }
         self.admit(&state.volatile, [&key].into_iter(), level)?;
-        let (number, seen) = (state.volatile.next, token.of(&key));
+        let number = state.volatile.next;
+        let seen = token.of(&key);
         let task = unanswered(key, seen, Cell::Empty);
         Self::begin(state, call_id, level, task, out);
         self.ask_replicas(state, number, out);
@@ -401,7 +402,8 @@ impl Database {
         }
         let mut token = Token::default();
         token.saw(key, cell);
-        let (call_id, values) = (pending.call_id, cell.values());
+        let call_id = pending.call_id;
+        let values = cell.values();
         // Later writes of this node get later stamps than the version read.
         state.durable.time = state.durable.time.max(token.time);
         Self::end(state, number, out);

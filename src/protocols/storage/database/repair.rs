@@ -149,7 +149,8 @@ impl Database {
         let (Some(shape), Some(before)) = (self.anti_entropy, before) else {
             return;
         };
-        let (cells, trees) = (&state.durable.table.cells, &mut state.volatile.trees);
+        let cells = &state.durable.table.cells;
+        let trees = &mut state.volatile.trees;
         for (key, cell) in cells.changed_since(&before) {
             for peer in self.co_replicas(key) {
                 let tree = trees.entry_or_insert_with(peer, KeyedTree::default);

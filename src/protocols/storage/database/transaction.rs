@@ -251,7 +251,8 @@ impl Database {
         let Some(transaction) = transaction(state, number) else {
             return;
         };
-        let (ballot, key) = (transaction.ballot, transaction.key.clone());
+        let ballot = transaction.ballot;
+        let key = transaction.key.clone();
         let phase = transaction.phase.clone();
         if !self.is_replica(&key) {
             return;
@@ -284,7 +285,8 @@ impl Database {
         transaction: &Transaction,
         out: &mut Outbox<Self>,
     ) {
-        let (key, ballot) = (transaction.key.clone(), transaction.ballot);
+        let key = transaction.key.clone();
+        let ballot = transaction.ballot;
         let replicas = self.placement.replicas(&key);
         let (done, question) = match &transaction.phase {
             Phase::Wait => return,

@@ -150,7 +150,8 @@ impl Gossip {
     ) {
         let mut is_ahead = false;
         for &origin in self.block(digest.block) {
-            let (ours, theirs) = (state.durable.seen.get(origin), digest.seen.get(origin));
+            let ours = state.durable.seen.get(origin);
+            let theirs = digest.seen.get(origin);
             let strays = (
                 state.volatile.index.strays.get(&origin),
                 digest.strays.get(&origin),
@@ -165,7 +166,8 @@ impl Gossip {
                 out.send(from, fetch(state, origin, None));
             } else if strays_differ && strays.1.is_some() && begun.is_none() {
                 // Ask only for strays: an empty interval, and everything beyond it.
-                let (upto, until) = (ours, ours);
+                let upto = ours;
+                let until = ours;
                 out.send(from, fetch(state, origin, Some(Cursor { upto, until })));
             }
         }
@@ -185,7 +187,8 @@ impl Gossip {
         is_bulk: bool,
         out: &mut Outbox<Self>,
     ) {
-        let (origin, after) = (after.node, after.counter);
+        let origin = after.node;
+        let after = after.counter;
         let seen = state.durable.seen.get(origin);
         let (upto, mut until, mut batch) = match cursor {
             Some(Cursor { upto, until }) => (upto, until, Batch::Last),
@@ -198,7 +201,8 @@ impl Gossip {
         // cover them too. That fails only if strays have moved the cursor beyond `upto`.
         let upto = if until <= upto { seen } else { upto };
         let bytes_max = BATCH_BYTES_MAX * if is_bulk { 16 } else { 1 };
-        let (mut cells, mut bytes) = (Vec::new(), 0);
+        let mut cells = Vec::new();
+        let mut bytes = 0;
         // Continue beyond `upto`, because a key that was written again is indexed under its later
         // time.
         for (time, key) in state.volatile.index.written(origin, until) {
@@ -257,7 +261,8 @@ impl Gossip {
                 || (at.upto == update.after && at.upto < upto)
         };
         if begun.is_none_or(is_next) {
-            let (peer, retries) = (from, 0);
+            let peer = from;
+            let retries = 0;
             state.volatile.repairs.insert(
                 origin,
                 Repair {
@@ -284,7 +289,8 @@ impl Gossip {
             Some(_) => {}
             None => out.set_timer(Timer::Repair(origin)),
         }
-        let (cursor, retries) = (None, 0);
+        let cursor = None;
+        let retries = 0;
         volatile.repairs.insert(
             origin,
             Repair {

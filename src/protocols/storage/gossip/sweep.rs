@@ -76,7 +76,8 @@ impl Gossip {
     pub fn own_side(&self, state: &State<Self>, neighbour: Option<NodeId>) -> Side {
         let sweep = &state.volatile.sweep;
         let clock = Self::clock(state);
-        let (mut closed, mut acknowledged) = (clock, clock);
+        let mut closed = clock;
+        let mut acknowledged = clock;
         for other in self.neighbours() {
             let side = sweep.side(other);
             // This node has seen all writes only as far as every side is closed.
@@ -101,7 +102,8 @@ impl Gossip {
         }
         out.set_timer(Timer::Sweep);
         for neighbour in self.neighbours() {
-            let (wanted, known) = (sweep.wanted, sweep.side(neighbour));
+            let wanted = sweep.wanted;
+            let known = sweep.side(neighbour);
             if known.acknowledged < wanted && !sweep.pending.contains_key(&neighbour) {
                 out.send(neighbour, Message::Sweep { wanted, known });
             }

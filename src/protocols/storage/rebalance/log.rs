@@ -105,7 +105,8 @@ impl Rebalance {
         out: &mut Outbox<Self>,
     ) {
         promise(state, Some(ballot));
-        let (stage, vote) = (self.view(&state.durable).stage(), state.durable.vote);
+        let stage = self.view(&state.durable).stage();
+        let vote = state.durable.vote;
         self.send(state, [from], Message::Voted { stage, vote }, out);
     }
 

@@ -120,7 +120,8 @@ pub(super) fn chunk<'a, T>(
     keys_max: usize,
 ) -> (Vec<(Key, T)>, Option<Key>) {
     let mut some: Vec<(Key, T)> = Vec::new();
-    let (mut bytes, mut last) = (0, None);
+    let mut bytes = 0;
+    let mut last = None;
     for (seen, (key, size, it)) in rest.enumerate() {
         let token = Token::of(key.as_bytes());
         let is_given = given.iter().any(|one| one.range.contains(token));
@@ -155,7 +156,8 @@ impl Rebalance {
             return; // The node gains nothing that this one has, or not at this stage.
         }
         let database = &state.durable.database;
-        let (cells, promises) = (&database.table.cells, &database.promises);
+        let cells = &database.table.cells;
+        let promises = &database.promises;
         let start = || after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let range = || (start().cloned(), Bound::Unbounded);
         let keys_max = self.database.limits.chunk_keys_max;
@@ -166,7 +168,8 @@ impl Rebalance {
             .chain(with_promises.map(|(key, _)| key))
             .collect();
         let sized = keys.into_iter().map(|key| {
-            let (cell, promise) = (cells.get(key), promises.get(key));
+            let cell = cells.get(key);
+            let promise = promises.get(key);
             (key, size(key, cell, promise), (cell, promise))
         });
         let (some, next) = chunk(sized, &given, keys_max);

@@ -95,7 +95,8 @@ impl Machine for Server {
         }
         let pending = &mut state.volatile.pending;
         let Some(slot) = (0..SLOTS).find(|slot| !pending.contains_key(slot)) else {
-            let (call_id, refusal) = (call.id(), Refusal::Busy);
+            let call_id = call.id();
+            let refusal = Refusal::Busy;
             return out.emit(Event::Refused { call_id, refusal });
         };
         pending.insert(slot, (call, false));
@@ -213,7 +214,8 @@ impl Server {
         {
             *is_sent = true;
             let last = state.volatile.serials.get(&slot).unwrap_or(&0);
-            let (term, serial) = (state.durable.term, last.saturating_add(1));
+            let term = state.durable.term;
+            let serial = last.saturating_add(1);
             out.send(leader, Message::Forward(term, slot, serial, call.clone()));
             out.set_timer(Timer::Resend(slot));
         }
@@ -269,15 +271,20 @@ impl Server {
         out: &mut Outbox<Self>,
         handler: impl FnOnce(&mut State<Store>, &mut Outbox<Store>),
     ) {
-        let (term, leader) = (state.durable.term, self.leader(state));
+        let term = state.durable.term;
+        let leader = self.leader(state);
         let role = replace(&mut state.volatile.role, Role::Follower { leader: None });
-        let (durable, volatile) = (take(&mut state.durable), super::Volatile { role });
-        let (mut store, mut inner) = (State { durable, volatile }, Outbox::default());
+        let durable = take(&mut state.durable);
+        let volatile = super::Volatile { role };
+        let mut store = State { durable, volatile };
+        let mut inner = Outbox::default();
         handler(&mut store, &mut inner);
-        (state.durable, state.volatile.role) = (store.durable, store.volatile.role);
+        state.durable = store.durable;
+        state.volatile.role = store.volatile.role;
         pass_on(&mut state.volatile, term, inner, out);
         if term != state.durable.term {
-            (state.volatile.serials, state.volatile.slots) = (Map::new(), Map::new());
+            state.volatile.serials = Map::new();
+            state.volatile.slots = Map::new();
             for (slot, (call, is_sent)) in &state.volatile.pending.clone() {
                 if *is_sent && !matches!(call, Call::Get { .. }) {
                     give_up(&mut state.volatile, *slot, out);
@@ -294,7 +301,8 @@ impl Server {
 }
 
 fn inner(state: &State<Server>) -> State<Store> {
-    let (durable, role) = (state.durable.clone(), state.volatile.role.clone());
+    let durable = state.durable.clone();
+    let role = state.volatile.role.clone();
     let volatile = super::Volatile { role };
     State { durable, volatile }
 }
@@ -312,7 +320,9 @@ fn catch_up(durable: &Durable, to: NodeId, call: &Call, out: &mut Outbox<Server>
         && record.status == Status::Committed
         && request_id.since < record.sessions.forgotten()
     {
-        let (term, key, write) = (record.term, operation.key().clone(), record.write());
+        let term = record.term;
+        let key = operation.key().clone();
+        let write = record.write();
         out.send(to, Message::Commit { term, key, write });
     }
 }
@@ -328,7 +338,8 @@ fn release(volatile: &mut Volatile, slot: u16, out: &mut Outbox<Server>) -> Opti
 /// call is refused.
 fn give_up(volatile: &mut Volatile, slot: u16, out: &mut Outbox<Server>) {
     if let Some((call, is_sent)) = release(volatile, slot, out) {
-        let (call_id, refusal) = (call.id(), Refusal::NotLeader { leader: None });
+        let call_id = call.id();
+        let refusal = Refusal::NotLeader { leader: None };
         out.emit(if is_sent && !matches!(call, Call::Get { .. }) {
             Event::Unknown { call_id }
         } else {

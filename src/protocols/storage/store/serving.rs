@@ -218,7 +218,8 @@ impl Store {
         ) else {
             return;
         };
-        let (term, write) = (record.term, record.write());
+        let term = record.term;
+        let write = record.write();
         state.durable.keep(key.clone(), record.committed());
         let commit = Message::Commit {
             term,
@@ -317,7 +318,8 @@ impl Store {
         let Some(work) = leader(state).and_then(|leader| leader.work.get(key)) else {
             return;
         };
-        let (term, number) = (state.durable.term, work.number);
+        let term = state.durable.term;
+        let number = work.number;
         let key = key.to_owned();
         let (answered, request) = match &work.phase {
             Phase::Inquiring { answered, .. } => {

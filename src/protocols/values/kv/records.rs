@@ -212,7 +212,8 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
         while let Some(((at, client), ())) = self.by_moment.first()
             && *at <= moment
         {
-            let (at, client) = (*at, client.clone());
+            let at = *at;
+            let client = client.clone();
             self.by_moment.remove(&(at, client.clone()));
             self.of.remove(&client);
         }

@@ -106,7 +106,8 @@ impl<D: Value> Log<D> {
         }
         let mut path = Vec::new();
         // Subtree with the entry, from the root down.
-        let (mut start, mut end) = (0, size);
+        let mut start = 0;
+        let mut end = size;
         while end - start > 1 {
             let middle = start + split(end - start);
             if index < middle {
@@ -137,7 +138,8 @@ impl<D: Value> Log<D> {
         }
         let mut path = Vec::new();
         // Subtree in which the older log ends, from the root down.
-        let (mut start, mut end) = (0, newer);
+        let mut start = 0;
+        let mut end = newer;
         while end != older {
             let middle = start + split(end - start);
             if older <= middle {

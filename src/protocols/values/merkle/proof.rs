@@ -238,7 +238,8 @@ impl<D: Value> Consistency<D> {
         };
         let (inner, border) = path.split_at(inner);
 
-        let (mut old, mut new) = (shared.clone(), shared.clone());
+        let mut old = shared.clone();
+        let mut new = shared.clone();
         for (above, digest) in inner.iter().enumerate() {
             if last >> level >> above & 1 == 1 {
                 old = hasher.node(digest, &old);
