@@ -28,9 +28,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Clone)]
 pub struct Map<K, V>(Entries<K, V>);
 
-/// The length alone determines the variant, so equal maps have equal representations and an emptied
-/// store is cheap again. A map whose length oscillates around the limit copies 17 entries at each
-/// change of variant, less than the node of 64 that an `im::OrdMap` copies at every change.
+/// The representation of a map. The length alone determines the variant, so equal maps have equal
+/// representations, and a large map that is emptied becomes cheap again.
+///
+/// A map whose length oscillates around [`FEW`] copies 17 entries at each change of variant. That
+/// is less than the tree node of 64 entries that an `im::OrdMap` copies at every change.
 #[derive(Clone)]
 enum Entries<K, V> {
     /// At most [`FEW`] entries, by increasing key.
@@ -174,9 +176,9 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// The entries that `older`, an earlier version of this map, lacks or has with another value,
-    /// by increasing key. Shared memory is skipped. For removed keys see
-    /// [`removed_since`](Map::removed_since).
+    /// Returns the entries that were added or changed since `older`, an earlier version of this
+    /// map, in order of increasing key. Memory that both versions share is not inspected. For
+    /// removed keys, see [`removed_since`](Map::removed_since).
     pub fn changed_since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = (&'a K, &'a V)>
     where
         V: PartialEq,
@@ -198,8 +200,8 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         shared.chain(plain.filter(|(key, value)| older.get(*key) != Some(*value)))
     }
 
-    /// The keys of `older`, an earlier version of this map, that this one lacks. Shared memory is
-    /// skipped.
+    /// Returns the keys that were removed since `older`, an earlier version of this map. Memory
+    /// that both versions share is not inspected.
     pub fn removed_since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = &'a K>
     where
         V: PartialEq,
@@ -260,7 +262,8 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         }
     }
 
-    /// A mutable reference to the value at `key`, inserted by `default` if absent.
+    /// Returns a mutable reference to the value at `key`. If the key is absent, the result of
+    /// `default` is inserted first.
     pub fn entry_or_insert_with(&mut self, key: K, default: impl FnOnce() -> V) -> &mut V {
         if !self.contains_key(&key) {
             self.insert(key.clone(), default());
@@ -359,7 +362,7 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
     }
 }
 
-/// The index of `key`, or else where to insert it.
+/// Returns the index of `key`, or as an error the index at which the key would be inserted.
 fn search<K: Borrow<Q>, V, Q: Ord + ?Sized>(entries: &[(K, V)], key: &Q) -> Result<usize, usize> {
     entries.binary_search_by(|(present, _)| present.borrow().cmp(key))
 }
@@ -410,7 +413,7 @@ impl<K: Element + Ord + Hash, V: Element + Hash> Hash for Map<K, V> {
     }
 }
 
-/// Of several values for one key, the last stays.
+/// If a key occurs more than once, its last value is kept.
 impl<K: Element + Ord, V: Element> Extend<(K, V)> for Map<K, V> {
     fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
         for (key, value) in entries {
@@ -419,7 +422,7 @@ impl<K: Element + Ord, V: Element> Extend<(K, V)> for Map<K, V> {
     }
 }
 
-/// Of several values for one key, the last stays.
+/// If a key occurs more than once, its last value is kept.
 impl<K: Element + Ord, V: Element> FromIterator<(K, V)> for Map<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         let mut map = Self::new();
@@ -485,8 +488,8 @@ impl<'a, K: Element + Ord, V: Element> IntoIterator for &'a Map<K, V> {
     }
 }
 
-/// Iterates over a [`Map`] by increasing key. It has no exact length, because `im` does not know
-/// that of a range.
+/// Iterates over a [`Map`] by increasing key. The iterator has no exact length, because `im` does
+/// not report the length of a range correctly.
 pub struct MapIter<'a, K, V>(Cursor<'a, K, V>);
 
 enum Cursor<'a, K, V> {
@@ -495,7 +498,7 @@ enum Cursor<'a, K, V> {
         entries: &'a Many,
         /// Used for iterating forwards only.
         forwards: im::ordmap::Iter<'a, AnyKey, AnyElement>,
-        /// The bounds of what is left.
+        /// The bounds of the keys that have not been returned yet.
         start: Bound<&'a K>,
         end: Bound<&'a K>,
     },

@@ -7,62 +7,67 @@
 //!
 //! - **Source.** Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI 1999, cited as §;
 //!   Castro, *Practical Byzantine Fault Tolerance*, MIT-LCS-TR-817, 2001, cited as thesis §.
-//! - **Guarantees.** Of correct replicas:
-//!   - *Agreement*: no two execute different batches at one sequence number, in whatever views.
-//!     *prepared certificates are unique* per view and sequence number. *exactly once, in order*:
-//!     each executes all sequence numbers in order, and no request twice. *validity*: every
-//!     executed request was signed by a client. *one state*: replicas that executed equally much
-//!     have equal stores.
-//!   - *stable checkpoints are correct*: enough correct replicas have executed up to it. *the log
-//!     is bounded*: nothing is kept beyond the watermarks, whatever a primary orders.
+//! - **Guarantees.** These properties hold for the correct replicas:
+//!   - *Agreement*: no two replicas execute different batches at the same sequence number, even in
+//!     different views. *prepared certificates are unique* per view and sequence number. *exactly
+//!     once, in order*: each replica executes all sequence numbers in order, and no request twice.
+//!     *validity*: every executed request was signed by a client. *one state*: replicas that have
+//!     executed up to the same sequence number have equal stores.
+//!   - *stable checkpoints are correct*: enough correct replicas have executed up to each stable
+//!     checkpoint. *the log is bounded*: nothing is kept beyond the watermarks, whatever a primary
+//!     orders.
 //!   - *linearizable*: clients that wait for f + 1 equal answers see one store, and each of their
-//!     requests takes effect once. It has no effect if its request id was used for another request
-//!     or is forgotten ([`crate::values::kv::Records`]). *requests are executed*: after recovery, a
-//!     silent or faulty primary is replaced, and pending requests are executed. *a quorum serves* a
-//!     new request then, with up to f replicas down for good. *requests are executed on every fair
-//!     run* whose last view has a correct primary.
-//!   - *no client deposes a correct primary*: whatever the fields of its requests, and whichever
-//!     replicas get them and how often, correct replicas keep their view. Nothing stays pending.
+//!     requests takes effect once. A request has no effect if its id was used for another request,
+//!     or if its session has been dropped ([`crate::values::kv::Records`]). *requests are
+//!     executed*: after recovery, a silent or faulty primary is replaced, and pending requests are
+//!     executed. After recovery, *a quorum serves* a new request even if up to f replicas stay
+//!     down. *requests are executed on every fair run* whose last view has a correct primary.
+//!   - *no client deposes a correct primary*: whatever the fields of a client's requests, and
+//!     whichever replicas get them and how often, correct replicas keep their view. No request
+//!     stays pending.
 //!   - *serves while a cut lasts*: while one link is down in one or both directions, or one replica
 //!     is deaf, mute or cut off, each replica that is connected to a quorum serves its clients, and
 //!     keeps its view. *timeouts shrink again* in a view that works, even if no client calls.
-//!   - In each step, *invalid messages have no effect*, nor have stale or repeated votes, and
+//!   - In each step, *invalid messages have no effect*, and neither do stale or repeated votes. All
 //!     *sent messages are valid*. *no step is put off*: a node acts, answers and tells the others
-//!     as soon as it can. *retransmission is exact*: a replica resends what another may lack,
-//!     and long messages only sparingly. A primary keeps within [`Pbft::flight_bytes_max`].
-//!     *nothing obsolete is kept*, and *timers run while something waits*. *refusals have their
-//!     reasons*: a call is refused only as [`Refusal`] says, and an ordered request takes effect
-//!     unless its id is used, forgotten or from the future.
+//!     as soon as it can. *retransmission is exact*: a replica resends what another may lack, and
+//!     long messages only sparingly. A primary keeps within [`Pbft::flight_bytes_max`]. *nothing
+//!     obsolete is kept*, and *timers run while something waits*. *refusals have their reasons*: a
+//!     call is refused only as [`Refusal`] says, and an ordered request takes effect unless its id
+//!     was already used, belongs to a dropped session, or names a sequence number that has not been
+//!     reached.
 //! - **Assumes.** At most f of n replicas are Byzantine, n > 3f, and any number of clients.
 //!   Signatures cannot be forged, and digests do not collide ([`Keys`]). Correct replicas crash,
 //!   and restart from a disk that keeps what it acknowledged. Progress also assumes that the
-//!   primary keeps up with its clients. Their rate is not limited, so a lasting flood of requests
-//!   can delay one of them beyond the timeout, and cause a view change. A cut counts as one of the
-//!   f faults.
+//!   primary keeps up with its clients. The rate of requests is not limited, so a lasting flood can
+//!   delay a request beyond the timeout, and cause a view change. A cut counts as one of the f
+//!   faults.
 //! - **Leaves out.** MACs instead of signatures, and with them the set Q and the acknowledgements
 //!   in the thesis's view change, which replace signatures. Tentative execution (§5.1). Proactive
 //!   recovery. Incremental state transfer (thesis §5.3.2): a state is sent whole, page by page, so
-//!   a replica that lags may catch up with a large one only when the others pause, as they do once
-//!   they need it.
+//!   with a large state a lagging replica may catch up only when the others pause, as they do once
+//!   they need that replica for a quorum.
 //! - **Limits of the check.** Only the worlds `pbft/served-*` have the settings of [`Pbft::new`],
 //!   with smaller sizes: batches of two or three requests, and states of up to three pages. Only
 //!   they deliver forgeries, and check each step of a node. Each begins after one fixed run and
-//!   explores one phase of the protocol; the rest runs in its recoveries, on one schedule each. The
-//!   forgeries are a list with one defect each, not all invalid messages. The other worlds explore
-//!   every schedule, but with batches of one request, states of one page and only valid messages.
-//!   There, *stable checkpoints are correct* and *the log is bounded* are checked across a view
-//!   change only in deep worlds such as `pbft/checkpoint-byzantine-first`, which `cargo test` runs
-//!   only with `DEEP=1`. Four views, and a view change among seven replicas, are also only in deep
+//!   explores one phase of the protocol; the other phases run only after faults have ended, on a
+//!   single schedule from each state. The forgeries come from a fixed list of messages with one
+//!   defect each, which does not cover all invalid messages. The other worlds explore every
+//!   schedule, but with batches of one request, states of one page and only valid messages. There,
+//!   *stable checkpoints are correct* and *the log is bounded* are checked across a view change
+//!   only in deep worlds such as `pbft/checkpoint-byzantine-first`, which `cargo test` runs only
+//!   with `DEEP=1`. Four views, and a view change among seven replicas, are also only in deep
 //!   worlds. A Byzantine client sends one request with any combination of a few values for each
 //!   field, or two from a list of five, and falls silent in the recovery.
 //!
 //! **Reads** are ordered like other requests, or optimistic ([`Reads`], §5.1). An optimistic read
 //! asks all replicas, and needs a quorum of equal answers. A replica answers once it has executed
-//! everything that it has prepared. This replaces tentative execution: an answered write was
-//! prepared by a quorum. Without it, a read could be older than a write that f + 1 replicas had
-//! answered (`pbft/reads-at-once`). If no quorum agrees, the read is ordered, so it is as live as a
-//! write (Berger, Reiser, Bessani, *Making Reads in BFT State Machine Replication Fast,
-//! Linearizable, and Live*, SRDS 2021, describe what fails otherwise).
+//! everything that it has prepared. This wait takes the place of the paper's tentative execution,
+//! and works because every answered write was prepared by a quorum. Without the wait, a read could
+//! be older than a write that f + 1 replicas had answered (`pbft/reads-at-once`). If no quorum
+//! agrees, the read is ordered, so it is as live as a write (Berger, Reiser, Bessani, *Making Reads
+//! in BFT State Machine Replication Fast, Linearizable, and Live*, SRDS 2021, describe what fails
+//! otherwise).
 //!
 //! # What is stored, and what frees it
 //!
@@ -121,17 +126,18 @@ pub use statements::{
 pub const WAITING_MAX: usize = 1024;
 /// The [`Pbft::pending_max`] of a deployment.
 pub const PENDING_MAX: usize = 1024;
-/// The largest size of the key and value of one operation, in bytes.
+/// The maximum total size of the key and value of one operation, in bytes.
 pub const OPERATION_BYTES_MAX: usize = 4096;
 /// The [`Pbft::batch_requests_max`] of a deployment.
 pub const BATCH_REQUESTS_MAX: u32 = 32;
 /// The [`Pbft::batch_bytes_max`] of a deployment.
 pub const BATCH_BYTES_MAX: usize = 128 << 10;
-/// The [`Pbft::flight_bytes_max`] of a deployment. Copies for three backups take 0.63 s at
-/// 10 Mbit/s, which is less than the time after which they suspect the primary.
+/// The [`Pbft::flight_bytes_max`] of a deployment. Sending this much to three backups takes 0.63 s
+/// at 10 Mbit/s, which is less than the time after which the backups suspect the primary.
 pub const FLIGHT_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX;
-/// The [`Pbft::page_bytes_max`] of a deployment. Any two successive pages together exceed it, so
-/// a transfer moves more than 1 MiB in an average round trip, whatever the sizes of the entries.
+/// The [`Pbft::page_bytes_max`] of a deployment. Any two successive pages together exceed this
+/// size, so a transfer moves more than 1 MiB in an average round trip, whatever the sizes of the
+/// entries.
 pub const PAGE_BYTES_MAX: usize = 2 << 20;
 /// The [`Pbft::short_bytes_max`] of a deployment: about one datagram.
 pub const SHORT_BYTES_MAX: usize = 1024;
@@ -160,7 +166,8 @@ timeouts! {
 }
 
 impl Timeouts {
-    /// The change that these timeouts need, if they cannot work together.
+    /// Returns advice on what to change if these timeouts contradict each other, and `None` if they
+    /// are consistent.
     pub fn conflict(&self) -> Option<&'static str> {
         if self.suspect_ms / 2 < self.resend_ms {
             Some("make suspect_ms at least twice resend_ms, or one lost message ends a view")
@@ -172,7 +179,7 @@ impl Timeouts {
     }
 }
 
-/// True if no replica takes the operation. Transactions have a limit of their own.
+/// True if the operation exceeds the size that replicas accept. Transactions have a separate limit.
 fn is_too_large(operation: &Operation) -> bool {
     let is_batch = matches!(operation, Operation::Batch(_));
     let limit = if is_batch {
@@ -183,7 +190,8 @@ fn is_too_large(operation: &Operation) -> bool {
     limit < operation.bytes()
 }
 
-/// One node: a replica if it is a member, and an entry point for clients in any case.
+/// One node. Every node accepts calls from local clients, and a node that is in [`Sizes::replicas`]
+/// is also a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Pbft<K> {
     /// This node.
@@ -194,38 +202,44 @@ pub struct Pbft<K> {
     pub keys: K,
     /// The distance between checkpoints, and the size of the log.
     pub watermarks: Watermarks,
-    /// The largest number of requests in a batch; not 0. Replicas refuse larger batches.
+    /// The maximum number of requests in a batch. It must not be 0. Replicas refuse larger batches.
     pub batch_requests_max: u32,
-    /// The number of sequence numbers that a primary assigns ahead of execution; not 0. Requests
-    /// that arrive meanwhile form the next batch (§4.2).
+    /// The maximum number of sequence numbers that a primary assigns ahead of execution. It must
+    /// not be 0. Requests that arrive at the limit form the next batch (§4.2).
     pub orders_max: u64,
-    /// The largest size of the keys and values in all batches that a primary has ordered and not
-    /// executed, in bytes. A larger batch is ordered alone. It also limits the long batches with
-    /// which a replica answers one status, and the long requests that it forwards at a time.
+    /// The maximum size, in bytes, of the keys and values in all batches that a primary has ordered
+    /// and not yet executed. A batch that exceeds this size is ordered when no other is in flight.
+    ///
+    /// The same limit applies to the long batches that a replica sends in reply to one status
+    /// message, and to the long requests that it forwards at a time.
     pub flight_bytes_max: usize,
-    /// The largest size of a batch, a request or a page that counts as short, in bytes. Long ones
-    /// are repeated sparingly, because on a slow link they may still be under way.
+    /// The maximum size of a batch, a request or a page that counts as short, in bytes. Long
+    /// messages are retransmitted sparingly, because on a slow link they may still be in flight.
     pub short_bytes_max: usize,
     /// The delays of the timers.
     pub timeouts: Timeouts,
-    /// The way to execute reads of this node's clients.
+    /// Whether the reads of this node's clients are ordered like writes, or first tried
+    /// optimistically.
     pub reads: Reads,
-    /// The occasions on which the timeout that suspects the primary returns to its shortest.
+    /// The conditions under which the view-change timeout returns to its shortest value.
     pub timeout_reset: TimeoutReset,
-    /// The number of clients whose sessions the state keeps at least. Must be equal at all
-    /// replicas, and no less than [`Pbft::batch_requests_max`]: otherwise a batch could expire the
-    /// sessions that say that its own requests are done.
+    /// The state keeps the sessions of at least this many clients. The value must be the same at
+    /// all replicas. It must also be at least [`Pbft::batch_requests_max`], or a batch could evict
+    /// the sessions that record its own requests as done.
     pub clients_max: u32,
-    /// The largest size of all keys and values in a batch of several requests, in bytes. Replicas
-    /// refuse larger batches, so it must be equal at all of them.
+    /// The maximum size of all keys and values in a batch of several requests, in bytes. Replicas
+    /// refuse larger batches, so the value must be the same at all replicas.
     pub batch_bytes_max: usize,
-    /// The largest size of the entries on a page of a state, in bytes. A larger entry has a page of
-    /// its own. Must be equal at all replicas, because a checkpoint is the digest of the pages.
+    /// The maximum size of the entries on one page of a state transfer, in bytes. A larger entry
+    /// gets a page of its own. The value must be the same at all replicas, because the digest of a
+    /// checkpoint is computed from the pages.
     pub page_bytes_max: usize,
-    /// The number of calls in progress at which this node refuses more.
+    /// The maximum number of calls in progress at this node. Further calls are refused with
+    /// [`Refusal::Busy`].
     pub waiting_max: usize,
-    /// The largest number of pending requests that a replica stores, and of optimistic reads that
-    /// wait. The replica drops further ones, which their clients send again.
+    /// The maximum number of pending requests that a replica stores. The same limit applies
+    /// separately to waiting optimistic reads. The replica drops further ones, and their clients
+    /// retry.
     pub pending_max: usize,
 }
 
@@ -266,7 +280,8 @@ pub enum Reads {
     Optimistic,
 }
 
-/// The evidence that a view works, on which a replica takes back the doubling of its timeout.
+/// The evidence that a view works. On this evidence, a replica resets its view-change timeout to
+/// the shortest value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TimeoutReset {
     /// A batch is executed (§4.5.2). A cluster without requests keeps a long timeout, which then
@@ -282,18 +297,20 @@ pub enum TimeoutReset {
 pub struct Sizes {
     /// The replicas: nodes 0 to n - 1.
     pub replicas: NodeSet,
-    /// Prepares by backups, besides the primary's pre-prepare, that make a batch prepared.
+    /// The number of prepares from backups that, with the primary's pre-prepare, make a batch
+    /// prepared.
     pub prepares: usize,
-    /// Commits that make a batch committed.
+    /// The number of commit messages that make a batch committed.
     pub commits: usize,
-    /// Checkpoint messages that make a checkpoint stable.
+    /// The number of matching checkpoint messages that make a checkpoint stable.
     pub checkpoints: usize,
-    /// View changes that start a view.
+    /// The number of view-change messages that start a view.
     pub view_changes: usize,
-    /// f + 1: the size of a set that must contain a correct replica. A client accepts this many
-    /// equal answers, and a replica follows this many view changes.
+    /// f + 1: the size of the smallest set that must contain a correct replica. A client accepts a
+    /// result once this many answers match. A replica joins a view change once this many others
+    /// have asked for later views.
     pub honest: usize,
-    /// Equal answers that a client accepts for an optimistic read.
+    /// The number of matching answers that a client needs for an optimistic read.
     pub readings: usize,
 }
 
@@ -334,10 +351,11 @@ impl Sizes {
 /// The distance between checkpoints and the distance of the watermarks (§4.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Watermarks {
-    /// A checkpoint is taken at each multiple of this sequence number; not 0.
+    /// A checkpoint is taken at each sequence number that is a multiple of this interval. It must
+    /// not be 0.
     pub interval: u64,
-    /// The high watermark is this far above the low one. Must be a multiple of the interval, and at
-    /// least twice as large, or replicas would wait at every checkpoint.
+    /// The distance from the low watermark to the high one. It must be a multiple of the interval
+    /// and at least twice the interval, or replicas would stall at every checkpoint.
     pub window: u64,
 }
 
@@ -355,15 +373,16 @@ pub struct Call {
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    /// Something waited too long, so the primary is suspected (§4.4). The timeout doubles with each
-    /// successive view in which nothing is executed (§4.5.2).
+    /// Suspects the primary and starts a view change, because this replica has waited too long for
+    /// progress (§4.4). The timeout doubles with each successive view in which nothing is executed
+    /// (§4.5.2).
     Suspect {
-        /// The number of these views.
+        /// The number of successive views that have failed.
         failed_views: u32,
     },
-    /// Lost messages are sent again.
+    /// Retransmits messages that may have been lost.
     Resend,
-    /// A request of this node was not answered, and goes to all replicas (§4.1).
+    /// Sends this node's unanswered requests to all replicas (§4.1).
     Retry,
 }
 
@@ -381,7 +400,8 @@ pub enum Event {
         sequence: Sequence,
         /// The batch.
         batch: Batch,
-        /// The requests that took effect. The others had been executed before.
+        /// The client and serial number of each request that took effect. The batch's other
+        /// requests were duplicates or were refused.
         effective: Vec<(Client, u64)>,
     },
     /// A checkpoint became stable.
@@ -401,16 +421,16 @@ pub enum Event {
     },
     /// A call returned.
     Replied {
-        /// The call.
+        /// The id of the call that this event answers.
         call_id: CallId,
         /// The reply of the store.
         reply: Reply,
     },
     /// A call was refused, and will have no effect.
     Refused {
-        /// The call.
+        /// The id of the call that this event answers.
         call_id: CallId,
-        /// The reason.
+        /// The reason for the refusal.
         refusal: Refusal,
     },
 }
@@ -418,18 +438,19 @@ pub enum Event {
 /// The reason why a call was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
-    /// [`Pbft::waiting_max`] calls are in progress, or another one of the same client.
+    /// [`Pbft::waiting_max`] calls are in progress, or the same client already has a call in
+    /// progress.
     Busy,
     /// Key and value are larger than [`OPERATION_BYTES_MAX`].
     TooLarge,
 }
 
-/// The state that a crash destroys. Other nodes send it again on request.
+/// The state that is lost in a crash. Other nodes retransmit the messages that rebuild it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
     /// The latest request of each client that is not executed yet.
     pub pending: Map<Client, Signed<Request>>,
-    /// The clients of these requests, in the order of arrival.
+    /// The clients of the pending requests, in the order in which the requests arrived.
     pub arrivals: Vec<Client>,
     /// Votes for the sequence numbers of this view that are not committed yet.
     pub votes: Map<Sequence, Votes>,
@@ -440,8 +461,8 @@ pub struct Volatile {
     pub view_changes: Map<NodeId, Signed<ViewChange>>,
     /// The number of views that this replica has left since one worked: see [`TimeoutReset`].
     pub failed_views: u32,
-    /// The latest view that an accepted answer reported. Its primary gets this node's requests
-    /// first.
+    /// The view that the last accepted answer reported. This node sends new requests to the primary
+    /// of that view first.
     pub client_view: View,
     /// The calls in progress at this node, by client.
     pub waiting: Map<u64, Waiting>,
@@ -458,7 +479,7 @@ impl Volatile {
     /// The latest time in the requests that this node waits for, as a replica or as a client.
     ///
     /// After the clocks are set back, the replicas may no longer admit that time. The host must
-    /// then restart the machine, which would otherwise suspect one primary after the other.
+    /// then restart the machine, which would otherwise depose each primary in turn.
     pub fn latest_awaited_time(&self) -> Option<u64> {
         let own = self.waiting.values().map(|call| &call.request);
         self.pending.values().chain(own).filter_map(time_of).max()
@@ -494,7 +515,7 @@ pub struct Fetching {
 /// Votes of other replicas for the batch at one sequence number.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Votes {
-    /// Prepares of backups. Dropped once the batch is prepared.
+    /// The prepares of other backups. They are dropped once the batch is prepared.
     pub prepares: Map<NodeId, Signature>,
     /// The replicas that sent a commit.
     pub commits: NodeSet,
@@ -524,13 +545,13 @@ impl<K: Keys> Machine for Pbft<K> {
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         let mut volatile = Volatile::default();
         if durable.status == ViewStatus::Changing {
-            // A signature is a function of its content, so the lost view change can be created
-            // again.
+            // The view-change message was lost in the crash. Signing is deterministic, so the same
+            // message can be built again from the log.
             let change = self.view_change(durable);
             volatile.view_changes.insert(self.me, change);
         }
-        // Nobody else sends it its own votes, and with f replicas down no checkpoint is stable
-        // without them.
+        // Restore this replica's own checkpoint votes. No other node sends them back, and with f
+        // replicas down no checkpoint becomes stable without them.
         for (sequence, snapshot) in durable.snapshots.range(durable.low().next()..) {
             let vote = self.keys.signed(self.me, snapshot.checkpoint());
             volatile
@@ -650,9 +671,10 @@ fn time_of(request: &Signed<Request>) -> Option<u64> {
 /// The parts of a state that determine its timers.
 #[derive(Clone, Copy, Default)]
 struct Progress {
-    /// True if something waits for the primary.
+    /// True if the replica waits for the primary, so that [`Timer::Suspect`] must be set.
     waits: bool,
-    /// True if something waits for any replica.
+    /// True if the replica waits for messages from any replica, so that [`Timer::Resend`] must be
+    /// set.
     lacks: bool,
     failed_views: u32,
     view: View,
@@ -775,7 +797,8 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// The batch with this digest, if known. The null request always is.
+    /// Returns the batch with this digest, if this replica has it. Every replica has the null
+    /// request.
     fn batch<'a>(&self, durable: &'a Durable, digest: &Digest) -> Option<&'a Batch> {
         const NULL: &Batch = &Batch(Vec::new());
         match durable.batches.get(digest) {
@@ -796,8 +819,8 @@ impl<K: Keys> Pbft<K> {
         });
         let is_changing = durable.status == ViewStatus::Changing;
         let waits = if is_changing {
-            // §4.5.2: the next primary is watched only once a quorum has left for its view, or for
-            // later ones.
+            // §4.5.2: the timer for the next primary starts only once a quorum has asked for its
+            // view, or for a later one.
             let changes = state.volatile.view_changes.values();
             self.sizes.view_changes
                 <= changes
@@ -827,10 +850,10 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// Sets and cancels timers after a step (§4.5). The primary is watched while something waits
-    /// for it. The delay starts anew when the view changes, or when the *oldest* request is
-    /// executed: if any execution would do, a Byzantine primary could keep its view with batches of
-    /// its own, and leave out those of others for ever.
+    /// Sets and cancels timers after a step (§4.5). The timer that suspects the primary is set
+    /// while this replica waits for the primary. It restarts when the view changes, or when the
+    /// *oldest* request is executed. If any execution restarted it, a Byzantine primary could keep
+    /// its view by ordering its own batches, and starve other clients forever.
     fn update_timers(&self, before: &Progress, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let mut after = self.progress(state);
         let is_idle = state.durable.status == ViewStatus::Active && !after.waits;

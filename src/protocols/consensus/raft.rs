@@ -1,12 +1,13 @@
 //! # Raft
 //!
 //! A replicated log, and a state machine that every member builds from it. Members elect a leader
-//! for a term. The leader appends commands to its log and replicates them. An entry of its own term
-//! that a majority stores is committed, with all before it, and every member applies the committed
-//! entries in order.
+//! for a term. The leader appends commands to its log and replicates them. Once a majority stores
+//! an entry of the leader's own term, that entry and all entries before it are committed. Every
+//! member applies the committed entries in order.
 //!
-//! The state machine is a key-value store by default. For another one, implement [`StateMachine`];
-//! then [`Replicated`] is a protocol to check and deploy.
+//! The state machine is a key-value store by default. To replicate your own, implement
+//! [`StateMachine`] and wrap it in [`Replicated`], which is a protocol that you can check and
+//! deploy.
 //!
 //! - **Source.** Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm
 //!   (Extended Version)*, 2014, cited as §; Ongaro, *Consensus: Bridging Theory and Practice*,
@@ -17,15 +18,15 @@
 //!   - Replication: *committed entries survive* on a majority of disks. *match index is sound*: a
 //!     follower has all entries that its leader believes it to have. *only entries of its own term
 //!     are counted* when a leader commits. *a leader commits*: once a majority is up and the
-//!     network recovers, a leader is elected and commits its log, which all members that run
-//!     receive, also while members change. *logs converge on every fair run* in which elections
-//!     end.
+//!     network recovers, a leader is elected and commits its log, which all running members
+//!     receive, even during a membership change. *logs converge on every fair run* in which
+//!     elections end.
 //!   - Clients: *linearizable*: clients see one store, and each command takes effect once, however
-//!     often it is sent. It has no effect if its request id was used for another command or is
-//!     forgotten ([`crate::values::kv::Records`]).
+//!     often it is sent. A command has no effect if its request id was used for another command, or
+//!     if its session has been dropped ([`crate::values::kv::Records`]).
 //!   - Snapshots (§7): *stores match the log*: the store and its sessions equal the result of the
 //!     committed entries, applied one by one or installed at once. *the log outlasts a snapshot
-//!     transfer*: the leader keeps the entries that follow it, within a bound.
+//!     transfer*: the leader keeps the entries that follow the snapshot, up to a limit.
 //!   - Membership changes (§6; thesis chapter 4): *no second majority*: any two nodes that could be
 //!     elected have intersecting majorities.
 //!   - Leadership transfers (thesis §3.10): *a transfer ends*: after recovery, the leader has
@@ -38,50 +39,57 @@
 //!     bounds the bytes in flight* to each follower ([`Raft::window_bytes_max`]).
 //!   - Leases (thesis §6.4.1): *no other leader during a lease*: while a leader has a lease, no
 //!     other is elected.
-//!   - A [served member](server) has more. *each answer is due*: a call gets one answer, and a
-//!     membership change gets it only once it is committed. *a call has one entry*, however often
-//!     it is forwarded. *calls are refused for their reasons only*: see [`Refusal`]. *snapshots and
-//!     members match the log*. *memory stays within its limits* and *messages stay within their
-//!     limits*, which the settings give. *timers fit the role*. *each step sends what is due*: a
-//!     leader keeps its pipelines full, and sends nothing in vain. *impossible messages are
-//!     ignored*: those of strangers, and those that contradict themselves. Once faults end, *a
-//!     leader without a quorum steps down*, *a leader with a quorum stays*, *followers catch up
-//!     within a few heartbeats*, and in a cluster at rest *no call waits for a timer*.
-//!   - A served cluster *serves while a cut lasts*: if one link or one direction is down for good,
-//!     or one member is deaf, mute or cut off, a leader is elected and stays, and every member that
-//!     is connected to all possible leaders serves. *operators cannot stop the cluster*: the leader
-//!     refuses a change of the voters unless a majority of the new ones answers it after the call
-//!     ([`server::Poll`]), and gives up a transfer to a dead member.
+//!   - A [served member](server) (the form of Raft that is deployed) has further guarantees. *each
+//!     answer is due*: a call gets one answer, and a membership change is answered only once the
+//!     change is committed. *a call has one entry*, however often it is forwarded. *calls are
+//!     refused for their reasons only*: see [`Refusal`]. *snapshots and members match the log*.
+//!     *memory stays within its limits* and *messages stay within their limits*, where the settings
+//!     define the limits. *timers fit the role*. *each step sends what is due*: a leader keeps its
+//!     pipelines full, and sends no unnecessary message. *impossible messages are ignored*: these
+//!     are messages from unknown nodes, and messages that contradict themselves. Once faults end,
+//!     *a leader without a quorum steps down*, *a leader with a quorum stays*, *followers catch up
+//!     within a few heartbeats*, and in an idle cluster *no call waits for a timer*.
+//!   - A served cluster *serves while a cut lasts*: if one link or one direction is down
+//!     permanently, or one member is deaf, mute or cut off, a leader is elected and stays, and
+//!     every member that is connected to all possible leaders serves. *operators cannot stop the
+//!     cluster*: the leader refuses a change of the voters unless a majority of the new voters
+//!     answers the leader after the call ([`server::Poll`]), and gives up a transfer to a dead
+//!     member.
 //! - **Assumes.** Disks keep what they acknowledged; members crash and restart, but are not
-//!   Byzantine. Safety assumes nothing about the network or about time, except with
+//!   Byzantine. Safety assumes nothing about the network. Nor does it assume anything about time,
+//!   except with
 //!   [`Reads::Lease`]: a leader's clock may lag only as far as the configured drift, while a
 //!   follower's clock measures the shortest election timeout, and a lease timer must fire no later
-//!   than its delay allows. A process that is paused past its timers violates that. Liveness (*a
-//!   leader commits*, *a transfer ends*) needs timely messages. Without pre-votes, a cluster can
-//!   stop while one voter is down, if a learner has a later entry than the voter that has appended
-//!   its promotion. [`Raft`] without a server accepts a change even if the new voters that run are
-//!   no majority, and the cluster then stops. A cut that begins during a change must leave a
-//!   majority of the new voters connected, too.
-//! - **Leaves out.** Refusals of votes, which nobody uses: [`Message::Stale`] reports a higher
-//!   term. Addresses: a membership change names nodes, and the runtime knows where they are.
-//!   Incremental snapshots. Learners that request their own promotion. Relaying: a member whose
-//!   link to the leader is down serves no call, although another member could pass the call on.
+//!   than its delay allows. A process that is paused past its timers violates this assumption.
+//!   Liveness (*a leader commits*, *a transfer ends*) needs timely messages. Without pre-votes, a
+//!   cluster can stop while one voter is down, if a learner has a later entry than the voter that
+//!   has appended its promotion. [`Raft`] without a server accepts a change even if fewer than a
+//!   majority of the new voters are running, and the cluster then stops. A cut that begins during a
+//!   change must leave a majority of the new voters connected, too.
+//! - **Leaves out.** Messages that refuse a vote: their only use would be to report a higher term,
+//!   which [`Message::Stale`] does. Addresses: a membership change names nodes, and the runtime
+//!   knows where they are. Incremental snapshots. Learners that request their own promotion.
+//!   Relaying: a member whose link to the leader is down serves no call, although another member
+//!   could pass the call on.
 //! - **Limits of the check.** The worlds `raft/served-*` have the settings of
 //!   [`server::Server::new`], with smaller sizes. No search exhausts all features at once with
 //!   three members. Most of those worlds begin after the first commit, give a second term one
-//!   candidate, and leave quorum checks and often heartbeats to their recoveries. Snapshots,
-//!   membership changes, transfers, reads, leases and crashes all meet only in a cluster that grows
-//!   from one member to two. Five members with all of these but leases get random walks. Joint
-//!   consensus, which is not served, is never checked with leases. Lasting cuts begin in the states
-//!   of the small worlds `raft/served-cuts*`, and a leader counts as staying after one second. Only
+//!   candidate, and fire quorum checks, and often heartbeats, only in the recovery phase after
+//!   faults have ended. Snapshots, membership changes, transfers, reads, leases and crashes are
+//!   checked all together only in a cluster that grows from one member to two. Five members with
+//!   all of these features except leases are tested by random walks. Joint consensus, which is not
+//!   served, is never checked with leases. Lasting cuts begin in the states of the small worlds
+//!   `raft/served-cuts*`, and a leader counts as staying after one second. Only
 //!   `raft/served-window*` have a window in bytes, and only in `raft/served-backoff` do election
 //!   timeouts grow. No world has the nine messages in flight from which a leader collects entries
-//!   into batches. `tests/laws/raft_timing.rs` runs all three with the served sizes.
+//!   into batches. `tests/laws/raft_timing.rs` tests the window, the growing timeouts and the
+//!   batches with the sizes of a deployment.
 //!
 //! # What is stored, and what frees it
 //!
-//! The goal of *a leader commits*, in every world of a server, includes that nothing is left of any
-//! call, message or snapshot in progress. The bounds are part of *memory stays within its limits*.
+//! In every world of a server, *a leader commits* also requires that no state remains of any call,
+//! message or snapshot that was in progress. The bounds in the table are part of *memory stays
+//! within its limits*.
 //!
 //! | item | what frees or bounds it |
 //! |---|---|
@@ -150,38 +158,44 @@ pub const PENDING_MAX: usize = 1024;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Raft<A: Application = KeyValues> {
-    /// This node.
+    /// The id of this node.
     pub me: NodeId,
     /// The initial voters. If the membership may change, this node need not be one of them.
     pub members: NodeSet,
     /// Nodes that may join later.
     pub spares: NodeSet,
-    /// The start of an election.
+    /// Whether a node asks for pre-votes before it raises its term (thesis §9.6). Without them, a
+    /// node that returns from a partition deposes a healthy leader.
     pub elections: Elections,
-    /// The first entry of a term.
+    /// Whether a new leader appends a no-op. Without one, the entries of earlier terms are not
+    /// committed until a client sends a command.
     pub first_entry: FirstEntry,
-    /// The reaction of a leader that no majority answers.
+    /// Whether a leader steps down when no majority answers it (thesis §6.2).
     pub leadership: Leadership,
-    /// The way to read a key.
+    /// The method for linearizable reads: through the log, by a round of heartbeats, or by a lease.
     pub reads: Reads,
-    /// The largest number of entries in one message; not 0.
+    /// The maximum number of entries in one message. It must not be 0.
     pub batch_entries_max: u32,
-    /// The largest size of the entries, or snapshot pieces, in one message, in bytes. A single
-    /// larger one is sent alone.
+    /// The maximum total size of the entries, or snapshot pieces, in one message, in bytes. An
+    /// entry or piece that exceeds this size is sent in a message of its own.
     pub batch_bytes_max: u32,
-    /// Flow control of replication.
+    /// Whether the leader waits for each acknowledgement, or keeps several messages in flight.
     pub flow: Flow,
-    /// The size of the unanswered entries or snapshot chunks of one follower at which a pipelining
-    /// leader sends no more, in bytes; not 0. A follower receives about this much per round trip.
+    /// The number of bytes in flight to one follower, in entries or snapshot chunks, at which a
+    /// pipelining leader stops sending. It must not be 0. A follower receives about this much per
+    /// round trip.
     ///
-    /// A window also makes the leader avoid repeating messages, since they may be long and still
-    /// under way. [`NO_WINDOW`] turns off both, which suits messages that fit into a datagram.
+    /// With a window, the leader also avoids retransmitting messages, since they may be long and
+    /// still in flight. [`NO_WINDOW`] turns off both behaviours, which suits messages that fit into
+    /// a datagram.
     pub window_bytes_max: u32,
-    /// Log compaction.
+    /// The policy for taking snapshots and compacting the log.
     pub snapshots: Snapshots,
-    /// The number of clients whose sessions the store keeps at least. Must be equal at all members.
+    /// The store keeps the sessions of at least this many clients. The value must be the same at
+    /// all members, since it determines the content of the replicated state.
     pub clients_max: u32,
-    /// The number of commands in progress at which a leader refuses more; likewise of reads. Not 0.
+    /// The maximum number of commands in progress at the leader, which refuses further ones as
+    /// [`Refusal::Busy`]. The same limit applies separately to reads. It must not be 0.
     pub pending_max: usize,
     /// The permitted membership changes.
     pub changes: MemberChanges,
@@ -191,7 +205,7 @@ pub struct Raft<A: Application = KeyValues> {
     /// failed since the last entry of the log. With 0, no leader is elected if a round trip and two
     /// flushes take longer than twice [`Timeouts::election_ms`].
     pub election_doublings_max: u8,
-    /// The type of the replicated state: write `PhantomData`.
+    /// Marks the type of the replicated state. Set this field to `PhantomData`.
     pub application: PhantomData<A>,
 }
 
@@ -199,9 +213,9 @@ pub struct Raft<A: Application = KeyValues> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum Call<A: Application = KeyValues> {
-    /// Execute a command once.
+    /// Execute a command. The command takes effect at most once, however often it is retried.
     Command {
-        /// Chosen by the caller.
+        /// The id that the answering event repeats.
         call_id: CallId,
         /// Identifies the command. A client that retries sends the same id.
         request_id: RequestId,
@@ -210,23 +224,23 @@ pub enum Call<A: Application = KeyValues> {
     },
     /// Read without a log entry. Refused with [`Reads::Log`].
     Read {
-        /// Chosen by the caller.
+        /// The id that the answering event repeats.
         call_id: CallId,
-        /// The query: of the key-value store, a key.
+        /// The query. For the key-value store, this is a key.
         key: A::Query,
     },
     /// Change the membership.
     Members {
-        /// Chosen by the caller.
+        /// The id that the answering event repeats.
         call_id: CallId,
-        /// The change.
+        /// The requested change.
         change: MemberChange,
     },
     /// Transfer the leadership.
     Transfer {
-        /// Chosen by the caller.
+        /// The id that the answering event repeats.
         call_id: CallId,
-        /// The next leader.
+        /// The voter that is to become leader.
         to: NodeId,
     },
 }
@@ -243,9 +257,10 @@ pub enum Timer {
     Quorum,
     /// The leader gives up a transfer of its leadership.
     Transfer,
-    /// The lease that this round brought, or could still bring, expires.
+    /// Ends the lease that this round of heartbeats granted, or could still grant.
     Lease(u64),
-    /// Replaces [`Timer::Election`] after failed elections. Its delay is doubled so many times.
+    /// Replaces [`Timer::Election`] after failed elections. The field is the number of times that
+    /// the election timeout is doubled.
     LongElection(u8),
 }
 
@@ -269,7 +284,7 @@ pub enum Event<A: Application = KeyValues> {
     Decided {
         /// The leader's term.
         term: Term,
-        /// The entry. All before it are committed, too.
+        /// The committed entry. All entries before it are committed too.
         position: Position,
     },
     /// This node applied a committed entry.
@@ -288,38 +303,38 @@ pub enum Event<A: Application = KeyValues> {
     },
     /// The leader obtained or extended a lease.
     Leased {
-        /// The round that brought it.
+        /// The round of heartbeats that granted the lease.
         round: u64,
     },
     /// The leader's lease ended.
     LeaseEnded {
-        /// The round that had brought it.
+        /// The round of heartbeats that had granted the lease.
         round: u64,
     },
     /// A call to transfer the leadership returned.
     Transferred {
-        /// The call.
+        /// The id of the call that this event answers.
         call_id: CallId,
-        /// The result.
+        /// Whether this node gave up the leadership, or the transfer timed out.
         outcome: Outcome,
     },
     /// A command, read or membership change returned.
     Replied {
-        /// The call.
+        /// The id of the call that this event answers.
         call_id: CallId,
         /// The reply of the store.
         reply: A::Reply,
     },
     /// This node lost its leadership during the call. The command may or may not take effect.
     Abandoned {
-        /// The call.
+        /// The id of the call that this event answers.
         call_id: CallId,
     },
     /// The call was refused, and will have no effect.
     Refused {
-        /// The call.
+        /// The id of the call that this event answers.
         call_id: CallId,
-        /// The reason.
+        /// The reason for the refusal.
         refusal: Refusal,
     },
 }
@@ -342,16 +357,16 @@ pub enum Refusal {
     /// The leader has not committed an entry of its own term yet, which a membership change
     /// requires.
     NoCommitInTerm,
-    /// The request does not fit the membership: an unknown node, one that is a member already or is
-    /// not, a learner that lacks committed entries, a membership without voters, or the wrong kind
-    /// of change for this cluster.
+    /// The request does not fit the current membership. For example, it names an unknown node, adds
+    /// a member or removes a non-member, promotes a learner that lacks committed entries, or would
+    /// leave no voter. A kind of change that [`Raft::changes`] does not permit is invalid too.
     Invalid,
-    /// Too few of the voters that the change would leave have answered the leader, so the cluster
-    /// would stop. Only a [served member](server::Poll) checks this.
+    /// Too few of the new voters have answered the leader, so the change would stop the cluster.
+    /// Only a [served member](server::Poll) checks this.
     NoQuorumAfterChange {
         /// The voters after the change.
         voters: NodeSet,
-        /// The voters among them that did not answer.
+        /// The new voters that did not answer.
         silent: NodeSet,
     },
 }
@@ -370,11 +385,12 @@ pub struct Volatile<A: Application = KeyValues> {
     pub members: CurrentMembership,
     /// The snapshot that is being received.
     pub receiving: Option<Box<Receiving<A>>>,
-    /// True while a leader may hold a lease that relies on this node: it votes for nobody until its
-    /// election timer fires. True after a restart, because the promise may precede the crash.
-    /// Always false without leases.
+    /// True while a leader may hold a lease that relies on this node. The node then votes for
+    /// nobody until its election timer fires. The flag is true after a restart, because the node
+    /// may have made a promise before the crash. Without leases, it is always false.
     pub promised: bool,
-    /// The number of doublings of the election timer that is set: see [`Timer::election`].
+    /// The number of times that the timeout of the current election timer is doubled: see
+    /// [`Timer::election`].
     pub doublings: u8,
 }
 
@@ -414,13 +430,13 @@ pub struct Leader<A: Application = KeyValues> {
     /// The number of quorum checks that may still fail before the first one passes. A leader whose
     /// election needed a longer timeout has to wait as long for the first answers to its entries.
     pub grace_checks: u32,
-    /// Calls that wait until the entry at this index is applied.
+    /// The ids of the unanswered calls, by the index of the entry whose application answers them.
     pub waiting: Map<Index, u64>,
     /// Reads in progress, oldest first.
     pub reads: Vec<Read<A>>,
     /// The number of the latest round of heartbeats.
     pub round: u64,
-    /// The members that answered that round.
+    /// The members that have answered the latest round.
     pub confirmed: NodeSet,
     /// The lease that allows reads without a round.
     pub lease: Lease,
@@ -442,11 +458,11 @@ pub struct Progress<A: Application = KeyValues> {
     pub in_flight: Vec<InFlight>,
     /// The snapshot to send before any entry.
     pub sending: Option<Box<Sending<A>>>,
-    /// True from the first answer to a snapshot until the follower lacks recent entries only. The
-    /// log waits for it.
+    /// True from the follower's first answer to a snapshot until it lacks only recent entries.
+    /// Meanwhile, compaction keeps the entries that the follower needs, up to `kept_max`.
     pub is_catching_up: bool,
-    /// The round in which the follower was added. Its answers to earlier ones may be about another
-    /// disk.
+    /// The round of heartbeats in which the follower was added. Its answers to earlier rounds are
+    /// ignored, because they may describe a disk that has since been replaced.
     pub first_round: u64,
 }
 
@@ -490,6 +506,7 @@ impl<A: Application> Machine for Raft<A> {
             store: snapshot.store.clone(),
             members: self.members_at(durable, durable.log.last().index),
             receiving: None,
+            // A promise not to vote is not durable, so assume that one was made before the crash.
             promised: self.reads.by_lease(),
             doublings: 0,
         }
@@ -515,8 +532,8 @@ impl<A: Application> Machine for Raft<A> {
         message: Message<A>,
         out: &mut Outbox<Self>,
     ) {
-        // Only members and possible members take part. Their own configurations do not matter,
-        // because they may be older than the sender's: thesis §4.1.
+        // Only the initial members and the spares take part. The receiver's current membership is
+        // not consulted, because it may be older than the sender's (thesis §4.1).
         if !self.members.union(self.spares).contains(from)
             || from == self.me
             || precedes_joining(state, from, &message)
@@ -572,6 +589,7 @@ impl<A: Application> Machine for Raft<A> {
                 round,
             } => self.on_received(state, from, term, (position, offset), round, out),
             Message::TimeoutNow { term } => self.on_timeout_now(state, from, term, out),
+            // Only a `Server` sends these messages, and it handles them before Raft sees them.
             Message::Forward(_) | Message::Answer(..) => {}
         }
     }
@@ -600,7 +618,8 @@ impl<A: Application> Machine for Raft<A> {
                 spread(timeouts.election_ms.saturating_mul(factor), 100)
             }
             Timer::Transfer => spread(timeouts.transfer_ms, 100),
-            // Must not fire later, or the leader reads by an expired lease.
+            // This timer must not fire late, or the leader would serve reads under an expired
+            // lease.
             Timer::Lease(_) => {
                 let most = self.reads.lease_ms(timeouts.election_ms);
                 milliseconds(most.saturating_sub(1))..milliseconds(most)
@@ -641,7 +660,7 @@ impl<A: Application> Machine for Raft<A> {
     }
 }
 
-/// True if a follower answers a message from before this leader added it.
+/// True if `message` is a follower's reply to a round from before this leader added the follower.
 fn precedes_joining<A: Application>(
     state: &State<Raft<A>>,
     from: NodeId,
@@ -660,7 +679,8 @@ fn precedes_joining<A: Application>(
 }
 
 impl<A: Application> Raft<A> {
-    /// A member with the settings of a deployment, which takes a snapshot after this many entries.
+    /// Returns a member with the settings of a deployment, which takes a snapshot every
+    /// `snapshot_entries` entries.
     ///
     /// Its batches fit into a datagram and its timeouts are fixed, which suits a local network.
     /// [`Raft::for_slow_links`] adds a window and growing election timeouts.
@@ -674,7 +694,8 @@ impl<A: Application> Raft<A> {
             leadership: Leadership::CheckQuorum,
             reads: Reads::ReadIndex,
             batch_entries_max: 256,
-            // A datagram has 1,200, of which frame and other fields take less than 120.
+            // A datagram has 1,200 bytes, of which the frame and the other fields take less
+            // than 120.
             batch_bytes_max: 1080,
             flow: Flow::Pipelined { messages_max: 8 },
             window_bytes_max: NO_WINDOW,
@@ -713,7 +734,8 @@ impl<A: Application> Raft<A> {
         self
     }
 
-    /// Explains what to change if the timeouts contradict each other or the lease.
+    /// Returns advice on what to change if the timeouts contradict each other or the lease, and
+    /// `None` if they are consistent.
     pub fn timeouts_conflict(&self) -> Option<&'static str> {
         if self.reads.by_lease() && self.reads.lease_ms(self.timeouts.election_ms) == 0 {
             return Some("`lease_drift_ms` must be less than `election_ms`, or no lease is left");
@@ -721,7 +743,7 @@ impl<A: Application> Raft<A> {
         self.timeouts.conflict()
     }
 
-    /// The other members.
+    /// Returns all voters and learners except this node.
     fn others(&self, state: &State<Self>) -> NodeSet {
         let mut others = state.volatile.members.membership.everyone();
         others.remove(self.me);
@@ -732,6 +754,7 @@ impl<A: Application> Raft<A> {
     fn adopt_term(&self, state: &mut State<Self>, term: Term, out: &mut Outbox<Self>) {
         if state.durable.term < term {
             state.durable.term = term;
+            // A vote belongs to one term, so the node may vote again in the new term.
             state.durable.vote = None;
             self.become_follower(state, None, out);
         }
@@ -781,6 +804,7 @@ impl<A: Application> Raft<A> {
         leader: Option<NodeId>,
         out: &mut Outbox<Self>,
     ) {
+        // The leader is remembered only in order to refuse pre-votes.
         let leader = match self.elections {
             Elections::Direct => None,
             Elections::PreVote => leader,
@@ -789,6 +813,7 @@ impl<A: Application> Raft<A> {
         match before {
             Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {}
             Role::Leader(mut was_leader) => {
+                // A later leader may still commit these entries, so the calls are not refused.
                 for call_id in was_leader.waiting.values() {
                     out.emit(Event::Abandoned { call_id: *call_id });
                 }

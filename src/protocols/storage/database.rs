@@ -152,13 +152,14 @@ pub struct Database {
     pub me: NodeId,
     /// Placement of keys on nodes.
     pub placement: Placement,
-    /// Nodes of this node's data centre, for [`Level::LocalQuorum`].
+    /// The nodes in this node's data centre. Only their answers count for [`Level::LocalQuorum`].
     pub nearby: NodeSet,
     /// Resolution of concurrent writes.
     pub conflicts: Conflicts,
-    /// Repair of stale replicas by reads.
+    /// Whether a read writes its result back to stale replicas before it returns.
     pub read_repair: ReadRepair,
-    /// Writes kept for replicas that have not acknowledged them.
+    /// Whether a coordinator keeps writes for replicas that have not acknowledged them (hinted
+    /// handoff).
     pub hints: Hints,
     /// Strict or sloppy quorums for writes.
     pub quorum_mode: QuorumMode,
@@ -376,7 +377,7 @@ pub enum QuorumMode {
 /// Collection of tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Tombstones {
-    /// Tombstones stay for ever.
+    /// Tombstones are kept forever.
     Kept,
     /// Tombstones are removed once all replicas of their keys are fenced and equal.
     Collected,
@@ -591,7 +592,7 @@ pub enum Task {
     Read {
         /// Key to read.
         key: Key,
-        /// Oldest result that the session accepts.
+        /// The versions that the session has seen. The read must not return anything older.
         seen: Seen,
         /// Replicas that answered.
         answered: NodeSet,

@@ -675,7 +675,7 @@ impl Store {
             vote,
             records,
         } = &state.durable;
-        // No record is of a later term than the promised one.
+        // No record has a later term than the one that this member has promised.
         looked_at.all(|record| record.term <= *term)
             && match &state.volatile.role {
                 Role::Follower { .. } => true,

@@ -9,7 +9,8 @@ use core::ops::Deref;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Any bytes. Those that are UTF-8 are printed and encoded like a `String`.
+/// An immutable byte string. A byte string that is valid UTF-8 is printed and encoded like a
+/// `String`.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bytes(Arc<[u8]>);
 
@@ -19,7 +20,8 @@ impl Bytes {
         str::from_utf8(self).ok()
     }
 
-    /// The number that the bytes spell, without a plus sign or leading zeros.
+    /// Parses the bytes as a decimal integer. Returns `None` unless they are in canonical form,
+    /// without a plus sign or leading zeros.
     pub fn number(&self) -> Option<i64> {
         let is_plain = matches!(**self, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
         (is_plain && self.len() <= 20).then(|| self.text()?.parse().ok())?
@@ -77,7 +79,8 @@ impl<'de> Deserialize<'de> for Bytes {
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(AnyBytes)
         } else {
-            // Not `deserialize_bytes`, for which a journal would have to keep a whole record.
+            // With `deserialize_bytes`, the journal's decoder would have to hold a whole record in
+            // memory.
             deserializer.deserialize_byte_buf(AnyBytes)
         }
     }

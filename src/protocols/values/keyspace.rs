@@ -1,41 +1,47 @@
 //! # The keyspace
 //!
-//! The state machine that deployed Raft and PBFT replicate: byte strings under keys, with
-//! transactions, watches and deadlines. It reads no clock. Time arrives in the log, with each
-//! batch, and a key has expired once a logged batch is later than its deadline. So replicas
-//! agree, and a slow clock brings no key back. Expired keys vanish at once, but their memory is
-//! freed in slices: see [`Backlog`]. The [quota](Keyspace::quota) is set through the log too, so
-//! all replicas refuse the same writes.
+//! The state machine that deployed Raft and PBFT replicate: a map of byte strings, with
+//! transactions, watches and expiry in the style of Redis.
+//!
+//! The keyspace reads no clock. Each batch in the log carries a time, and a key has expired once a
+//! logged batch is later than the key's *deadline*. So all replicas agree on which keys exist, and
+//! a slow clock cannot bring a key back. Expired keys become invisible at once, but their memory is
+//! freed a few keys at a time: see [`Backlog`]. The [quota](Keyspace::quota) is set through the log
+//! too, so all replicas refuse the same writes.
+//!
+//! A *watch* gives a key a number, its *stamp*, which the key loses at its next write. A later
+//! transaction can require that the key still has that stamp. The whole state is stored as *rows*,
+//! which are pairs of byte strings: one row for each key, and further rows for deadlines, stamps
+//! and other bookkeeping.
 //!
 //! - **Source.** The Redis documentation: *Transactions*, and the commands on strings and keys.
-//! - **Guarantees.** *linearizable*: each transaction takes effect whole and once, at whichever
-//!   member it arrives, and only if no key that it watches was written since. *every call returns*
-//!   once faults end. *committed entries are durable*. With clocks that differ by at most ε, and a
-//!   time to live T: *no key expires early*, before T − ε after its write was sent; and *no key
-//!   outlives its deadline*, for a command sent more than T + ε after the write was answered.
-//!   *expired keys stay expired*, whatever the clocks. Each replica behaves as a plain ordered map
-//!   with the semantics of Redis, within its
-//!   [`Limits`]: *replies are as specified*, also to retries, and *contents are as specified*, with
-//!   no row left over. *sizes bound encodings*: no operation or reply is longer than its reported
-//!   size allows. *no watch ends early*: a transaction whose watched key was not written aborts
-//!   only after [`Limits::watches_max`] watches that are newer than its own, or when stamps exceed
-//!   [`Limits::watch_bytes_max`].
-//! - **Assumes.** That bound, for all members that take commands, and no clock that steps by more.
-//!   The server enforces such a bound by [comparing clocks](super::wall_clock):
-//!   *one wrong clock stamps nothing*, *members with right clocks serve, and no others*, and with
-//!   PBFT *no time from the future is executed*.
-//! - **Leaves out.** Other types than strings. Eviction. Noticing that keys have expired walks
-//!   once over their index, and a flush frees all keys in one step: both take time in proportion to
-//!   the keys, but far less than removing them one by one.
+//! - **Guarantees.** *linearizable*: each transaction takes effect atomically and at most once, at
+//!   whichever member it arrives, and only if no key that it watches was written since. *every call
+//!   returns* once faults end. *committed entries are durable*. With clocks that differ by at most
+//!   ε, and a time to live T: *no key expires early*, before T − ε after its write was sent; and
+//!   *no key outlives its deadline*, for a command sent more than T + ε after the write was
+//!   answered. *expired keys stay expired*, whatever the clocks. Each replica behaves as a plain
+//!   ordered map with the semantics of Redis, within the keyspace's
+//!   [`Limits`]: *replies are as specified*, including the replies to retries, and *contents are as
+//!   specified*, with no row left over. *sizes bound encodings*: no operation or reply is longer
+//!   than its reported size allows. *no watch ends early*: a transaction whose watched key was not
+//!   written aborts only after [`Limits::watches_max`] watches that are newer than its own, or when
+//!   stamps exceed [`Limits::watch_bytes_max`].
+//! - **Assumes.** The clocks of all members that accept commands differ by at most ε, and no clock
+//!   jumps by more than ε. The server enforces such a bound by [comparing
+//!   clocks](super::wall_clock): *one wrong clock stamps nothing*, *members with right clocks
+//!   serve, and no others*, and with PBFT *no time from the future is executed*.
+//! - **Leaves out.** Data types other than strings. Eviction. A constant bound on the work of one
+//!   step: counting newly expired keys walks over their index, and a flush frees all keys at once.
+//!   Both take time in proportion to the number of keys, though far less than removing the keys one
+//!   by one.
 //! - **Limits of the check.** Every action, condition and expiry runs on one replica without
 //!   consensus, in all short sequences from a fixed list of commands. The [`Limits`] are reached
-//!   only there, scaled down. Through Raft run a few scripts, and through PBFT only gets,
-//!   increments and watches. The work of matching a pattern is checked only roughly.
-//!   The quota, flushes and packed rows run only on one replica. That a leader submits its
-//!   [chores](Keyspace::chore) is tested on real members, and in no world.
-//!   The
-//!   specification is our reading of Redis; `tests/clients/run.sh` compares most commands with a
-//!   real Redis server.
+//!   only there, scaled down. Only a few scripts run through Raft, and only gets, increments and
+//!   watches run through PBFT. The work of matching a pattern is checked only roughly. The quota,
+//!   flushes and packed rows run only on one replica. The submission of [chores](Keyspace::chore)
+//!   by a leader is tested on real members, but in no world. The specification is our reading of
+//!   Redis; `tests/clients/run.sh` compares most commands with a real Redis server.
 //!
 //! # What is stored, and what frees it
 //!
@@ -74,35 +80,38 @@ pub use rows::Packing;
 pub const EXPIRED_MAX: usize = 1024;
 /// The deployed [`Limits::watches_max`].
 pub const WATCHES_MAX: u64 = 65_536;
-/// The quota until the log sets another, in bytes. That of etcd is the same.
+/// The quota that applies until a log entry sets another, in bytes. etcd has the same default.
 pub const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 
 /// The bounds on the work and the memory of a keyspace. Replicas with different limits diverge, so
-/// every deployment has [`Limits::DEPLOYED`]. The model scales them down.
+/// every deployment has [`Limits::DEPLOYED`]. The models scale them down.
 ///
-/// A transaction *costs* 2, and the [size](super::transaction::Outcome::bytes) of each outcome, and
-/// 1 for every 64 bytes of the result of an append, and the work of matching patterns. A scan also
-/// costs 1 for each expired key that it skips, and a flush 16 for each watched key.
+/// The *cost* of a transaction measures its work. The cost is the sum of 2, the
+/// [size](super::transaction::Outcome::bytes) of each outcome, 1 for every 64 bytes of the result
+/// of an append, and the work of matching patterns. A scan also costs 1 for each expired key that
+/// it skips, and a flush costs 16 for each watched key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limits {
-    /// The number of expired keys that one batch removes, besides those that it names.
+    /// The maximum number of expired keys that one batch removes, not counting expired keys that
+    /// its own steps name.
     pub expired_max: usize,
-    /// The number of watches after a key's latest one at which the key loses its stamp, as if it
-    /// had been written; not 0. Consecutive watches of one key count once.
+    /// A key loses its stamp, as if it had been written, once this many watches have followed its
+    /// latest watch. Consecutive watches of one key count once. It must not be 0.
     pub watches_max: u64,
-    /// The [size of all stamps](Usage::watch_bytes) above which the oldest are lost in the same
-    /// way.
+    /// The maximum [size of all stamps](Usage::watch_bytes). Above this size, the keys with the
+    /// oldest watches lose their stamps.
     pub watch_bytes_max: u64,
-    /// The [size of the data](Usage::data_bytes) beyond which even a deadline is refused, whatever
-    /// the quota. A snapshot with its replies has to fit one record of the journal, which is 4 GiB.
+    /// The hard limit on the [size of the data](Usage::data_bytes), whatever the quota. Beyond it,
+    /// even setting a deadline is refused. The limit exists because a snapshot, with its replies,
+    /// must fit in one journal record of at most 4 GiB.
     pub ceiling_bytes: u64,
-    /// The longest value, in bytes.
+    /// The maximum length of a value, in bytes.
     pub value_bytes_max: usize,
     /// The cost above which a transaction is aborted. Any single write must cost less.
     pub transaction_cost_max: usize,
-    /// The cost from which a batch begins no further transaction.
+    /// Once a batch has reached this cost, it begins no further transaction.
     pub batch_cost_max: usize,
-    /// The sizes by which rows share entries of the map.
+    /// The thresholds for packing several rows into one entry of the underlying map.
     pub packing: Packing,
 }
 
@@ -123,17 +132,18 @@ impl Limits {
     };
 }
 
-/// The bytes that a keyspace holds. They are counted from its content, so all replicas agree.
+/// The memory use of a keyspace, in bytes. The numbers are computed from the content, not measured,
+/// so all replicas agree on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Usage {
-    /// The bytes of keys, values and deadlines, also of expired keys that wait for their removal.
-    /// A key counts as its own length, that of its value, and 16; 2 more if it begins with 0xff.
-    /// A deadline counts as twice the length of its key, and 52.
+    /// The size of all keys, values and deadlines, including expired keys that have not been
+    /// removed yet. A key counts as its length, plus the length of its value, plus 16, plus 2 if
+    /// the key begins with 0xff. A deadline counts as twice the length of its key, plus 52.
     pub data_bytes: u64,
-    /// The bytes of the long replies that sessions remember, up to their share of the quota.
+    /// The size of the long replies that sessions remember, capped at their share of the quota.
     pub reply_bytes: u64,
-    /// The bytes of stamps, which are outside the quota. A stamp counts as a deadline does, and 8
-    /// more once its watch was renewed.
+    /// The size of all stamps, which does not count towards the quota. A stamp counts as much as a
+    /// deadline, plus 8 once its key has been watched again.
     pub watch_bytes: u64,
 }
 
@@ -145,36 +155,40 @@ impl Usage {
     }
 }
 
-/// The bytes of a key's deadline: two rows, each with a table's prefix, a number and the key.
+/// Returns the size of a key's deadline, in bytes. A deadline takes two rows, each with a two-byte
+/// table prefix, an eight-byte number and the key.
 fn deadline_bytes(key: &[u8]) -> u64 {
     2 * (ROW_BYTES + 10 + key.len() as u64)
 }
 
-/// The keys that have expired, and wait for their removal. No command sees them.
+/// The keys that have expired but have not been removed yet. No command sees them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Backlog {
-    /// The number of these keys.
+    /// The number of such keys.
     pub keys: u64,
-    /// The time that their deadlines precede; 0 without a backlog. A batch with an earlier time
-    /// runs at this one, or a slow clock would bring the keys back.
+    /// The keys with a deadline before this time have expired. It is 0 if there is no backlog. A
+    /// batch with an earlier time runs at this time instead, so that a slow clock cannot bring the
+    /// keys back.
     pub time: u64,
 }
 
-/// Keys and values, followed by the rows of some tables. Journals, snapshots and pages need to know
-/// only one map, [`Keyspace::rows`].
+/// The replicated keys and values, with their deadlines and watches. Everything is stored in one
+/// map, [`Keyspace::rows`], so journals, snapshots and state transfers need to handle only that
+/// map.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Keyspace {
     rows: Rows,
 }
 
-/// A key that takes memory.
+/// A stored key with its value. The key may have expired.
 struct Stored<'a> {
     key: &'a [u8],
     value: Value<'a>,
     is_expired: bool,
 }
 
-/// The row that holds the value of a key.
+/// Returns the name of the row that holds a key's value. A key that begins with [`ESCAPE`] is
+/// escaped, so that it cannot be mistaken for a row of a table.
 fn row(key: &Bytes) -> Bytes {
     if key.first() == Some(&ESCAPE) {
         Table::Escaped.row(key)
@@ -184,8 +198,9 @@ fn row(key: &Bytes) -> Bytes {
 }
 
 impl Keyspace {
-    /// The value of a key.
+    /// Returns the value of a key, or `None` if the key is absent or has expired.
     pub fn get(&self, key: &Bytes) -> Option<Bytes> {
+        // `deadline` hides an expired deadline, so the two differ only for an expired key.
         let is_expired = self.stored_deadline(key) != self.deadline(key);
         self.stored_value(key).filter(|_| !is_expired)
     }
@@ -203,7 +218,7 @@ impl Keyspace {
         Some(split_number(rest).map_or(latest, |(first, _)| first))
     }
 
-    /// The number of keys.
+    /// The number of keys that have not expired.
     pub fn count(&self) -> u64 {
         self.rows.totals().keys.saturating_sub(self.backlog().keys)
     }
@@ -230,13 +245,14 @@ impl Keyspace {
         numbers.and_then(decode).unwrap_or_default()
     }
 
-    /// The bytes beyond which no write may take the sum of data and replies: see [`Usage`].
+    /// The limit on the total size of the data and the remembered replies, in bytes: see [`Usage`].
+    /// A write that would grow the keyspace beyond it is refused.
     pub fn quota(&self) -> u64 {
         let quota = self.rows.number(&Table::Quota.row(&[]));
         quota.unwrap_or(QUOTA_BYTES_DEFAULT)
     }
 
-    /// The bytes that the keyspace holds.
+    /// Returns the current memory use.
     pub fn usage(&self) -> Usage {
         let totals = self.rows.totals();
         Usage {
@@ -246,8 +262,9 @@ impl Keyspace {
         }
     }
 
-    /// The step that a member should put into the log on its own, if its clock shows `now` and its
-    /// settings ask for this quota.
+    /// Returns the maintenance step, if any, that a member should submit without a client's
+    /// request: setting the quota, or removing expired keys. `now` is the member's clock, and
+    /// `quota` is the quota in its settings.
     pub fn chore(&self, now: u64, quota: u64) -> Option<Step> {
         let action = if self.quota() != quota {
             Action::SetQuota(quota)
@@ -259,12 +276,14 @@ impl Keyspace {
         Some((Bytes::default(), action))
     }
 
-    /// The whole state as one map, for those who store or transfer it. An entry may hold many keys.
+    /// Returns the whole state as one map, to be stored or transferred. One entry of the map may
+    /// hold many keys.
     pub fn rows(&self) -> &Map<Bytes, Bytes> {
         self.rows.entries()
     }
 
-    /// Sets or removes an entry of [`Keyspace::rows`], in order to restore another keyspace.
+    /// Sets or removes an entry of [`Keyspace::rows`]. Use this to rebuild a keyspace from its
+    /// stored or transferred entries.
     pub fn restore_row(&mut self, name: &Bytes, content: Option<Bytes>) {
         self.rows.set_entry(name, content);
     }
@@ -274,13 +293,13 @@ impl Keyspace {
         self.clone().execute(operation)
     }
 
-    /// Executes an operation. Only batches know of time: any other write removes the key's
+    /// Executes an operation. Only batches can set deadlines: any other write removes the key's
     /// deadline.
     pub fn execute(&mut self, operation: &Operation) -> Reply {
         self.execute_within(operation, &Limits::DEPLOYED)
     }
 
-    /// As [`Keyspace::execute`], with other limits.
+    /// Like [`Keyspace::execute`], but with the given limits.
     pub fn execute_within(&mut self, operation: &Operation, limits: &Limits) -> Reply {
         Execution::new(self, limits).execute(operation)
     }
@@ -290,17 +309,17 @@ impl Keyspace {
         totals.key_bytes.saturating_add(totals.deadline_bytes)
     }
 
-    /// The part of the quota that replies leave to the data.
+    /// Returns the part of the quota that is not taken by remembered replies.
     fn data_bytes_max(&self) -> u64 {
         self.quota() - self.usage().reply_bytes
     }
 
-    /// The value of a key, even if that has expired.
+    /// Returns the value of a key, even if the key has expired.
     fn stored_value(&self, key: &Bytes) -> Option<Bytes> {
         self.rows.get(&row(key)).map(Value::to_bytes)
     }
 
-    /// The deadline of a key, even if that has expired.
+    /// Returns the deadline of a key, even if the key has expired.
     fn stored_deadline(&self, key: &[u8]) -> Option<u64> {
         let has_any = 0 < self.rows.totals().deadline_bytes;
         has_any.then(|| self.rows.number(&Table::Deadlines.row(key)))?
@@ -309,7 +328,7 @@ impl Keyspace {
     /// The keys from `first` on, in order, including the expired ones.
     fn stored_from(&self, first: &Bytes) -> impl Iterator<Item = Stored<'_>> + use<'_> {
         let expired_below = self.backlog().time;
-        // Deadlines are in the order of their keys, so walking both spares a lookup for each key.
+        // Deadlines are sorted by key too, so walking both in step saves a lookup for each key.
         let mut deadlines = self
             .rows
             .range(Table::Deadlines.rows_from(first))
@@ -327,7 +346,7 @@ impl Keyspace {
         })
     }
 
-    /// The rows of the index for the deadlines in a range, the earliest first.
+    /// Returns the rows of the deadline index whose deadlines are in `times`, earliest first.
     fn expiring(&self, times: Range<u64>) -> impl Iterator<Item = &[u8]> {
         let bound = |time: u64| Table::ByDeadline.row(&time.to_be_bytes());
         let has_any = 0 < self.rows.totals().deadline_bytes;

@@ -16,72 +16,76 @@ mod records;
 
 pub use records::{Record, Records, Seen};
 
-/// Limit on the clients whose last command a store remembers; they take some ten megabytes.
+/// The maximum number of clients whose last command a deployed store remembers. That many records
+/// take about ten megabytes.
 pub const CLIENTS_MAX: u32 = 65_536;
 
-/// Identifies one command of one client. A retry carries the same request id, through whichever
-/// member.
+/// Identifies one command of one client. A retry carries the same request id, whichever member it
+/// is sent to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {
-    /// The client.
+    /// The id of the client that issued the command.
     pub client: u64,
-    /// Sequence number of the command. A client has one command under way at a time.
+    /// The sequence number of the command among those of its client. A client has only one command
+    /// in progress at a time.
     pub serial: u64,
-    /// Logical time of the store when the client chose this id, as some replica reported it.
-    /// [`Records`] compares it with what has expired, to tell a new command from a forgotten one.
+    /// The logical time of the store when the client chose this id, as reported by any replica.
+    /// [`Records`] compares it with the time up to which records have expired, to distinguish a new
+    /// command from a forgotten one.
     pub since: u64,
 }
 
-/// Hash of an operation. Two different operations collide with probability 2^-64; a client that
-/// provokes a collision harms only itself, as its request ids are its own.
+/// The hash of an operation. Two different operations collide with probability 2^-64. A client that
+/// provokes a collision harms only itself, because digests are compared only within one request id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Digest(pub u64);
 
-/// A command on one key, or a batch. Deterministic: equal stores become equal stores.
+/// A command on one key, or a batch of transactions. Execution is deterministic: the same operation
+/// turns equal stores into equal stores.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Operation {
     /// Reads the value.
     Get {
-        /// The key.
+        /// The key to read.
         key: String,
     },
     /// Writes the value.
     Put {
-        /// The key.
+        /// The key to write.
         key: String,
-        /// The value.
+        /// The new value.
         value: String,
     },
     /// Deletes the key.
     Delete {
-        /// The key.
+        /// The key to delete.
         key: String,
     },
     /// Writes `new` if the current value is `expected`.
     CompareAndSwap {
-        /// The key.
+        /// The key to compare and write.
         key: String,
-        /// Required value; `None` requires an absent key.
+        /// The value that the key must have; `None` requires an absent key.
         expected: Option<String>,
         /// The new value.
         new: String,
     },
     /// Adds to the value as a number; an absent key counts as 0.
     Increment {
-        /// The key.
+        /// The key whose value is a decimal number.
         key: String,
-        /// Summand.
+        /// The amount to add, which may be negative.
         by: i64,
     },
-    /// Transactions, which only a [keyspace](super::keyspace) executes. To other stores they are a
-    /// mismatch.
+    /// A batch of transactions, which only a [keyspace](super::keyspace) executes. Applied to a
+    /// single value, it changes nothing and gives [`Reply::Mismatched`].
     Batch(Batch),
 }
 
 /// Result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Reply {
-    /// Success.
+    /// The write took effect.
     Done,
     /// Value of the key, `None` if absent. For an increment, the new value.
     Value(Option<String>),
@@ -127,8 +131,9 @@ impl Operation {
         )
     }
 
-    /// The write on one key that a batch amounts to, if any. Either counts as a retry of the other,
-    /// so that request ids outlast a move to another protocol.
+    /// Returns the single-key write that is equivalent to this batch, if there is one. The two
+    /// forms have the same [digest](Self::digest), so either counts as a retry of the other.
+    /// Request ids thus remain valid when the data moves to another protocol.
     pub fn single(&self) -> Option<Self> {
         let Self::Batch(batch) = self else {
             return None;
@@ -175,7 +180,7 @@ impl Operation {
         }
     }
 
-    /// Maps the current value to the next one, and to the reply.
+    /// Applies the operation to a key's current value. Returns the key's new value and the reply.
     pub fn apply(&self, value: Option<&String>) -> (Option<String>, Reply) {
         match self {
             Self::Get { .. } => (value.cloned(), Reply::Value(value.cloned())),
@@ -199,7 +204,8 @@ impl Operation {
         }
     }
 
-    /// Hashes kind, key and values, but not the time of a batch: a retry has a later one.
+    /// Hashes the kind of operation, its key and its values. The time of a batch is left out,
+    /// because a retry carries a later time.
     pub fn digest(&self) -> Digest {
         let (kind, parts) = match self {
             Self::Batch(batch) => {

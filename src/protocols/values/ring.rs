@@ -310,7 +310,7 @@ impl Ring {
     ///
     /// # Errors
     ///
-    /// If the node is a member already, or its id or tokens are invalid.
+    /// Fails if the node is already a member, or if its id or its tokens are invalid.
     pub fn joined(&self, node: NodeId, member: &Member) -> Result<Self, RingError> {
         let mut next = self.clone();
         next.add(node, member)?;

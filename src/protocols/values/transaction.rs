@@ -7,18 +7,24 @@ use serde::{Deserialize, Serialize};
 
 use super::bytes::Bytes;
 
-/// The longest value, in bytes.
+/// The maximum length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 2 << 20;
-/// The largest [`size`] of a batch, and of the outcomes of one transaction, in bytes.
+/// The maximum [`size`] of a batch, and the maximum size of the outcomes of one transaction, in
+/// bytes.
 pub const BYTES_MAX: usize = 4 << 20;
 
-/// Transactions that share a log entry. The reply has the verdicts of the first few, usually of
-/// all. The others were not executed: send them again, as logged if there is no verdict at all.
+/// Transactions that share a log entry.
+///
+/// The reply has the verdicts of a prefix of the transactions, usually of all of them. The
+/// remaining transactions were not executed, and should be sent again. If the reply has no verdict
+/// at all, send them in a batch with `is_logged` set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Batch {
-    /// The clock of the member that took the batch from its clients, in milliseconds since 1970.
+    /// The clock of the member that collected the batch from its clients, in milliseconds
+    /// since 1970.
     pub now: u64,
-    /// True if the batch needs a log entry. Otherwise it can neither write nor let keys expire.
+    /// True if the batch goes through the log. A batch that does not can neither write nor expire
+    /// keys.
     pub is_logged: bool,
     /// The transactions, in the order of execution.
     pub transactions: Arc<[Transaction]>,
@@ -27,7 +33,7 @@ pub struct Batch {
 /// Steps that take effect at one instant. As in Redis, a step that fails does not undo the others.
 pub type Transaction = Arc<[Step]>;
 
-/// An action, with its key.
+/// One step of a transaction: a key, and the action on that key.
 pub type Step = (Bytes, Action);
 
 /// The outcome of each step of a transaction, or the reason why none took effect.
@@ -44,15 +50,16 @@ pub enum Action {
     Set(Bytes, Condition, Expiry),
     /// Deletes the key. Returns whether it existed and the condition held.
     Delete(Condition),
-    /// Changes the deadline. Returns as `Delete` does.
+    /// Changes the key's deadline. Returns whether the key existed and the condition held.
     Expire(Condition, Expiry),
-    /// Adds to the value as a number, 0 if absent. Returns the sum.
+    /// Adds to the value as a decimal number; an absent key counts as 0. Returns the sum.
     Increment(i64),
     /// Appends to the value. Returns the new length.
     Append(Bytes),
     /// Returns the milliseconds until the deadline: -1 if there is none, -2 if the key is absent.
     TimeToLive,
-    /// Returns the deadline, or -1 or -2 likewise.
+    /// Returns the deadline in milliseconds since 1970: -1 if there is none, -2 if the key is
+    /// absent.
     Deadline,
     /// Returns the key's stamp, for a later [`Self::Unchanged`]. The key loses its stamp when it is
     /// written or expires, or when [`watches_max`](super::keyspace::Limits::watches_max) watches of
@@ -60,14 +67,15 @@ pub enum Action {
     Watch,
     /// Aborts the transaction unless the key has this stamp.
     Unchanged(i64),
-    /// Looks at so many keys from this one on, and returns those that match a glob pattern.
+    /// Examines at most the given number of keys, starting at the step's key, and returns those
+    /// that match the glob pattern.
     Scan(u64, Bytes),
     /// Returns the number of keys.
     Count,
     /// Deletes all keys. Returns nil.
     Flush,
-    /// Asks for a log entry, which removes a slice of the expired keys as any other does. Returns
-    /// the number of those that are left.
+    /// Forces a log entry. Like every logged batch, that entry removes some of the expired keys.
+    /// Returns the number of expired keys that are left.
     Sweep,
     /// Sets the [quota](super::keyspace::Keyspace::quota), in bytes. Returns nil.
     SetQuota(u64),
@@ -76,7 +84,7 @@ pub enum Action {
 /// A condition of a write.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Condition {
-    /// None.
+    /// The write is unconditional.
     Always,
     /// The key has no value.
     Absent,
@@ -88,28 +96,31 @@ pub enum Condition {
     Persistent,
     /// The key has a deadline.
     Expiring,
-    /// The new deadline is later. None is the latest.
+    /// The new deadline is later than the current one. Having no deadline counts as later than any
+    /// deadline.
     Later,
-    /// The new deadline is earlier.
+    /// The new deadline is earlier than the current one.
     Earlier,
     /// The key has a deadline, and the new one is earlier.
     ExpiringAndEarlier,
 }
 
-/// A new deadline, in milliseconds. One that has been reached deletes the key.
+/// The deadline that a write gives its key, in milliseconds. A deadline that has already been
+/// reached deletes the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Expiry {
-    /// None.
+    /// The key has no deadline.
     Never,
-    /// The present one, if any.
+    /// The key keeps its current deadline, if it has one.
     Keep,
-    /// So long after [`Batch::now`].
+    /// The key expires this long after [`Batch::now`].
     In(u64),
-    /// So long after 1970.
+    /// The key expires at this time, counted from 1970.
     At(u64),
-    /// So long after the present one, without which nothing is written.
+    /// The current deadline is postponed by this much. If the key has no deadline, nothing is
+    /// written.
     Extend(u64),
-    /// As `In`, but nothing is written without a present one.
+    /// Like [`Expiry::In`], but nothing is written if the key has no deadline.
     Renew(u64),
 }
 
@@ -118,15 +129,16 @@ pub enum Expiry {
 pub enum Outcome {
     /// No value.
     Nil,
-    /// Yes or no.
+    /// Whether a conditional write took effect.
     Flag(bool),
-    /// A number.
+    /// An integer, such as a length, a sum or a time.
     Number(i64),
-    /// A value.
+    /// The value of the key.
     Value(Bytes),
-    /// Keys, and the next one to look at.
+    /// The keys that a scan found, and the key at which to continue, or `None` if the scan is
+    /// complete.
     Keys(Vec<Bytes>, Option<Bytes>),
-    /// The value is no number, or the sum overflows. The step changed nothing.
+    /// The value is not a number, or the sum overflows. The step changed nothing.
     NotANumber,
     /// The value would exceed [`VALUE_BYTES_MAX`]. The step changed nothing.
     TooLong,
@@ -144,7 +156,7 @@ pub enum Abort {
 }
 
 impl Batch {
-    /// A batch that is logged if it writes.
+    /// Creates a batch, which goes through the log only if one of its transactions may write.
     pub fn new(now: u64, transactions: Arc<[Transaction]>) -> Self {
         let is_logged = transactions.iter().any(|steps| writes(steps));
         Self {
@@ -166,14 +178,14 @@ pub fn writes(steps: &[Step]) -> bool {
     })
 }
 
-/// An upper bound of the encoded size of a transaction, in bytes.
+/// Returns an upper bound on the encoded size of a transaction, in bytes.
 pub fn size(steps: &[Step]) -> usize {
     postcard::serialize_with_flavor(steps, postcard::ser_flavors::Size::default())
         .map_or(usize::MAX, |bytes: usize| bytes + 16 * steps.len())
 }
 
 impl Outcome {
-    /// An upper bound of the encoded size, in bytes.
+    /// Returns an upper bound on the encoded size of the outcome, in bytes.
     pub fn bytes(&self) -> usize {
         11 + match self {
             Self::Value(value) => value.len(),

@@ -2,9 +2,9 @@
 //!
 //! Keys of a [keyspace](super::keyspace) expire by the times in the log, so one entry with a time
 //! from the future would remove them all. A [`Comparison`] keeps such times out of the log. Each
-//! member asks the others for their clocks, and takes commands only while its own clock agrees with
-//! enough of them. A replica of PBFT also ignores requests and orders whose time is too far ahead,
-//! because a Byzantine member would skip its own check.
+//! member asks the others for their clocks, and accepts commands only while its own clock agrees
+//! with enough of them. A replica of PBFT also ignores requests and orders whose time is too far
+//! ahead, because a Byzantine member would skip its own check.
 //!
 //! - **Source.** Cristian, *Probabilistic Clock Synchronization*, Distributed Computing 3, 1989,
 //!   for reading a remote clock. Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI
@@ -23,7 +23,7 @@
 //!   off, and real time makes no progress. Round trips and the aging of readings are covered only
 //!   by the laws in `tests/laws/wall_clock.rs`.
 //!
-//! All times are in milliseconds. A *clock* counts from 1970 and may step. An *uptime* is
+//! All times are in milliseconds. A *clock* counts from 1970 and may jump. An *uptime* is
 //! monotonic, and counts from the member's start.
 
 use alloc::vec::Vec;
@@ -31,12 +31,14 @@ use alloc::vec::Vec;
 use quorate_machine::{Map, NodeId, NodeSet};
 use serde::{Deserialize, Serialize};
 
-/// The longest round trip after which an answer is still used. A round trip adds to the tolerance.
+/// The longest round trip for which an answer is still used. The round trip is the uncertainty of a
+/// reading, and so adds to the tolerance.
 pub const ROUND_TRIP_MS_MAX: u64 = 2_000;
 /// The age after which a reading no longer counts against this member's clock.
 pub const OBJECTION_MS_MAX: u64 = 5_000;
-/// The age after which a reading is not used at all. A reading is advanced by this member's uptime,
-/// which drifts together with its clock, so an old reading would agree with any drift.
+/// The age after which a reading is not used at all. A reading is extrapolated by this member's
+/// uptime, which drifts together with its clock. So an old reading would hide any drift of this
+/// member's clock.
 pub const READING_MS_MAX: u64 = 60_000;
 
 /// A message of the comparison.
@@ -49,20 +51,21 @@ pub enum Message {
     },
     /// Answers a probe.
     Answer {
-        /// The uptime in the probe.
+        /// The `asked_at` of the probe, copied unchanged.
         asked_at: u64,
         /// The clock of the member that answers.
         clock: u64,
     },
 }
 
-/// The members whose clocks count.
+/// The members against whose clocks this member checks its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Witnesses {
     /// The other members that vote.
     pub others: NodeSet,
-    /// The number of wrong clocks that must never decide: one with Raft, and f with PBFT. So many
-    /// other members have to agree, or all if there are fewer.
+    /// The number of other members that must agree with this member's clock; if there are fewer
+    /// members, all of them must agree. This is the number of wrong clocks to tolerate: one with
+    /// Raft, and f with PBFT.
     pub needed: usize,
 }
 
@@ -82,7 +85,8 @@ pub enum Doubt {
     FarOff {
         /// The members whose clocks differ by more than the tolerance.
         objecting: NodeSet,
-        /// The lead of this member's clock over the nearest of theirs; negative if it is behind.
+        /// The amount by which this member's clock is ahead of the nearest objecting clock, in
+        /// milliseconds. It is negative if this member's clock is behind.
         lead_ms: i64,
     },
 }
@@ -90,9 +94,9 @@ pub enum Doubt {
 /// A time that another member of PBFT proposes for the log.
 ///
 /// Each stage allows one tolerance more than the one before it. Correct clocks differ by at most a
-/// tolerance, so the primary accepts every request that a correct backup waits for, and the
-/// backups accept every order of a correct primary. With one limit for all stages, a faulty member
-/// could aim a request between two clocks, and so depose a correct primary.
+/// tolerance, so the primary accepts every request that a correct backup waits for, and the backups
+/// accept every order of a correct primary. With one limit for all stages, a faulty member could
+/// choose a time that a backup accepts and the primary rejects, and so depose a correct primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proposal {
     /// The time of a request that arrives at a backup.
@@ -103,7 +107,8 @@ pub enum Proposal {
     Ordered(u64),
 }
 
-/// Another member's clock, which was read at some moment between two uptimes of this member.
+/// A reading of another member's clock. The clock was read at some moment between the uptimes
+/// `asked_at` and `received_at` of this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Reading {
     asked_at: u64,
@@ -116,12 +121,13 @@ impl Reading {
         uptime.saturating_sub(self.received_at)
     }
 
-    /// The earliest time that the other clock can show at this uptime, unless it has stepped.
+    /// The earliest time that the other clock can show at this uptime, unless it has jumped.
     fn earliest(self, uptime: u64) -> u64 {
         self.clock.saturating_add(self.age(uptime))
     }
 
-    /// The distance of `clock` from the times that the other clock can show; negative if behind.
+    /// Returns how far `clock` is ahead of the range of times that the other clock can show. The
+    /// result is 0 within the range, and negative if `clock` is behind.
     fn lead_of(self, clock: u64, uptime: u64) -> i64 {
         let earliest = self.earliest(uptime);
         let latest = earliest.saturating_add(self.received_at.saturating_sub(self.asked_at));
@@ -132,8 +138,8 @@ impl Reading {
 
 /// One member's readings of the other members' clocks.
 ///
-/// A reading is advanced by this member's uptime, not by its clock. So a step of the member's own
-/// clock is noticed at once, without any message.
+/// A reading is extrapolated by this member's uptime, not by its clock. So a jump of the member's
+/// own clock is noticed at once, without any message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Comparison {
     tolerance_ms: u64,
@@ -149,7 +155,7 @@ impl Comparison {
         }
     }
 
-    /// Takes a message from another member, and returns the answer to send back, if any.
+    /// Handles a message from another member, and returns the answer to send back, if any.
     pub fn on_message(
         &mut self,
         from: NodeId,
@@ -179,7 +185,8 @@ impl Comparison {
     ///
     /// # Errors
     ///
-    /// If fewer than [`Witnesses::needed`] members agree, or if more members object than agree.
+    /// Fails if fewer than [`Witnesses::needed`] members agree, or if more members object than
+    /// agree.
     pub fn check(&self, clock: u64, uptime: u64, witnesses: Witnesses) -> Result<(), Doubt> {
         let mut agreeing = 0;
         let mut silent_agreeing = 0;
@@ -189,7 +196,8 @@ impl Comparison {
             let lead = reading.lead_of(clock, uptime);
             let agrees = lead.unsigned_abs() <= self.tolerance_ms;
             if OBJECTION_MS_MAX < reading.age(uptime) {
-                // A silent member does not object, because it could not take the objection back.
+                // An old reading never counts as an objection, because a silent member could not
+                // withdraw it.
                 silent_agreeing += usize::from(agrees);
             } else if agrees {
                 agreeing += 1;
@@ -198,12 +206,14 @@ impl Comparison {
                 nearest = nearest.into_iter().chain([lead]).min_by_key(|it| it.abs());
             }
         }
-        // Silent members bridge a congested link, but never outvote a member that answers.
+        // Old readings that agree keep this member serving while a link is congested, but they
+        // never outvote a member that answers.
         if objecting.is_empty() {
             agreeing += silent_agreeing;
         }
         let needed = witnesses.needed.min(witnesses.others.len());
-        // This member's own clock is one more that agrees. So in a tie neither half serves.
+        // `agreeing` does not count this member, so this test demands a strict majority of the
+        // compared clocks. If the clocks are split in half, neither half serves.
         if needed <= agreeing && objecting.len() <= agreeing {
             return Ok(());
         }
@@ -213,8 +223,9 @@ impl Comparison {
         }))
     }
 
-    /// True if a replica of PBFT may take a message that proposes this time. A message that is
-    /// not admitted counts as lost, and is admitted when it is sent again late enough.
+    /// True if a replica of PBFT may handle a message that proposes this time. A message that is
+    /// not admitted counts as lost. A retransmission is admitted once the clocks have caught up
+    /// with its time.
     pub fn admits(
         &self,
         proposal: Proposal,
@@ -231,8 +242,9 @@ impl Comparison {
         time <= (self.agreed(clock, uptime, witnesses)).saturating_add(margin)
     }
 
-    /// The time by which proposals are judged. A replica whose own clock is wrong goes by the
-    /// clocks of the others, and so remains a correct replica.
+    /// Returns the time against which proposals are judged. A replica whose own clock is wrong uses
+    /// the median of all clocks instead, if it has enough readings, and so remains a correct
+    /// replica.
     fn agreed(&self, clock: u64, uptime: u64, witnesses: Witnesses) -> u64 {
         if self.check(clock, uptime, witnesses).is_ok() {
             return clock;

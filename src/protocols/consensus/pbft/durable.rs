@@ -37,13 +37,15 @@ impl Service {
             request_id,
             operation,
         } = &request.value;
-        // An id that is ahead of this replica is not refused here: the replica may only lag. Its
-        // sequence number decides, in `execute`.
+        // An id that names a sequence number beyond this replica's is not refused here, because the
+        // replica may only be lagging. `execute` decides, by the sequence number at which the
+        // request is ordered.
         self.sessions
             .look(&client(request), *request_id, operation, u64::MAX)
     }
 
-    /// True if the request has had its turn, or must not have one.
+    /// True if the request has been executed, or must never be executed because its id is in
+    /// conflict or forgotten.
     ///
     /// This is the only definition of "done". Replicas store, order, wait for and execute exactly
     /// the requests that are not done, and answer all others. A request that was not done after its
@@ -52,20 +54,21 @@ impl Service {
         self.look(request) != Seen::Fresh
     }
 
-    /// The reply to a request, exactly if that [is done](Service::is_done).
+    /// Returns the reply to a request if the request [is done](Service::is_done), and otherwise
+    /// `None`.
     pub fn reply(&self, request: &Signed<Request>) -> Option<Reply> {
         match self.look(request) {
             Seen::Done(reply) => Some(reply.clone()),
             Seen::Conflict => Some(Reply::Conflict),
-            // Even if the client has continued with a later request: a proxy that resumed an old
-            // session waits for this answer, and would keep the call for ever without it.
+            // Reply even if the client has moved on to a later request. A proxy that resumed an old
+            // session waits for this answer, and would otherwise keep the call forever.
             Seen::Forgotten => Some(Reply::Forgotten),
             Seen::Fresh => None,
         }
     }
 
-    /// Executes a request at the current sequence number, unless it is done (§4.1). Afterwards it
-    /// is done. Returns true if it took effect.
+    /// Executes a request at the current sequence number, unless the request is already done
+    /// (§4.1). Afterwards the request is done in any case. Returns true if it took effect.
     pub fn execute(&mut self, request: &Signed<Request>, clients_max: u32) -> bool {
         if self.is_done(request) {
             return false;
@@ -74,8 +77,9 @@ impl Service {
             request_id,
             operation,
         } = &request.value;
-        // An id from the future would still look new after its session has expired, so it could
-        // take effect twice. The request is refused, and the refusal is recorded like any reply.
+        // An id whose `since` has not been reached would still look new after its session has
+        // expired, so it could take effect twice. The request is refused, and the refusal is
+        // recorded like any reply.
         let takes_effect = request_id.since < self.executed.0;
         let reply = if takes_effect {
             self.values.execute(operation)
@@ -96,9 +100,9 @@ impl Service {
 }
 
 impl Entry {
-    /// An upper bound of its encoded size, in bytes.
+    /// Returns an upper bound on the encoded size of the entry, in bytes.
     fn bytes(&self) -> usize {
-        /// An upper bound of everything besides texts: numbers and lengths.
+        /// An upper bound on the size of an entry's numbers and length prefixes.
         const NUMBERS: usize = 64;
         let chosen = match self {
             Self::Value(key, value) => key.len() + value.len(),
@@ -127,8 +131,9 @@ pub struct Snapshot {
 }
 
 impl Service {
-    /// The elements from `start` on that fit onto a page of `bytes_max`, at least one, and the
-    /// start of the next page.
+    /// Returns the entries of the page that begins at `start`, and the start of the next page if
+    /// there is one. The entries take at most `bytes_max` bytes, except that a page always takes
+    /// its first entry.
     pub fn entries(&self, start: &Start, bytes_max: usize) -> (Vec<Entry>, Option<Start>) {
         let (values, sessions) = match start {
             Start::Value(key) => (
@@ -171,7 +176,7 @@ impl Service {
 
 impl Snapshot {
     /// Divides a state into pages. Digests are computed from the last page to the first, because
-    /// each page contains the next one's.
+    /// each page contains the digest of the next page.
     pub fn of(keys: &impl Keys, service: Service, page_bytes_max: usize) -> Self {
         let mut cut = Vec::new();
         let mut next = Some(Start::Value(Bytes::default()));
@@ -229,20 +234,20 @@ impl Snapshot {
 pub enum Stage {
     /// The replica accepted the primary's order.
     PrePrepared,
-    /// A quorum accepted it: the predicate *prepared* (§4.2).
+    /// A quorum has accepted the order: the predicate *prepared* (§4.2).
     Prepared,
-    /// A quorum has prepared it: the predicate *committed-local* (§4.2).
+    /// A quorum has prepared the batch: the predicate *committed-local* (§4.2).
     Committed,
 }
 
-/// A sequence number in the current view.
+/// A replica's record of one sequence number in the current view.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Slot {
     /// The digest of the ordered batch.
     pub digest: Digest,
-    /// The primary's signature under its pre-prepare.
+    /// The primary's signature on its pre-prepare.
     pub pre_prepare: Signature,
-    /// The progress.
+    /// The phase that the batch has reached at this replica.
     pub stage: Stage,
 }
 
@@ -252,11 +257,11 @@ pub struct Slot {
 pub struct Durable {
     /// The current view, or the one that the replica waits for.
     pub view: View,
-    /// The state of that view.
+    /// Whether that view has started at this replica.
     pub status: ViewStatus,
-    /// The message that started the view; none for the first view.
+    /// The message that started the view. It is `None` in the first view and during a view change.
     pub new_view: Option<Arc<Signed<NewView>>>,
-    /// The orders of this view.
+    /// The pre-prepares (orders) that this replica has accepted in the current view.
     pub slots: Map<Sequence, Slot>,
     /// The latest certificate for each sequence number, from whatever view.
     pub certificates: Map<Sequence, Certificate>,
@@ -271,7 +276,8 @@ pub struct Durable {
     pub service: Service,
 }
 
-/// A change of the persistent state. In an entry of a map, `None` removes it.
+/// A change of the persistent state. In the variants that change an entry of a map, `None` removes
+/// the entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
     /// View and status. They change together, because a replica that moves to a view leaves the
@@ -302,7 +308,8 @@ pub enum Change {
     Forgotten(u64),
 }
 
-/// The differences of two versions of a map: changed entries, then removed ones.
+/// Returns the changes between two versions of a map: first the changed entries, then the removed
+/// ones.
 fn differences<K: Element + Ord, V: Element + PartialEq>(
     new: &Map<K, V>,
     old: &Map<K, V>,
@@ -362,8 +369,9 @@ impl quorate_machine::Durable for Durable {
         }
         let dropped = self.snapshots.removed_since(&older.snapshots);
         changes.extend(dropped.map(|sequence| Change::Snapshot(*sequence, None)));
-        // The changes lead the service through each new snapshot in turn. So the journal has each
-        // value once, and after a recovery the snapshots share their memory as they did before.
+        // Order the changes so that recovery passes through each new snapshot in turn. The journal
+        // then stores each value once, and recovered snapshots share their memory as they did
+        // before.
         let mut reached = &older.service;
         for (sequence, snapshot) in self.snapshots.changed_since(&older.snapshots) {
             if (reached.executed..=self.service.executed).contains(sequence) {

@@ -102,11 +102,14 @@ impl<K: Keys> Pbft<K> {
                 .take(self.batch_requests_max as usize)
                 .take_while(|request| {
                     bytes += request.value.operation.bytes();
+                    // The first request is always taken, or one above the limit could never be
+                    // ordered.
                     core::mem::take(&mut is_first) || bytes <= self.batch_bytes_max
                 })
                 .cloned()
                 .collect();
             let last = durable.slots.last().map(|(sequence, _)| *sequence);
+            // A stable checkpoint may have dropped all slots, so start above the low watermark too.
             let sequence = last.unwrap_or_default().max(durable.low()).next();
             if requests.is_empty() || !self.is_within(durable.low(), sequence) {
                 return;
@@ -367,6 +370,7 @@ impl<K: Keys> Pbft<K> {
         let votes = state.volatile.votes.get(&assignment.sequence);
         let votes = votes.into_iter().flat_map(|votes| votes.prepares.iter());
         let mut prepares: Vec<_> = votes.map(|(by, by_its)| (*by, by_its.clone())).collect();
+        // A backup's own prepare counts. The primary sends none: its pre-prepare is its vote.
         if !self.is_primary(&state.durable) {
             prepares.push((self.me, self.keys.sign(&Prepare(assignment))));
         }

@@ -124,6 +124,7 @@ impl<K: Keys> Pbft<K> {
             .as_ref()
             .map_or(Sequence::default(), |stable| stable.checkpoint.sequence);
         let places = prepared.iter().map(|proof| proof.assignment.sequence);
+        // Strictly increasing sequence numbers mean at most one certificate for each.
         let ordered = places
             .clone()
             .zip(places.skip(1))
@@ -223,6 +224,7 @@ impl<K: Keys> Pbft<K> {
         let mut obligations = Vec::new();
         for sequence in (min.next().0..=max.0).map(Sequence) {
             let here = prepared.iter().filter(|one| one.sequence == sequence);
+            // A batch that may have been executed has the certificate with the highest view.
             let latest = here.max_by_key(|one| one.view);
             let digest = latest.map_or_else(|| self.null(), |one| one.digest);
             obligations.push((sequence, digest));

@@ -13,12 +13,12 @@ use quorate_machine::NodeId;
 pub struct Durable<A: Application = KeyValues> {
     /// The latest term that this node has seen.
     pub term: Term,
-    /// The candidate that it voted for in this term.
+    /// The candidate that this node voted for in the current term.
     pub vote: Option<NodeId>,
-    /// The state at some committed entry: of the compacted entries, and possibly of some that the
-    /// log still has (§7).
+    /// The state after some committed entry (§7). The snapshot covers all compacted entries, and
+    /// possibly some entries that are still in the log.
     pub snapshot: Snapshot<A>,
-    /// The log.
+    /// The entries that have not been compacted.
     pub log: Log<A>,
 }
 
@@ -38,7 +38,8 @@ pub enum Change<A: Application = KeyValues> {
         /// The number of clients whose sessions the store keeps.
         clients_max: u32,
     },
-    /// The log up to this position was dropped; all of it, if it had another entry there.
+    /// The log up to this position was dropped. If the log did not contain this position, the whole
+    /// log was dropped.
     Compacted(Position),
     /// All entries after this index were dropped.
     Truncated(Index),
@@ -57,16 +58,16 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
         let new = &self.snapshot;
         let old = &older.snapshot;
         let is_another = new != old;
-        // If the log has all entries between both snapshots, the new one was taken here, not
-        // installed.
+        // If the log has all entries between the two snapshots, recovery can rebuild the new
+        // snapshot from the old one, so the journal need not store its content.
         let is_taken = is_another
             && old.position.index < new.position.index
             && self.log.base().index <= old.position.index
             && self.log.contains(new.position);
         if is_another && !is_taken {
             if old.position != Position::default() {
-                // Recovery applies each change before it decodes the next. So it frees the old
-                // store here, and never holds both.
+                // Recovery applies each change before it decodes the next one. This empty snapshot
+                // makes it free the old store first, so that it never holds both stores.
                 changes.push(Change::Snapshot(Snapshot::default()));
             }
             changes.push(Change::Snapshot(new.clone()));

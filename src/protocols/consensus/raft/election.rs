@@ -67,6 +67,7 @@ impl<A: Application> Raft<A> {
     /// it from disturbing the leader.
     pub fn may_campaign(&self, state: &State<Self>) -> bool {
         let members = state.volatile.members;
+        // The closure runs only if `commit < members.index`, so the subtraction cannot underflow.
         let previous = || self.members_at(&state.durable, Index(members.index.0 - 1));
         members.membership.has_voter(self.me)
             || state.volatile.commit < members.index && previous().membership.has_voter(self.me)
@@ -210,7 +211,9 @@ impl<A: Application> Raft<A> {
             return;
         }
         self.adopt_term(state, term, out);
+        // The same candidate may ask again, if its request was duplicated.
         let free = state.durable.vote.is_none_or(|vote| vote == from);
+        // Positions compare by term and then by index, which is the order of §5.4.1.
         if !free || last < state.durable.log.last() {
             return;
         }

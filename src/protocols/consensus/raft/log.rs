@@ -58,7 +58,7 @@ pub enum Command<A: Application = KeyValues> {
 }
 
 impl<A: Application> Entry<A> {
-    /// An upper bound of its encoded size, in bytes.
+    /// Returns an upper bound on the encoded size of the entry, in bytes.
     pub(super) fn bytes(&self) -> usize {
         let command = match &self.command {
             Command::NoOp => 0,
@@ -106,7 +106,7 @@ impl<A: Application> Log<A> {
         Position { term, index }
     }
 
-    /// The offset of an index in `entries`.
+    /// Converts a log index to an offset in `entries`. Returns `None` for a compacted index.
     fn offset(&self, index: Index) -> Option<usize> {
         let before = index.0.checked_sub(self.base.index.0)?.checked_sub(1)?;
         usize::try_from(before).ok()
@@ -117,7 +117,8 @@ impl<A: Application> Log<A> {
         self.entries.get(self.offset(index)?)
     }
 
-    /// The position at `index`: that of an entry, or `base`.
+    /// Returns the position of the entry at `index`. The log knows the positions of its entries and
+    /// of its [base](Log::base), and no others.
     pub fn position(&self, index: Index) -> Option<Position> {
         if index == self.base.index {
             return Some(self.base);
@@ -131,7 +132,7 @@ impl<A: Application> Log<A> {
         self.position(position.index) == Some(position)
     }
 
-    /// The last compacted entry. The log has all after it.
+    /// Returns the position of the last compacted entry. The log holds the entries after it.
     pub fn base(&self) -> Position {
         self.base
     }
@@ -141,8 +142,8 @@ impl<A: Application> Log<A> {
         self.batch(index, limit, u32::MAX)
     }
 
-    /// At most `limit` entries after `index`, of at most `bytes_max` bytes; a single larger entry
-    /// is returned alone.
+    /// Returns at most `limit` entries after `index`, with a total size of at most `bytes_max`
+    /// bytes. The first entry is returned even if it exceeds that size.
     pub(super) fn batch(&self, index: Index, limit: u32, bytes_max: u32) -> Vec<Entry<A>> {
         let Some(offset) = self.offset(index.next()) else {
             return Vec::new(); // Compacted: the follower needs a snapshot.
@@ -209,8 +210,8 @@ impl<A: Application> Log<A> {
             .truncate(usize::try_from(kept).unwrap_or(usize::MAX));
     }
 
-    /// Drops all entries up to `position`. If the log has no such entry, it belongs to another
-    /// history and is dropped entirely (§7).
+    /// Drops all entries up to `position`. If the log does not contain that position, the log is
+    /// too short or has diverged from the snapshot, and is dropped entirely (§7).
     pub fn compact(&mut self, position: Position) {
         if !self.contains(position) {
             self.entries = Seq::default();
@@ -228,7 +229,8 @@ impl<A: Application> Log<A> {
         }
     }
 
-    /// The earliest base with which the entries up to `end` have at most `bytes_max` bytes.
+    /// Returns the lowest index to which the log can be compacted so that the remaining entries up
+    /// to `end` take at most `bytes_max` bytes.
     pub(super) fn base_within(
         &self,
         end: Index,

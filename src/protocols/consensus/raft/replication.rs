@@ -323,7 +323,7 @@ impl<A: Application> Raft<A> {
         let Some(progress) = leader.progress.get(&from) else {
             return;
         };
-        // An old answer may arrive late.
+        // Replies may be reordered, so an old one must not lower the match index.
         let is_new = progress.matching < matching;
         if is_new {
             leader.finish_snapshot(from, matching);
@@ -378,7 +378,7 @@ impl<A: Application> Raft<A> {
         };
         let current = match self.flow {
             Flow::StopAndWait => progress.next == at.next() && progress.matching < at,
-            // Any message in flight may be rejected, and then all after it are, too.
+            // The follower may reject any message in flight, and then rejects all later ones too.
             Flow::Pipelined { .. } => {
                 progress.matching < at
                     && at < progress.next

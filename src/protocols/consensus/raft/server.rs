@@ -1,14 +1,16 @@
-//! Raft with a [`Keyspace`] as it is deployed: any member takes commands and reads (thesis §6.2).
+//! Raft with a [`Keyspace`], as it is deployed. Any member accepts commands and reads, and forwards
+//! them to the leader (thesis §6.2).
 //!
 //! A member keeps each call until it has the reply, and forwards it to every leader that it learns
 //! of, itself included. The request id makes a command take effect once, however many leaders get
-//! it. Call ids must differ between members and between boots: a late answer to an earlier read
-//! would pass for that of a later one.
+//! it. Call ids must differ between members and between boots: otherwise a late answer to an
+//! earlier read could be mistaken for the answer to a later one.
 //!
-//! A leader writes an entry to its disk while its followers write it to theirs (thesis §10.2.1).
-//! Outputs wait for the changes of their step, so that takes two steps: one sends the entry and
-//! keeps it in memory, and the next that is no call puts it into the durable log. So the leader
-//! never counts a copy that a crash could still destroy.
+//! A leader writes an entry to its disk in parallel with its followers (thesis §10.2.1). The
+//! outputs of a step wait until the step's changes are durable, so this takes two steps. The first
+//! step sends the entry and keeps it only in memory. The next step that is not a new call moves the
+//! entry into the durable log. So the leader never counts its own copy while a crash could still
+//! destroy it.
 //!
 //! A leader changes the voters only if a majority of the new voters answers its [`Poll`].
 
@@ -37,16 +39,18 @@ pub type Message = super::Message<Keyspace>;
 /// An event of a [`Server`].
 pub type Event = super::Event<Keyspace>;
 
-/// One member. Followers know their leader only with [pre-votes](super::Elections::PreVote).
+/// One member of a deployed cluster. A follower knows its leader, and so can forward calls, only if
+/// [pre-votes](super::Elections::PreVote) are enabled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Server {
     /// The settings of Raft.
     pub raft: Raft,
-    /// The size of applied entries at which a snapshot is taken, however few they are, in bytes.
+    /// A snapshot is taken once the entries applied since the last one reach this size in bytes,
+    /// however few entries they are.
     pub snapshot_bytes: usize,
-    /// The size of the entries that the log keeps from before its snapshot, at most, in bytes. For
-    /// a follower that catches up, a leader keeps up to half the size of its store if that is more.
-    /// The entries since the previous snapshot always stay.
+    /// The maximum size, in bytes, of the entries that the log keeps from before its snapshot. For
+    /// a follower that is catching up, a leader keeps up to half the size of its store, if that is
+    /// more. The entries since the previous snapshot are always kept.
     pub kept_bytes_max: usize,
     /// The delays of the timers that a server has besides those of Raft.
     pub timeouts: Timeouts,
@@ -67,7 +71,8 @@ timeouts! {
 }
 
 impl Timeouts {
-    /// Explains what to change if these timeouts contradict each other.
+    /// Returns advice on what to change if these timeouts contradict each other, and `None` if they
+    /// are consistent.
     pub fn conflict(&self) -> Option<&'static str> {
         (self.give_up_ms <= self.resend_ms)
             .then_some("`give_up_ms` must exceed `resend_ms`, or a lost call is never sent again")
@@ -79,11 +84,12 @@ impl Timeouts {
 pub enum Timer {
     /// A timer of Raft.
     Raft(super::Timer),
-    /// A call is forwarded again.
+    /// Forwards this unanswered call to the leader again.
     Resend(CallId),
-    /// A call is refused, or abandoned if it may have an effect.
+    /// Gives up this call. A command that has been forwarded may still take effect, so it is
+    /// reported as abandoned. Any other call is refused.
     GiveUp(CallId),
-    /// The leader writes the entries that it has sent. It fires at once.
+    /// Makes the leader write the entries that it has already sent. This timer fires at once.
     Write,
     /// The leader refuses the change of the voters for which its [`Poll`] still lacks answers.
     Poll,
@@ -94,15 +100,17 @@ pub enum Timer {
 pub struct Volatile {
     /// The state of Raft.
     pub raft: super::Volatile<Keyspace>,
-    /// The unanswered calls of this member, each with whether it went to a leader.
+    /// The unanswered calls that this member accepted. The flag is true once the call has been
+    /// forwarded to a leader.
     pub pending: Map<CallId, (Call, bool)>,
-    /// The calls that this member executes as the leader, each with the member that took it.
+    /// The calls that this member executes as the leader, each with the member that accepted it
+    /// from the client.
     pub origins: Map<CallId, NodeId>,
     /// The size of the entries that were applied since the last snapshot, in bytes.
     pub applied_bytes: usize,
     /// The leader's log, while it has entries that are sent and not yet durable.
     pub unwritten: Option<Log<Keyspace>>,
-    /// The change of the voters that this member, as the leader, has taken and not yet appended.
+    /// The change of the voters that this member, as the leader, has accepted but not yet appended.
     pub poll: Option<Poll>,
 }
 
@@ -250,10 +258,11 @@ fn share_unchanged_values(chunk: &mut Chunk<Keyspace>, store: &super::Store<Keys
 }
 
 impl Server {
-    /// A member as `quorate serve` runs it, which takes a snapshot after so many entries. With
-    /// `lease_drift_ms`, leaders read by a [lease](Reads::Lease).
+    /// Returns a member as `quorate serve` runs it, which takes a snapshot every `snapshot_entries`
+    /// entries. If `lease_drift_ms` is given, leaders serve reads under a [lease](Reads::Lease).
     ///
-    /// Every other node may be added later. The transport lets only configured nodes through.
+    /// Any other node with an id below 64 may be added later. Raft relies on the transport to admit
+    /// only the nodes that the operator has configured.
     pub fn new(
         me: NodeId,
         members: NodeSet,
@@ -297,7 +306,8 @@ impl Server {
         }
     }
 
-    /// Executes a call as the leader. A repeated command gets no second entry.
+    /// Executes a call as the leader, on behalf of the member `origin`. A command that is forwarded
+    /// again does not get a second log entry.
     fn execute(&self, state: &mut State<Self>, origin: NodeId, call: Call, out: &mut Outbox<Self>) {
         let (Call::Command { call_id, .. } | Call::Read { call_id, .. }) = call else {
             return;
@@ -324,6 +334,7 @@ impl Server {
             }
         }
         state.volatile.origins.insert(call_id, origin);
+        // If an earlier leader already appended this command, wait for that entry.
         if let Some(index) = Self::inherited(state, &call)
             && let Role::Leader(leader) = &mut state.volatile.raft.role
             && !leader.waiting.contains_key(&index)
@@ -335,7 +346,9 @@ impl Server {
         let commit = state.volatile.raft.commit;
         self.run(state, out, |state, out| self.raft.on_call(state, call, out));
         let log = &mut state.durable.log;
-        // A leader that is its own majority has counted the entry already.
+        // Move the new entry out of the durable log, so that the messages leave without waiting for
+        // the disk. This is not allowed if the commit index moved: a leader that is a majority by
+        // itself has already counted its own copy.
         if written.last() != log.last()
             && (written.base(), commit) == (log.base(), state.volatile.raft.commit)
         {
@@ -344,7 +357,7 @@ impl Server {
         }
     }
 
-    /// The uncommitted entry that an earlier leader made for this call.
+    /// Returns the index of an uncommitted entry that an earlier leader appended for this call.
     fn inherited(state: &State<Self>, call: &Call) -> Option<Index> {
         let Call::Command {
             request_id,
@@ -389,13 +402,15 @@ impl Server {
         }
     }
 
-    /// Runs a handler of Raft, and forwards all calls if that brings a new leader.
+    /// Runs a handler of the inner Raft machine. If the leader changes as a result, all pending
+    /// calls are forwarded to the new leader.
     fn run(
         &self,
         state: &mut State<Self>,
         out: &mut Outbox<Self>,
         handler: impl FnOnce(&mut State<Raft>, &mut Outbox<Raft>),
     ) {
+        // Raft counts the leader's whole log as stored, so the log must be written in this step.
         if let Some(log) = state.volatile.unwritten.take() {
             state.durable.log = log;
             out.cancel_timer(Timer::Write);
@@ -431,7 +446,8 @@ impl Server {
         self.settle_poll(state, out);
     }
 
-    /// Takes a snapshot now, and keeps as much of the log as if that were the usual distance.
+    /// Takes a snapshot now. The log is compacted as if the number of entries since the last
+    /// snapshot were the configured interval.
     fn compact(&self, state: &mut State<Raft>) {
         let mut raft = self.raft.clone();
         if let Snapshots::Every {
@@ -455,8 +471,9 @@ impl Server {
         let snapshot = &state.durable.snapshot;
         let log = &mut state.durable.log;
         let mut base = log.base_within(snapshot.position.index, self.kept_bytes_max, memory_of);
-        // A follower that finds the entries after its snapshot gone needs another snapshot. A
-        // larger store takes longer to send, so more entries arrive meanwhile.
+        // If the entries after a follower's snapshot are compacted during the transfer, the
+        // follower needs another snapshot. A larger store takes longer to send, so more entries
+        // must be kept.
         if log.base().index < base
             && let Role::Leader(leader) = &state.volatile.raft.role
             && leader.progress.values().any(|it| it.is_catching_up)
@@ -469,8 +486,8 @@ impl Server {
         }
     }
 
-    /// Passes on the outputs of Raft. A call that it refuses or abandons stays pending at its
-    /// origin.
+    /// Translates the outputs of the inner Raft machine. If Raft refuses or abandons a forwarded
+    /// call, the event is dropped: the call stays pending at its origin, which retries it.
     fn pass_on(&self, volatile: &mut Volatile, mut inner: Outbox<Raft>, out: &mut Outbox<Self>) {
         for output in inner.drain() {
             match output {

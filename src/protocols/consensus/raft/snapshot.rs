@@ -3,13 +3,14 @@
 //! A snapshot is sent in chunks of *pieces*. A piece is one value or one session, in the order of
 //! their keys: see [`Application::split`].
 //!
-//! With pipelining, several chunks are in flight. The follower keeps those that arrive early and
-//! reports how many pieces it has without a gap; each heartbeat repeats the first chunk that it
-//! lacks.
+//! With pipelining, several chunks are in flight. The follower keeps chunks that arrive out of
+//! order, and reports how many pieces it has without a gap. Each heartbeat retransmits the first
+//! chunk that the follower lacks.
 //!
-//! With a [window](Raft::window_bytes_max), chunks are too long for that. A heartbeat is then a
-//! chunk without pieces, and the leader repeats pieces only to a follower that answers and has
-//! made no progress for [`snapshot_resend_ms`](super::Timeouts::snapshot_resend_ms).
+//! With a [window](Raft::window_bytes_max), chunks are too long to retransmit at every heartbeat. A
+//! heartbeat is then a chunk without pieces. The leader retransmits pieces only to a follower that
+//! answers but has made no progress for
+//! [`snapshot_resend_ms`](super::Timeouts::snapshot_resend_ms).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -24,19 +25,19 @@ use super::{
 use crate::values::kv::Record;
 use quorate_machine::{NodeId, NodeSet, Outbox, State, Value};
 
-/// The result of all entries up to a position.
+/// The state that results from applying all entries up to a position.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Snapshot<A: Application = KeyValues, V: Value = A> {
-    /// The last entry that it includes.
+    /// The last entry that the snapshot includes.
     pub position: Position,
-    /// The membership at that entry, if it ever changed.
+    /// The membership at that entry, or `None` if it is still the initial one.
     pub members: Option<CurrentMembership>,
     /// The store, with its sessions.
     pub store: Store<A, V>,
 }
 
-/// A part of a store.
+/// The smallest unit in which a store is transferred: one value or one session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum Piece<A: Application = KeyValues> {
@@ -47,7 +48,7 @@ pub enum Piece<A: Application = KeyValues> {
 }
 
 impl<A: Application> Piece<A> {
-    /// The position after this piece.
+    /// Returns the cursor that points just after this piece.
     fn end(&self) -> Cursor<A> {
         match self {
             Self::Value(key, _) => Cursor::AfterValue(key.clone()),
@@ -73,19 +74,20 @@ pub enum Cursor<A: Application = KeyValues> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Sending<A: Application = KeyValues> {
-    /// The snapshot. It stays the same until it is complete, even if the leader takes a later one.
+    /// The snapshot being sent. The transfer keeps this snapshot even if the leader takes a later
+    /// one.
     pub snapshot: Snapshot<A, Parts<A>>,
     /// The number of pieces that the follower has.
     pub offset: u64,
     /// The position of the next piece.
     pub cursor: Cursor<A>,
-    /// The later chunks that are in flight.
+    /// The chunks in flight after the one that begins at `offset`.
     pub ahead: Vec<Ahead<A>>,
     /// The number of heartbeats until the chunks in flight count as lost; 0 without a window.
     pub heartbeats_left: u32,
 }
 
-/// A chunk that was sent ahead of the answer to an earlier one.
+/// A chunk that was sent without waiting for the acknowledgement of an earlier chunk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Ahead<A: Application = KeyValues> {
@@ -103,9 +105,9 @@ pub struct Ahead<A: Application = KeyValues> {
 pub struct Receiving<A: Application = KeyValues> {
     /// The number of pieces received.
     pub offset: u64,
-    /// The pieces received.
+    /// The partial snapshot, built from the pieces received so far.
     pub snapshot: Snapshot<A, Parts<A>>,
-    /// Chunks that arrived before an earlier one, by offset.
+    /// The chunks that arrived out of order, sorted by offset.
     pub early: Vec<Chunk<A>>,
 }
 
@@ -115,15 +117,16 @@ pub struct Receiving<A: Application = KeyValues> {
 pub struct Chunk<A: Application = KeyValues> {
     /// The last entry that the snapshot includes.
     pub position: Position,
-    /// The membership at that entry, if it ever changed.
+    /// The membership at that entry, or `None` if it is still the initial one.
     pub members: Option<CurrentMembership>,
-    /// The index up to which sessions may be forgotten: [`crate::values::kv::Records::forgotten`].
+    /// The index up to which sessions may have been dropped: see
+    /// [`crate::values::kv::Records::forgotten`].
     pub forgotten: u64,
     /// The number of pieces before this chunk.
     pub offset: u64,
-    /// The pieces.
+    /// The values and sessions in this chunk. A heartbeat has none.
     pub pieces: Vec<Piece<A>>,
-    /// The rest of the snapshot after this chunk.
+    /// Whether more chunks follow this one.
     pub rest: Rest,
     /// The leader's current round, as in [`Message::AppendEntries`].
     pub round: u64,
@@ -179,7 +182,8 @@ impl<A: Application> Store<A, Parts<A>> {
 }
 
 impl<A: Application> Sending<A> {
-    /// A chunk without pieces, which the follower answers like any other.
+    /// Returns a chunk without pieces. It serves as a heartbeat, and the follower answers it with
+    /// the number of pieces that it has.
     pub(super) fn empty_chunk(&self, round: u64) -> Chunk<A> {
         Chunk {
             position: self.snapshot.position,
@@ -197,7 +201,8 @@ impl<A: Application> Sending<A> {
         self.ahead.iter().map(|chunk| chunk.bytes).sum()
     }
 
-    /// Moves to the piece at `offset`. Returns false if there is none.
+    /// Moves the cursor to the piece at `offset`. Returns false if the snapshot has fewer than
+    /// `offset` pieces.
     fn seek(&mut self, offset: u64) -> bool {
         let (from, skipped) = match offset.checked_sub(self.offset) {
             Some(skipped) => (&self.cursor, skipped),
@@ -239,8 +244,9 @@ impl<A: Application> Chunk<A> {
 }
 
 impl<A: Application> Progress<A> {
-    /// The index up to which this follower lets the log be compacted: `usual`, or less but not
-    /// below `least`.
+    /// Returns the index up to which the log may be compacted, as far as this follower is
+    /// concerned. That is `usual`, unless the follower is catching up and needs earlier entries.
+    /// The result is never held back below `least`.
     fn hold_log(&mut self, least: Index, usual: Index) -> Index {
         let has = (self.sending.as_ref())
             .map_or(self.matching, |sending| sending.snapshot.position.index);
@@ -249,7 +255,8 @@ impl<A: Application> Progress<A> {
         } else if self.is_catching_up && least <= has {
             return has;
         } else if !self.is_catching_up || self.pace == Pace::Probing {
-            // It does not answer: it gets a later snapshot when it does.
+            // The follower is not answering, so drop its transfer. It gets a later snapshot when it
+            // answers again.
             self.sending = None;
             self.is_catching_up = false;
         }
@@ -258,7 +265,8 @@ impl<A: Application> Progress<A> {
 }
 
 impl<A: Application> Raft<A> {
-    /// §7: takes a snapshot of the applied entries and compacts the log, if it is time.
+    /// Takes a snapshot of the applied entries and compacts the log (§7), if enough entries have
+    /// been applied since the last snapshot.
     pub(super) fn compact(&self, state: &mut State<Self>) {
         let Snapshots::Every {
             entries,
@@ -336,8 +344,9 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// The round for a chunk with pieces. With a window it is always the same, so that a transport
-    /// can recognize a chunk that is still under way. Heartbeats carry the current round.
+    /// Returns the round to put into a chunk with pieces. With a window, this round never changes,
+    /// so a retransmitted chunk equals the original and a transport can tell that it is still in
+    /// flight. Heartbeats carry the current round.
     fn round_of_chunks(&self, current: u64, progress: &Progress<A>) -> u64 {
         if self.has_window() {
             progress.first_round
@@ -390,8 +399,10 @@ impl<A: Application> Raft<A> {
         Some(())
     }
 
-    /// Believes, until the next progress, followers that report less of a snapshot than before.
-    /// Also counts a heartbeat towards the loss of their chunks.
+    /// Updates each snapshot transfer at a heartbeat. The transfer returns to probing, so that
+    /// until its next progress the leader believes a follower that reports fewer pieces than
+    /// before. The heartbeat also counts towards the timeout after which chunks are considered
+    /// lost.
     pub(super) fn probe_snapshots(state: &mut State<Self>) {
         if let Role::Leader(leader) = &mut state.volatile.role {
             leader.change_progress(|progress| {
@@ -444,7 +455,8 @@ impl<A: Application> Raft<A> {
         chunk: Chunk<A>,
         out: &mut Outbox<Self>,
     ) {
-        // No log grows that long, and entries after it might find no index.
+        // No real log reaches half of the index range, and the indices of the entries after such a
+        // snapshot could overflow.
         let is_forged = term < chunk.position.term || u64::MAX / 2 < chunk.position.index.0;
         if self.is_stale(state, from, term, out) || is_forged {
             return;
@@ -456,10 +468,10 @@ impl<A: Application> Raft<A> {
         self.follow(state, from, out);
         let position = chunk.position;
         let round = chunk.round;
-        // A snapshot of committed entries adds nothing.
+        // A snapshot of entries that this node has already committed adds nothing.
         let known = position.index <= state.volatile.commit;
-        // §7, step 6: nor does one whose last entry is in the log. All entries up to it are then
-        // committed.
+        // §7, step 6: if the log contains the snapshot's last entry, it contains all earlier ones.
+        // The snapshot then only shows that those entries are committed.
         if !known && state.durable.log.contains(position) {
             self.commit(state, position.index, out);
         }
@@ -492,7 +504,8 @@ impl<A: Application> Raft<A> {
         out.send(from, answer);
     }
 
-    /// Adds a chunk of a snapshot. Returns the complete snapshot, or the number of pieces received.
+    /// Adds a chunk to the incoming snapshot. Returns the snapshot if it is now complete, and
+    /// otherwise the number of pieces received without a gap.
     fn receive(&self, volatile: &mut Volatile<A>, chunk: Chunk<A>) -> Result<Snapshot<A>, u64> {
         let other = |receiving: &Receiving<A>| receiving.snapshot.position != chunk.position;
         if chunk.is_heartbeat() {
@@ -537,14 +550,14 @@ impl<A: Application> Raft<A> {
         let offset = receiving.offset;
         let whole = volatile.receiving.take_if(|_| rest == Rest::Nothing);
         let whole = whole.ok_or(offset)?.snapshot;
-        // Pieces that make no store are dropped, and the transfer starts again.
+        // If the pieces do not form a valid store, they are dropped and the transfer starts again.
         A::join(&whole.store)
             .map(|store| whole.with(store))
             .ok_or(0)
     }
 
-    /// §7, steps 7 and 8: replaces the log and the store by a snapshot. The caller ensures that it
-    /// is committed and later than this node's state.
+    /// §7, steps 7 and 8: replaces the log and the store by a snapshot. The caller ensures that the
+    /// snapshot is committed and later than this node's state.
     pub fn install(&self, state: &mut State<Self>, snapshot: Snapshot<A>, out: &mut Outbox<Self>) {
         let position = snapshot.position;
         state.durable.log.compact(position);
@@ -555,7 +568,8 @@ impl<A: Application> Raft<A> {
         out.emit(Event::Installed { position });
     }
 
-    /// Sends the next chunks to a follower.
+    /// Handles a follower's report of how many pieces of a snapshot it has, and sends the next
+    /// chunks.
     pub(super) fn on_received(
         &self,
         state: &mut State<Self>,
@@ -585,9 +599,9 @@ impl<A: Application> Raft<A> {
             return;
         };
         let this = sending.snapshot.position == position;
-        // The follower reports how much it has: less than before if it restarted, more if another
-        // leader sent it a part. Continue from there. While several chunks are answered, less is
-        // most likely a late answer.
+        // The transfer continues from the follower's offset. That offset is lower than before if
+        // the follower restarted, and may be higher if another leader sent it a part. While chunks
+        // are streaming, a lower offset is most likely a late reply, and is ignored.
         let is_news = sending.offset < offset || offset < sending.offset && *pace == Pace::Probing;
         let is_sent = sending.ahead.iter().any(|chunk| chunk.offset == offset);
         let moves = this && is_news && sending.seek(offset);
@@ -611,14 +625,15 @@ impl<A: Application> Raft<A> {
 }
 
 impl<A: Application> Leader<A> {
-    /// Changes the progress of each follower.
+    /// Applies `change` to the progress of each follower.
     pub fn change_progress(&mut self, mut change: impl FnMut(&mut Progress<A>)) {
         for follower in self.progress.keys().copied().collect::<NodeSet>() {
             self.progress.get_mut(&follower).map(&mut change);
         }
     }
 
-    /// Returns to sending entries once the follower has those that the snapshot includes.
+    /// Ends the follower's snapshot transfer, if the follower has all entries that the snapshot
+    /// includes. The leader then returns to sending entries.
     pub(super) fn finish_snapshot(&mut self, follower: NodeId, matching: Index) {
         let Some(progress) = self.progress.get_mut(&follower) else {
             return;

@@ -9,43 +9,47 @@ use crate::values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Se
 use crate::values::{bytes::Bytes, keyspace::Keyspace};
 use quorate_machine::{Map, Value};
 
-/// A deterministic state machine as Raft needs it, which starts as its default. Each step of a node
-/// clones and compares it, so copies should share their memory.
+/// A deterministic state machine, with everything that Raft needs to replicate it. Its initial
+/// state is its `Default`. Each step of a node clones and compares the state, so clones should
+/// share their memory.
 ///
-/// Implement it to send snapshots without encoding them first. Otherwise
-/// [`StateMachine`](super::StateMachine) is enough.
+/// Implement this trait to send snapshots in parts, without encoding the whole state first.
+/// Otherwise the simpler [`StateMachine`](super::StateMachine) is enough.
 pub trait Application: Value + Default {
     /// A command in the log.
     type Operation: Value;
     /// A read without a log entry.
     type Query: Value;
-    /// The answer to either.
+    /// The reply to an operation or a query.
     type Reply: Value;
-    /// The name of a part of a snapshot.
+    /// The key that identifies a part of a snapshot.
     type Key: Value;
     /// A part of a snapshot, which fits in a message.
     type Part: Value;
 
     /// The reply to a membership change.
     const DONE: Self::Reply;
-    /// The reply for [`Seen::Conflict`].
+    /// The reply to a command whose request id was used for another command: see
+    /// [`Seen::Conflict`].
     const CONFLICT: Self::Reply;
-    /// The reply for [`Seen::Forgotten`].
+    /// The reply to a command that may have been executed, but whose record has been dropped: see
+    /// [`Seen::Forgotten`].
     const FORGOTTEN: Self::Reply;
 
-    /// Executes a committed operation. Retries do not get here.
+    /// Executes a committed operation. Raft filters out retries, so they never reach this method.
     fn execute(&mut self, operation: &Self::Operation) -> Self::Reply;
     /// Answers a query.
     fn read(&self, query: &Self::Query) -> Self::Reply;
-    /// Splits a store for a transfer. Equal stores give equal parts.
+    /// Splits a store into parts for a snapshot transfer. Equal stores must give equal parts.
     fn split(store: &Store<Self>) -> Store<Self, Parts<Self>>;
-    /// Reverses [`Application::split`]. Returns `None` for parts that make no store.
+    /// Reverses [`Application::split`]. Returns `None` if the parts do not form a valid store.
     fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>>;
-    /// A hash that tells a retry from another operation, equal on all platforms.
+    /// Returns a hash that distinguishes a retry from a different operation with the same request
+    /// id. The hash must be the same on all platforms.
     fn digest(operation: &Self::Operation) -> Digest;
-    /// An upper bound of the encoded size, in bytes.
+    /// Returns an upper bound on the encoded size of an operation, in bytes.
     fn operation_bytes(operation: &Self::Operation) -> usize;
-    /// An upper bound of the encoded size, in bytes.
+    /// Returns an upper bound on the encoded size of a snapshot piece, in bytes.
     fn piece_bytes(piece: &Piece<Self>) -> usize;
 
     /// Records an executed command in its client's session. Override it to bound the memory that
@@ -60,10 +64,10 @@ pub trait Application: Value + Default {
     }
 }
 
-/// An application during a snapshot transfer.
+/// The state of an application, split into parts for a snapshot transfer.
 pub type Parts<A> = Map<<A as Application>::Key, <A as Application>::Part>;
 
-/// The default application. Its parts are its entries.
+/// The default application: a map of strings. Each entry is one part of a snapshot.
 pub type KeyValues = Map<String, String>;
 
 impl Application for KeyValues {
@@ -164,7 +168,7 @@ impl Application for Keyspace {
     }
 }
 
-/// The result of the applied entries.
+/// The replicated state, which results from applying the committed entries.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Store<A: Application = KeyValues, V: Value = A> {

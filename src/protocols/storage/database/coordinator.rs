@@ -91,8 +91,8 @@ impl Database {
         Ok(())
     }
 
-    /// Refuses a call that this node has no room for, or that too few unsuspected replicas could
-    /// answer.
+    /// Refuses a call if this node has too many operations in progress, or if too few replicas are
+    /// unsuspected to meet the level.
     pub(super) fn admit<'a>(
         &self,
         volatile: &Volatile,
@@ -102,7 +102,8 @@ impl Database {
         if volatile.pending.len() >= self.limits.pending_max {
             return Err(Refusal::Busy);
         }
-        // A suspicion refuses calls. It never lowers the number of replicas needed.
+        // Suspicions can only cause a call to be refused. They never lower the number of replicas
+        // that it needs.
         let can_answer = |key: &Key| {
             let there = self.placement.replicas(key).difference(volatile.suspects);
             (self.placement).is_written(key, level, there, self.nearby)
@@ -114,8 +115,8 @@ impl Database {
         }
     }
 
-    /// Issues a stamp later than all that this node issued or saw, and than `after`, the time of
-    /// the session.
+    /// Issues a stamp that is later than every stamp that this node has issued or seen, and later
+    /// than `after`, the time of the client's session.
     pub(super) fn next_stamp(
         &self,
         state: &mut State<Self>,
@@ -210,7 +211,7 @@ impl Database {
                 holders.insert(from);
                 self.end_repair(state, number, out);
             }
-            // No correct replica acknowledges these.
+            // No correct replica answers a read or a transaction with `Written`.
             Task::Read { .. } | Task::Transact(_) => {}
         }
     }

@@ -15,7 +15,7 @@ pub const TOKEN_KEYS_MAX: usize = 16;
 /// Versions that a client has read and written. The client sends its token with each call and
 /// merges the token of the answer. Calls with the empty token belong to no session.
 ///
-/// A token has at most [`TOKEN_KEYS_MAX`] keys, those with the latest stamps. Of older ones it
+/// A token has at most [`TOKEN_KEYS_MAX`] keys, those with the latest stamps. For older keys it
 /// keeps only the time, so that later writes still get later stamps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token {

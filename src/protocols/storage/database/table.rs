@@ -99,8 +99,8 @@ impl fmt::Debug for Version {
 }
 
 impl Version {
-    /// Completion records as of this version. After a plain write everything before it counts as
-    /// forgotten.
+    /// Returns the completion records as of this version. A plain write has none, so every command
+    /// before it counts as forgotten.
     pub(super) fn known_completions(&self) -> Records<u64> {
         (self.completions.as_deref()).map_or_else(|| forgotten_until(self.stamp), Records::clone)
     }
@@ -117,7 +117,7 @@ impl Version {
 /// number.
 const COMPLETION_BYTES: usize = 60;
 
-/// Completion records after everything up to this stamp was forgotten.
+/// Returns empty completion records in which everything up to `stamp` counts as forgotten.
 pub(super) fn forgotten_until(stamp: Stamp) -> Records<u64> {
     let mut completions = Records::default();
     completions.forget(stamp.moment());

@@ -249,7 +249,7 @@ impl View {
         self.moves().into_iter().flat_map(Move::gains).collect()
     }
 
-    /// True if this change may be announced while these nodes are unreachable.
+    /// True if this change may be announced while the nodes in `unreachable` do not answer.
     ///
     /// The stream of a moving range needs a majority of its old replicas, and its writes need a
     /// majority of the new ones too. A member that gains keys must answer, or the change would only
@@ -275,8 +275,9 @@ impl View {
         }
     }
 
-    /// View after the next step. A `proposal` is announced if the ring is settled, and aborts an
-    /// announced change if it is its opposite. `None` if that cannot be the next step.
+    /// Returns the view after the next step, or `None` if the step is not valid. If the ring is
+    /// settled, a `proposal` is announced. If a change is announced, the opposite `proposal` aborts
+    /// it. Without a proposal, the change in progress moves on.
     pub fn advanced(&self, proposal: Option<Proposal>) -> Option<Self> {
         match (self, proposal) {
             (Self::Settled(ring), Some(proposal)) => Some(Self::Announced {

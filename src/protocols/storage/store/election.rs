@@ -134,7 +134,7 @@ fn resign(leader: &Leader, out: &mut Outbox<Store>) {
         for (place, request) in work.requests.iter().enumerate() {
             let call_id = request.call_id;
             let under_way = match work.phase {
-                // Nothing of this request was written yet.
+                // No record of this request has been written yet.
                 Phase::Inquiring { .. }
                 | Phase::Preparing {
                     purpose: Purpose::Finish,
@@ -146,7 +146,7 @@ fn resign(leader: &Leader, out: &mut Outbox<Store>) {
                 } => place == 0,
             };
             out.emit(if under_way {
-                // Its record may be on some disks, where the next leader may find it.
+                // The request's record may be on some disks, where the next leader may find it.
                 Event::Unknown { call_id }
             } else {
                 let refusal = Refusal::NotLeader { leader: None };

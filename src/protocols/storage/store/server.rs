@@ -52,10 +52,9 @@ pub struct Volatile {
     /// The unanswered calls by slot, each with a flag that is true if the call has been sent to a
     /// leader.
     pub pending: Map<u16, (Call, bool)>,
-    /// The last serial number of each slot that the leader of this term has answered.
+    /// For each slot, the last serial number that the leader of this term has answered.
     pub serials: Map<u16, u64>,
-    /// At a leader, the last call in each slot of each member: its serial number, its id, and its
-    /// answer.
+    /// At a leader, the last call that it accepted in each slot of each member.
     pub slots: Map<(NodeId, u16), (u64, CallId, Option<Event>)>,
     /// The members that have granted a pre-vote, this one included. The set is empty unless this
     /// member is asking for pre-votes.

@@ -16,7 +16,8 @@ use crate::values::transaction::{
 /// The cost of looking at one watched key in a flush.
 const FLUSH_COST_PER_WATCH: usize = 16;
 
-/// A number that some keys have: its table by key, and its index by number and key.
+/// A number that is attached to some keys, such as a deadline. It is stored in two tables: the
+/// first is sorted by key, and the second is an index that is sorted by number and then by key.
 type Mark = (Table, Table);
 const DEADLINE: Mark = (Table::Deadlines, Table::ByDeadline);
 const STAMP: Mark = (Table::Stamps, Table::ByStamp);
@@ -30,13 +31,15 @@ fn encode(numbers: &[u64]) -> Bytes {
     Bytes::from(&bytes.collect::<Vec<u8>>())
 }
 
-/// The key in a row of an index, which follows the table's two bytes and the number.
+/// Extracts the key from a row of an index. The key follows the table's two-byte prefix and the
+/// eight-byte number.
 fn indexed_key(row: &[u8]) -> Bytes {
     row.get(10..).unwrap_or_default().into()
 }
 
-/// An upper bound of the bytes that a step adds, if the quota may refuse it. As in Redis, a full
-/// keyspace still takes deadlines, because they are a way to make room.
+/// Returns an upper bound on the bytes that a step adds, or `None` if the quota does not apply to
+/// the step. As in Redis, a full keyspace still accepts deadlines, because they are a way to free
+/// space.
 fn growth_max((key, action): &Step) -> Option<u64> {
     let value_bytes = match action {
         Action::Set(value, ..) | Action::Append(value) => value.len(),
@@ -55,7 +58,8 @@ fn growth_max((key, action): &Step) -> Option<u64> {
         | Action::Sweep
         | Action::SetQuota(_) => return None,
     };
-    // A key with a deadline has three rows, each with at most a table and a number.
+    // A key with a deadline has three rows, each with at most a table prefix and a number besides
+    // the key.
     Some(3 * (ROW_BYTES + 10 + key.len() as u64) + value_bytes as u64)
 }
 
@@ -67,7 +71,7 @@ pub(super) struct Execution<'a> {
     now: u64,
     /// The cost of the batch so far.
     cost: usize,
-    /// The bytes that keys and deadlines may take.
+    /// The part of the quota that is available to keys, values and deadlines.
     data_bytes_max: u64,
 }
 
@@ -110,6 +114,8 @@ impl<'a> Execution<'a> {
         if batch.is_logged {
             self.expire();
         } else if self.newly_expired().next().is_some() {
+            // A batch outside the log cannot expire keys. Returning no verdict tells the caller to
+            // send the batch again through the log.
             return verdicts;
         }
         let has_backlog = 0 < self.keyspace.backlog().keys;
@@ -132,7 +138,8 @@ impl<'a> Execution<'a> {
         self.keyspace.expiring(since..self.now)
     }
 
-    /// Lets all keys expire whose deadline has passed, and removes a slice of them.
+    /// Expires all keys whose deadline has passed, and removes up to `expired_max` of them. The
+    /// rest form the backlog.
     fn expire(&mut self) {
         let newly = self.newly_expired().count() as u64;
         let expired = self.keyspace.backlog().keys.saturating_add(newly);
@@ -148,7 +155,7 @@ impl<'a> Execution<'a> {
         self.set_backlog(expired.saturating_sub(slice.len() as u64));
     }
 
-    /// Removes a key of the backlog ahead of its turn, so that no step finds it.
+    /// Removes a key at once if it is in the backlog, so that no step sees its value.
     fn free_if_expired(&mut self, key: &Bytes) {
         let deadline = self.keyspace.stored_deadline(key);
         if deadline.is_some_and(|deadline| deadline < self.now) {
@@ -162,7 +169,8 @@ impl<'a> Execution<'a> {
         self.set_row(&Table::Backlog.row(&[]), backlog);
     }
 
-    /// Runs `work`, which takes these steps. Undoes it if it fails or exceeds the quota.
+    /// Runs `work`, which executes `steps`. Rolls the keyspace back if `work` fails or exceeds the
+    /// quota.
     fn atomically<T>(
         &mut self,
         steps: &[Step],
@@ -178,10 +186,12 @@ impl<'a> Execution<'a> {
             ),
         };
         let may_exceed = bytes_max < bytes.saturating_add(growth);
-        // A copy makes the next write slow. A single step that has written fails only by the quota.
+        // Keep a copy for the rollback only if one may be needed, because a shared copy makes the
+        // next write slow. A single step can fail after writing only by exceeding the quota.
         let before = (1 < steps.len() || may_exceed).then(|| self.keyspace.clone());
         let mut result = work(self);
-        // Data that is over a lowered quota may still be overwritten, unless it grows.
+        // If the quota was lowered below the size of the data, writes that do not grow the data are
+        // still allowed.
         let is_over = bytes.max(bytes_max) < self.keyspace.data_bytes();
         if result.is_ok() && is_over {
             result = Err(Abort::OverQuota);
@@ -269,7 +279,8 @@ impl<'a> Execution<'a> {
         })
     }
 
-    /// Expired keys count among those that are looked at, so that the work of a scan is bounded.
+    /// Examines up to `count` keys from `first` on, and returns those that match `pattern`. Expired
+    /// keys count as examined, so that the work of a scan is bounded.
     fn scan(&mut self, first: &Bytes, count: u64, pattern: &[u8]) -> Result<Outcome, Abort> {
         let mut stored = self.keyspace.stored_from(first);
         let mut found = Vec::new();
@@ -284,11 +295,13 @@ impl<'a> Execution<'a> {
         Ok(Outcome::Keys(found, next))
     }
 
-    /// Copies the few rows that outlast a flush, instead of removing the others one by one.
+    /// Deletes all keys. It copies the few rows that survive a flush, instead of removing the
+    /// others one by one.
     fn flush(&mut self) {
         let rows = &self.keyspace.rows;
         self.cost += FLUSH_COST_PER_WATCH * self.keyspace.watches();
-        // As in Redis, the watch of an absent key goes on, because the flush does not change it.
+        // As in Redis, the watch of an absent key stays valid, because the flush does not change
+        // that key.
         let stamps = rows.range(Table::Stamps.rows_from(&[]));
         let ended = stamps.filter(|(stamp, _)| rows.get(&row(&stamp[2..].into())).is_some());
         let ended: BTreeSet<&[u8]> = ended.map(|(stamp, _)| &stamp[2..]).collect();
@@ -345,8 +358,8 @@ impl<'a> Execution<'a> {
         self.end_watch(key);
     }
 
-    /// Makes this the newest watch, and returns the key's stamp. A key that has a stamp keeps it,
-    /// because earlier watchers still rely on it.
+    /// Records a new watch of `key`, and returns the key's stamp. A key that already has a stamp
+    /// keeps it, because earlier watchers still rely on it.
     fn watch(&mut self, key: &Bytes) -> u64 {
         let last_row = Table::LastWatch.row(&[]);
         let last = self.keyspace.rows.number(&last_row).unwrap_or_default();
@@ -363,6 +376,8 @@ impl<'a> Execution<'a> {
         if let Some(stamp) = kept {
             self.set_row(&Table::Stamps.row(key), Some(encode(&[latest, stamp])));
         }
+        // Drop the oldest stamps while there are too many watches or the stamps take too much
+        // space.
         let older = Table::ByStamp.row(&[])..Table::ByStamp.row(&latest.to_be_bytes());
         while let Some(oldest) = self.keyspace.first_row(older.clone())
             && let Some((watch, key)) = split_number(&oldest[2..])

@@ -3,16 +3,20 @@
 use super::Limits;
 use crate::values::transaction::Abort;
 
-/// Adds to the cost of a batch. Fails once the transaction is certain to exceed its own limit.
+/// Adds `work` to the cost of a batch. Fails once the current transaction is certain to have
+/// exceeded its own limit.
 pub(super) fn spend(work: usize, cost: &mut usize, limits: &Limits) -> Result<(), Abort> {
     *cost += work;
+    // A transaction begins only while the cost is below `batch_cost_max`. So above this sum, the
+    // transaction alone has cost more than `transaction_cost_max`.
     if limits.transaction_cost_max + limits.batch_cost_max < *cost {
         return Err(Abort::TooLarge);
     }
     Ok(())
 }
 
-/// Matches a glob pattern with `*`, `?`, `[^a-z]` and `\`. Only the last star is ever tried again.
+/// Matches `key` against a glob pattern with `*`, `?`, `[^a-z]` and `\`. On a mismatch, the search
+/// backtracks only to the latest `*`, so it never takes exponential time.
 pub(super) fn is_match(
     mut pattern: &[u8],
     mut key: &[u8],
@@ -47,7 +51,7 @@ pub(super) fn is_match(
     }
 }
 
-/// The rest of a pattern, if its first element matches the byte.
+/// Returns the rest of the pattern if its first element matches `byte`, and otherwise `None`.
 fn after_byte(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     let (is_negated, mut class) = match pattern {
         [] => return None,

@@ -1,7 +1,7 @@
-//! The account of the long replies that sessions remember.
+//! Accounting for the long replies that sessions remember.
 //!
 //! Sessions belong to the protocol that replicates the keyspace, and their number is bounded. But a
-//! reply may have megabytes, and no command of a client frees it. So long replies count towards the
+//! reply may take megabytes, and no command of a client frees it. So long replies count towards the
 //! quota, and get only a share of it.
 
 use serde::Serialize;
@@ -16,7 +16,7 @@ use quorate_machine::Element;
 /// The largest [size](Reply::bytes) of a reply that does not count towards the quota.
 pub const SHORT_REPLY_BYTES_MAX: usize = 128;
 
-/// The row that counts a session's reply, if that is long.
+/// Returns the row that accounts for a session's reply, or `None` if the reply is short.
 fn row(client: &impl Serialize, record: &Record) -> Option<Bytes> {
     if record.reply.bytes() <= SHORT_REPLY_BYTES_MAX {
         return None;
@@ -26,7 +26,7 @@ fn row(client: &impl Serialize, record: &Record) -> Option<Bytes> {
 }
 
 impl Keyspace {
-    /// The bytes of the quota that long replies may take: a quarter.
+    /// The share of the quota that long replies may take, in bytes: one quarter.
     pub(super) fn reply_bytes_max(&self) -> u64 {
         self.quota() / 4
     }
@@ -56,7 +56,8 @@ impl Keyspace {
             && let Some(oldest) = self.first_row(Table::Replies.rows_from(&[]))
             && let Some((moment, client)) = split_number(&oldest[2..])
         {
-            // A reply of this moment may not have been sent yet.
+            // A reply with the current moment may not have been sent yet, so it is never dropped as
+            // excess.
             let is_excess = moment < now && self.reply_bytes_max() < self.rows.totals().reply_bytes;
             if sessions.forgotten() < moment && !is_excess {
                 break;

@@ -1,11 +1,11 @@
 //! The rows of a keyspace, and the compact form in which they are kept.
 //!
 //! An entry of a [`Map`] takes over 200 bytes besides its content, which is far more than a typical
-//! key and value. So once the map has grown, short rows are *packed*: neighbours share a *page*,
+//! key and value. So once the map has grown, short rows are *packed*: adjacent rows share a *page*,
 //! which is one entry of the map. Any other row is *loose*: it is an entry of its own, so a long
 //! value is shared with the log and with replies, and never copied.
 //!
-//! Journals, snapshots and state transfers carry the entries of the map as they are. The division
+//! Journals, snapshots and state transfers carry the entries of the map unchanged. The division
 //! into pages depends on the order of the writes, which is the same at all replicas.
 
 use alloc::vec::Vec;
@@ -17,23 +17,25 @@ use quorate_machine::Map;
 
 use crate::values::bytes::Bytes;
 
-/// The first byte of the rows of a [`Table`]. No UTF-8 text has it.
+/// The first byte of every row of a [`Table`]. This byte never occurs in UTF-8 text, so text keys
+/// need no escaping.
 pub(super) const ESCAPE: u8 = 0xff;
-/// The start of a page's name, which is greater than any row. The rest of the name is an upper
-/// bound of the page's rows.
+/// The prefix of every page's name, which sorts after every row. The rest of the name is an upper
+/// bound on the rows in the page.
 const PAGE: [u8; 2] = [ESCAPE, 0xff];
-/// The bytes that a row counts for besides its content.
+/// The overhead that is charged for each row besides its content, in bytes.
 pub(super) const ROW_BYTES: u64 = 16;
 
-/// The second byte of a row that is not simply a key. Numbers are big-endian.
+/// The kinds of rows other than plain keys. Such a row begins with [`ESCAPE`], followed by the
+/// table's number as one byte. Numbers in rows are big-endian, so that they sort numerically.
 #[derive(Clone, Copy)]
 pub(super) enum Table {
     /// The values of keys that begin with [`ESCAPE`].
     Escaped,
     Deadlines,
     ByDeadline,
-    /// The number of a key's latest watch. The key's stamp is the number of its first watch since
-    /// it was written, and follows if the two differ.
+    /// For each watched key, the number of its latest watch. The key's stamp, which is the number
+    /// of its first watch since it was last written, follows that number if the two differ.
     Stamps,
     ByStamp,
     /// One row: the number of the last watch.
@@ -67,17 +69,17 @@ pub(super) fn split_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
         .map(|(number, rest)| (u64::from_be_bytes(*number), rest))
 }
 
-/// The sizes by which rows are packed into pages. They affect memory and speed, but no reply.
+/// The thresholds for packing rows into pages. They affect memory and speed, but never a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Packing {
-    /// The number of entries from which short rows are packed. A smaller keyspace has nothing to
-    /// gain, and is easier to read in a trace.
+    /// Short rows are packed only once the map has this many entries. A smaller keyspace gains
+    /// nothing from packing, and is easier to read in a trace without it.
     pub entries_min: usize,
     /// The size above which a page is split, in bytes. Each write copies a page.
     pub page_bytes_max: usize,
 }
 
-/// The numbers and sizes of rows, by what they are for.
+/// The counts and total sizes of the rows, by their purpose.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Totals {
     pub(super) keys: u64,
@@ -108,7 +110,7 @@ impl Totals {
         }
     }
 
-    /// As [`Totals::change`], for all rows in an entry of the map.
+    /// Like [`Totals::change`], but for all rows in one entry of the map.
     fn change_entry(&mut self, name: &[u8], content: &[u8], change: Change) {
         if name.starts_with(&PAGE) {
             unpack(content).for_each(|(row, value)| self.change(row, value, change));
@@ -145,7 +147,8 @@ impl Deref for Value<'_> {
     }
 }
 
-/// A row as a page holds it: the two lengths, the row and its value. `None` if either is too long.
+/// Encodes a row for a page: one byte for each of the two lengths, then the row, then its value.
+/// Returns `None` if the row or the value is longer than 255 bytes.
 fn pack(row: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     let lengths = [row.len().try_into().ok()?, value.len().try_into().ok()?];
     Some([&lengths, row, value].concat())
@@ -166,7 +169,8 @@ fn unpack(mut page: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     })
 }
 
-/// The offset at which a page has this row or would have it, and the row's value.
+/// Searches a page for `row`. Returns the offset at which the row is or would be inserted, and its
+/// value if it is present.
 fn seek<'a>(page: &'a [u8], row: &[u8]) -> (usize, Option<&'a [u8]>) {
     let mut offset = 0;
     for (other, value) in unpack(page) {
@@ -186,7 +190,7 @@ fn page_name(bound: &[u8]) -> Bytes {
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rows {
     entries: Map<Bytes, Bytes>,
-    /// Derived from the entries.
+    /// A cache, which is derived from `entries`.
     totals: Totals,
 }
 
@@ -314,12 +318,14 @@ impl Rows {
             self.totals.change(row, value, u64::wrapping_add);
         }
         let page = [&page[..start], packed, &page[end..]].concat();
-        // No row reaches the bound `PAGE`, so a page with that name takes all further rows.
+        // Every row sorts below the bound `PAGE`, so a page with that bound takes all rows after
+        // the last page.
         let name = found.map_or_else(|| page_name(&PAGE), |(name, _)| name.clone());
         self.store_page(name, page, packing);
     }
 
-    /// Stores a changed page. Splits a long one, and joins a short one with the next.
+    /// Stores a changed page. A page that is too long is split, and a short page is merged with the
+    /// next one.
     fn store_page(&mut self, mut name: Bytes, mut page: Vec<u8>, packing: Packing) {
         if page.is_empty() {
             self.entries.remove(&name);

@@ -10,17 +10,17 @@ use super::{Digest, Operation, Reply, RequestId};
 use quorate_machine::{Element, Map, MapIter};
 
 /// The last command of each recent client: its digest, its reply, and when it was executed. The
-/// clients that were idle for longest expire, which bounds the size.
+/// records of the clients that have been idle longest expire, which bounds the size.
 ///
 /// Records are part of the replicated state. So a crash cannot separate an effect from its record,
 /// and every replica expires the same records at the same point of the log.
 ///
-/// - **Source.** Ongaro's thesis, §6.3, where a client registers through the log, which tells an
-///   expired client from a new one. Here the request id does that: it carries the logical time at
-///   which the client chose it ([`RequestId::since`]). A client without a record is new if nothing
-///   executed after that time has expired; otherwise its command may have been executed, and is
-///   refused. RIFL (Lee et al., SOSP 2015, §3) keeps records while a client holds a lease, and so
-///   needs a clock.
+/// - **Source.** Ongaro's thesis, §6.3, where a client registers through the log, so that an
+///   expired client can be told from a new one. Here the request id serves that purpose: it carries
+///   the logical time at which the client chose it ([`RequestId::since`]). A client without a
+///   record is new if no record from after that time has expired; otherwise its command may have
+///   been executed, and is refused. RIFL (Lee et al., SOSP 2015, §3) keeps records while a client
+///   holds a lease, and so needs a clock.
 /// - **Moments** are logical times that never decrease from one executed command to the next: a log
 ///   index, a batch number, the version of a key, or a Lamport time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ use quorate_machine::{Element, Map, MapIter};
 ))]
 pub struct Records<C: Element + Ord, R: Element + Ord = Reply> {
     of: Map<C, Record<R>>,
-    /// Index of `of` by moment, derived from it. The moments of one client increase.
+    /// An index of the records in `of`, sorted by moment, which finds the oldest record.
     by_moment: Map<(u64, C), ()>,
     forgotten: u64,
 }
@@ -89,12 +89,12 @@ impl<R: fmt::Debug> fmt::Debug for Record<R> {
     }
 }
 
-/// State of a command, by its request id.
+/// The result of looking up a command by its request id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Seen<'a, R = Reply> {
-    /// New: execute it.
+    /// The command is new, and should be executed.
     Fresh,
-    /// Executed, with this reply.
+    /// The command has been executed, with this reply.
     Done(&'a R),
     /// Another command was executed under this request id. Refuse this one.
     Conflict,
@@ -139,7 +139,8 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
         self.of.range(clients)
     }
 
-    /// Records that `older`, an earlier version of this map, does not have.
+    /// Returns the records that were added or changed since `older`, an earlier version of these
+    /// records.
     pub fn changed_since<'a>(
         &'a self,
         older: &'a Self,
@@ -158,7 +159,8 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
         self.look_up(client, request_id, || operation.digest(), now)
     }
 
-    /// As [`Records::look`], for a command of any type.
+    /// Like [`Records::look`], but for a command of any type. `digest` is called only if the
+    /// client's last command has the same serial number.
     pub fn look_up(
         &self,
         client: &C,
@@ -175,14 +177,16 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
                 }
             }
             Some(last) if request_id.serial < last.serial => Seen::Forgotten,
-            // No store has issued an id from the future.
+            // If `since` is before the expired moment, the command's record may have been dropped.
+            // If `since` is not in the past, no store issued it, and the command would still look
+            // new after its record expired.
             _ if request_id.since < self.forgotten || now <= request_id.since => Seen::Forgotten,
             Some(_) | None => Seen::Fresh,
         }
     }
 
-    /// Records an executed command, then expires the clients idle for longest until `clients_max`
-    /// are left.
+    /// Records an executed command. Then expires the records of the longest-idle clients, until at
+    /// most `clients_max` records are left.
     pub fn record(&mut self, client: C, record: Record<R>, clients_max: usize) {
         self.insert(client, record);
         while clients_max < self.len()

@@ -105,7 +105,7 @@ impl<D: Value> Log<D> {
             return None;
         }
         let mut path = Vec::new();
-        // Subtree with the entry, from the root down.
+        // `start..end` is the subtree that contains the entry. The loop descends from the root.
         let mut start = 0;
         let mut end = size;
         while end - start > 1 {
@@ -137,7 +137,7 @@ impl<D: Value> Log<D> {
             return None;
         }
         let mut path = Vec::new();
-        // Subtree in which the older log ends, from the root down.
+        // `start..end` is the subtree in which the older log ends. The loop descends from the root.
         let mut start = 0;
         let mut end = newer;
         while end != older {

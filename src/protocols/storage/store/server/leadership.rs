@@ -14,7 +14,8 @@ use super::Server;
 use crate::storage::store::{Message, Store, Term, Timer};
 
 impl Server {
-    /// Seeks an election, unless the timeout has grown and is not over yet.
+    /// Handles the election timer. Asks for pre-votes at once, unless the timeout has grown, in
+    /// which case an extension runs first.
     pub(super) fn on_election_timeout(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         if self.leads(state) {
             return; // Leaders do not set this timer.
