@@ -55,7 +55,7 @@ use serde::{Deserialize, Serialize};
 
 pub use collections::{Element, Map, MapIter, NodeSet, NodeSetIter, Seq, SeqIter};
 pub use data::Data;
-pub use mark::Mark;
+pub use mark::{Mark, MarkError};
 pub use quorum::{QuorumError, Quorums};
 
 /// Identifies a node.

@@ -4,6 +4,8 @@
 //! node that returns without some of the writes that it acknowledged. The type is in this crate so
 //! that the models `replace/*` check the same code that the runtime runs.
 
+use core::fmt;
+
 use serde::{Deserialize, Serialize};
 
 /// The identity of a node's journal, and how far that journal has advanced.
@@ -18,6 +20,36 @@ pub struct Mark {
     pub commits: u64,
 }
 
+/// The reason why [`Mark::judge`] rejects a peer.
+///
+/// The error prints as a noun phrase that completes the sentence "the peer came back with …".
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MarkError {
+    /// The peer has a different journal than the one on record, as after the loss of its disk.
+    OtherJournal {
+        /// The [`Mark::journal`] on record.
+        expected: u64,
+        /// The [`Mark::journal`] that the peer reported.
+        reported: u64,
+    },
+    /// The peer's journal has lost commits, now or at an earlier time.
+    RolledBack {
+        /// The [`Mark::commits`] that the peer reported.
+        commits: u64,
+    },
+}
+
+impl fmt::Display for MarkError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::OtherJournal { .. } => "another journal",
+            Self::RolledBack { .. } => "an older copy of its journal",
+        })
+    }
+}
+
+impl core::error::Error for MarkError {}
+
 impl Mark {
     /// Checks `reported`, the first mark that a peer sends in a session, against `self`, the mark
     /// on record for that peer.
@@ -27,17 +59,21 @@ impl Mark {
     ///
     /// # Errors
     ///
-    /// If the peer is rejected, returns a description of what it came back with: a different
-    /// journal, or an older copy of its own.
-    pub fn judge(&mut self, reported: Self, commits_min: u64) -> Result<(), &'static str> {
+    /// Fails if the peer came back with a different journal, or with an older copy of its own.
+    pub fn judge(&mut self, reported: Self, commits_min: u64) -> Result<(), MarkError> {
         if self.journal != reported.journal {
-            return Err("another journal");
+            return Err(MarkError::OtherJournal {
+                expected: self.journal,
+                reported: reported.journal,
+            });
         }
         if reported.commits < commits_min || self.commits == u64::MAX {
             // Reject this journal permanently. Its count may catch up later, but new commits do not
             // restore the lost ones.
             self.commits = u64::MAX;
-            return Err("an older copy of its journal");
+            return Err(MarkError::RolledBack {
+                commits: reported.commits,
+            });
         }
         Ok(())
     }

@@ -45,10 +45,10 @@ mod vector;
 
 use core::fmt;
 
-pub use dotted::{Dot, Siblings, Version};
+pub use dotted::{Dot, InvalidSiblings, Siblings, Version};
 pub use hybrid::{Hybrid, HybridTime, Refusal};
 pub use lamport::{Lamport, Stamp};
-pub use vector::{Relation, Vector};
+pub use vector::{Relation, Vector, ZeroCount};
 
 /// The error of a clock whose counter would overflow. The clock is left unchanged.
 ///

@@ -46,7 +46,7 @@ mod proof;
 mod sha256;
 
 pub use hasher::Hasher;
-pub use log::Log;
+pub use log::{InvalidLevels, Log};
 pub use proof::{Consistency, Head, Inclusion, Refusal};
 #[cfg(feature = "sha256")]
 pub use sha256::{Sha256, Sha256Digest};

@@ -158,21 +158,35 @@ impl<T: Clone> Siblings<T> {
     }
 }
 
+/// The reason why a list of versions is not a valid set of [`Siblings`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidSiblings {
+    /// The dots of the versions do not strictly increase.
+    #[error("siblings are not in the order of their dots")]
+    Unsorted,
+    /// A dot has the counter 0, which no write has.
+    #[error("writes are counted from 1")]
+    ZeroCounter,
+    /// A version is in the causal past of one of the versions.
+    #[error("a sibling overwrites another")]
+    Overwritten,
+}
+
 /// Accepts only versions that are sorted by dot, and of which none overwrites another or itself.
 impl<T> TryFrom<Vec<Version<T>>> for Siblings<T> {
-    type Error = &'static str;
+    type Error = InvalidSiblings;
 
     fn try_from(versions: Vec<Version<T>>) -> Result<Self, Self::Error> {
         if !versions.is_sorted_by(|one, next| one.dot < next.dot) {
-            return Err("siblings are not in the order of their dots");
+            return Err(InvalidSiblings::Unsorted);
         }
         if versions.iter().any(|version| version.dot.counter == 0) {
-            return Err("writes are counted from 1");
+            return Err(InvalidSiblings::ZeroCounter);
         }
         let overwritten =
             |version: &Version<T>| versions.iter().any(|other| other.overwrites(version));
         if versions.iter().any(overwritten) {
-            return Err("a sibling overwrites another");
+            return Err(InvalidSiblings::Overwritten);
         }
         Ok(Self(versions))
     }

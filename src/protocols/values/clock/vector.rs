@@ -153,13 +153,18 @@ impl From<Vector> for Map<NodeId, u64> {
     }
 }
 
+/// The error for a map that is not a valid [`Vector`], because one of its counts is 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a vector lists a node of which no event is known")]
+pub struct ZeroCount;
+
 /// Rejects counts of zero, so that equal vectors have one encoding.
 impl TryFrom<Map<NodeId, u64>> for Vector {
-    type Error = &'static str;
+    type Error = ZeroCount;
 
     fn try_from(counts: Map<NodeId, u64>) -> Result<Self, Self::Error> {
         if counts.values().any(|count| *count == 0) {
-            return Err("a vector lists a node of which no event is known");
+            return Err(ZeroCount);
         }
         Ok(Self(counts))
     }

@@ -175,9 +175,14 @@ impl<D: Value> Log<D> {
     }
 }
 
+/// The error for levels of digests whose lengths are not those of any [`Log`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a level of a log is not half of the one below")]
+pub struct InvalidLevels;
+
 /// Checks only the number of digests at each level. The digests themselves are not verified.
 impl<D: Value> TryFrom<Vec<Seq<D>>> for Log<D> {
-    type Error = &'static str;
+    type Error = InvalidLevels;
 
     fn try_from(levels: Vec<Seq<D>>) -> Result<Self, Self::Error> {
         let halves = levels.windows(2);
@@ -186,7 +191,7 @@ impl<D: Value> TryFrom<Vec<Seq<D>>> for Log<D> {
         if halves.all(|half| half) && ends {
             Ok(Self { levels })
         } else {
-            Err("a level of a log is not half of the one below")
+            Err(InvalidLevels)
         }
     }
 }
