@@ -158,8 +158,10 @@ impl Mutation<Server> for Bug {
                     message: Message::Forward(_, slot, serial, _),
                 },
             ) => {
-                if let Some((last, _, Some(_))) = volatile.slots.get_mut(&(*from, *slot)) {
-                    *last = serial - 1;
+                if let Some(last) = volatile.slots.get_mut(&(*from, *slot))
+                    && last.answer.is_some()
+                {
+                    last.serial = serial - 1;
                 }
             }
             _ => {}

@@ -188,7 +188,8 @@ fn holds_open_calls(state: &Seen<'_>) -> bool {
         let volatile = &node.volatile;
         let mut held = volatile.pending.len();
         if let Role::Leader(leader) = &volatile.role {
-            let is_forwarded = |call_id| volatile.slots.values().any(|slot| slot.1 == call_id);
+            let is_forwarded =
+                |call_id| volatile.slots.values().any(|slot| slot.call_id == call_id);
             let requests = leader.work.values().flat_map(|work| work.requests.iter());
             held += requests.filter(|it| !is_forwarded(it.call_id)).count();
         }

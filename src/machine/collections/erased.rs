@@ -142,7 +142,8 @@ impl<'a> Borrow<dyn Probe + 'a> for AnyKey {
 
 impl Ord for AnyKey {
     fn cmp(&self, other: &Self) -> Ordering {
-        let (one, other): (&dyn Probe, &dyn Probe) = (self.borrow(), other.borrow());
+        let one: &dyn Probe = self.borrow();
+        let other: &dyn Probe = other.borrow();
         one.cmp(other)
     }
 }

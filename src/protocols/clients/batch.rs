@@ -620,6 +620,8 @@ impl Batch {
         out.send(from, taken);
     }
 
+    /// Handles the server's answer at a batcher: answers the calls of the items that have an
+    /// outcome.
     fn on_taken(
         &self,
         state: &mut State<Self>,

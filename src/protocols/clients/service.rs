@@ -646,6 +646,7 @@ impl<W: Work> Service<W> {
         out.set_timer(Timer::Attempt(call_id, attempt));
     }
 
+    /// Ends a call with the server's answer, and reports the result to the breaker.
     fn on_tried(
         volatile: &mut VolatileOf<W>,
         (call_id, attempt): (u64, u32),
@@ -671,6 +672,8 @@ impl<W: Work> Service<W> {
         out.emit(Event::Returned { call_id, outcome });
     }
 
+    /// Handles the timeout of an attempt. Retries if the limit on attempts, the budget and the
+    /// breaker all allow it, and otherwise reports an unknown outcome.
     fn on_attempt_over(
         &self,
         volatile: &mut VolatileOf<W>,

@@ -325,7 +325,7 @@ impl Sizes {
 
     /// The sizes for `count` replicas of which `faults` are Byzantine, whether or not that can be
     /// tolerated.
-    pub fn against(count: usize, faults: usize) -> Self {
+    pub(crate) fn against(count: usize, faults: usize) -> Self {
         Self::with_quorum(count, faults, (count + faults + 1).div_ceil(2))
     }
 

@@ -587,7 +587,7 @@ impl Cap {
     }
 
     /// True if anti-entropy runs.
-    pub fn spreads(&self) -> bool {
+    pub(crate) fn spreads(&self) -> bool {
         match self.setting {
             Setting::Leader { .. } => false,
             Setting::Leaderless { writes, .. } => writes == Level::Local,

@@ -291,7 +291,13 @@ impl Placement {
 
     /// True if a write of the key may be acknowledged at this level once the nodes in `stored` have
     /// it. `nearby` holds the nodes of the coordinator's data centre.
-    pub fn is_written(&self, key: &str, level: Level, stored: NodeSet, nearby: NodeSet) -> bool {
+    pub(crate) fn is_written(
+        &self,
+        key: &str,
+        level: Level,
+        stored: NodeSet,
+        nearby: NodeSet,
+    ) -> bool {
         let write_quorum = match self {
             Self::Full(_) => WriteQuorum::BothRings,
             Self::Ring(_, write_quorum) => *write_quorum,
@@ -306,14 +312,14 @@ impl Placement {
 
     /// True if `nodes` include a majority of the key's replicas in the old ring and a majority in
     /// the new ring.
-    pub fn is_agreed(&self, key: &str, nodes: NodeSet) -> bool {
+    pub(crate) fn is_agreed(&self, key: &str, nodes: NodeSet) -> bool {
         let both = WriteQuorum::BothRings;
         let level = Level::Quorum;
         (self.writers(key)).is_enough(both, level, nodes, NodeSet::EMPTY)
     }
 
     /// True if `group` is exactly the replica set of some keys, and no ring change is under way.
-    pub fn is_group(&self, group: NodeSet) -> bool {
+    pub(crate) fn is_group(&self, group: NodeSet) -> bool {
         match self {
             Self::Full(members) => *members == group,
             Self::Ring(View::Settled(ring), _) => ring

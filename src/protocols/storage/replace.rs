@@ -162,7 +162,8 @@ impl Rebuild for Gossip {
 
 impl Rebuild for Causal {
     fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal> {
-        let (mut new, mut stable) = (causal::Durable::default(), Vector::new());
+        let mut new = causal::Durable::default();
+        let mut stable = Vector::new();
         for disk in disks(copies, self.members, self.me)? {
             new.clock.merge(&disk.clock);
             stable.merge(&disk.stable);

@@ -486,7 +486,10 @@ impl quorate_machine::Durable for Durable {
 
     fn apply(&mut self, change: Change) {
         match change {
-            Change::Ballot(term, vote) => (self.term, self.vote) = (term, vote),
+            Change::Ballot(term, vote) => {
+                self.term = term;
+                self.vote = vote;
+            }
             Change::Record(key, record) => {
                 self.records.insert(key, record);
             }

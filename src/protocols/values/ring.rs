@@ -41,7 +41,7 @@ mod moves;
 mod murmur;
 
 pub use moves::{Move, moves};
-pub use murmur::murmur3;
+pub(crate) use murmur::murmur3;
 
 /// Position on the ring.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

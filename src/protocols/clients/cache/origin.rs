@@ -40,6 +40,7 @@ impl Cache {
         out.send(from, fetched);
     }
 
+    /// Executes a put at the store, and asks all caches to invalidate the key.
     pub(super) fn on_write(
         &self,
         state: &mut State<Self>,

@@ -54,6 +54,7 @@ pub enum Waiting {
 }
 
 impl Cache {
+    /// Answers a get from the cache if possible, and otherwise makes it wait for a fetch.
     pub(super) fn get(
         &self,
         state: &mut State<Self>,
@@ -155,6 +156,7 @@ impl Cache {
         number
     }
 
+    /// Caches the store's answer to a fetch, and answers the gets for which it is recent enough.
     pub(super) fn on_fetched(
         &self,
         state: &mut State<Self>,

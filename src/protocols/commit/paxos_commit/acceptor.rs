@@ -38,7 +38,7 @@ impl Ballot {
     }
 
     /// True if `node` owns this ballot and it is not ballot 0.
-    pub fn is_led_by(self, node: NodeId) -> bool {
+    pub(crate) fn is_led_by(self, node: NodeId) -> bool {
         match self {
             Self::Zero => false,
             Self::Led { leader, .. } => leader == node,

@@ -49,7 +49,7 @@ pub enum Phase {
 
 impl Leading {
     /// Creates the state in which the coordinator counts the acceptances of ballot 0.
-    pub fn ballot_0(participants: NodeSet) -> Self {
+    pub(crate) fn ballot_0(participants: NodeSet) -> Self {
         Self {
             participants,
             ballot: Ballot::Zero,
@@ -148,7 +148,7 @@ impl Leading {
     }
 
     /// The acceptors that have not answered in the current phase. Meaningful only above ballot 0.
-    pub fn missing(&self, quorums: &Quorums) -> NodeSet {
+    pub(crate) fn missing(&self, quorums: &Quorums) -> NodeSet {
         match &self.phase {
             Phase::One { answered, .. } => quorums.members().difference(*answered),
             Phase::Two { accepted, .. } => {

@@ -178,7 +178,7 @@ impl Branches {
     }
 
     /// True if a transaction in doubt has locked the key.
-    pub fn is_locked(&self, key: &str) -> bool {
+    pub(crate) fn is_locked(&self, key: &str) -> bool {
         self.locks().any(|lock| lock == key)
     }
 

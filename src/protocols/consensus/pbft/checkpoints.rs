@@ -162,7 +162,7 @@ impl<K: Keys> Pbft<K> {
     ) {
         let checkpoint = stable.checkpoint;
         if checkpoint.sequence <= Self::reached(state) {
-            return; // It has, or is receiving, as much.
+            return; // This replica has, or is receiving, a state at least as late.
         }
         if checkpoint.sequence < state.durable.low() {
             return; // The low watermark never falls: the log below it is gone.

@@ -388,7 +388,10 @@ impl quorate_machine::Durable for Durable {
 
     fn apply(&mut self, change: Change) {
         match change {
-            Change::View(view, status) => (self.view, self.status) = (view, status),
+            Change::View(view, status) => {
+                self.view = view;
+                self.status = status;
+            }
             Change::NewView(new_view) => self.new_view = new_view,
             Change::Slot(sequence, slot) => set(&mut self.slots, sequence, slot),
             Change::Certificate(sequence, certificate) => {

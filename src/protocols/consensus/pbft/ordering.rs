@@ -25,7 +25,7 @@ impl<K: Keys> Pbft<K> {
         out: &mut Outbox<Self>,
     ) {
         if is_too_large(&request.value.operation) {
-            return; // It would fit into no batch.
+            return; // The request is too large for any batch.
         }
         let client = client(&request);
         // Pending requests were verified when they arrived.
@@ -121,7 +121,7 @@ impl<K: Keys> Pbft<K> {
             let batch = Batch(requests);
             let in_flight: usize = ordered.iter().map(|batch| batch.bytes()).sum();
             if 0 < in_flight && self.flight_bytes_max < in_flight + batch.bytes() {
-                return; // Votes would queue behind the batches until the backups lose patience.
+                return; // Votes would queue behind the batches until the backups time out.
             }
             let order = PrePrepare(Assignment {
                 view: durable.view,
@@ -436,13 +436,13 @@ impl<K: Keys> Pbft<K> {
         state.volatile.votes = Map::default();
     }
 
-    /// Rebuilds the signed pre-prepare for `sequence` in the current view from the log. Returns it
-    /// with its assignment, and with the batch if this replica has it.
+    /// Rebuilds the signed pre-prepare for `sequence` in the current view, and returns it with its
+    /// batch. Returns `None` if this replica lacks the pre-prepare or the batch.
     pub(super) fn order_at(
         &self,
         durable: &Durable,
         sequence: Sequence,
-    ) -> Option<(Assignment, Signed<PrePrepare>, Option<Batch>)> {
+    ) -> Option<(Signed<PrePrepare>, Batch)> {
         let Slot {
             digest,
             pre_prepare,
@@ -458,6 +458,6 @@ impl<K: Keys> Pbft<K> {
             value: PrePrepare(assignment),
             signature: pre_prepare.clone(),
         };
-        Some((assignment, order, self.batch(durable, digest).cloned()))
+        Some((order, self.batch(durable, digest)?.clone()))
     }
 }

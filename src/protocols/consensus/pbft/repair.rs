@@ -118,9 +118,10 @@ impl<K: Keys> Pbft<K> {
     fn sent_since(&self, durable: &Durable, executed: Sequence) -> Vec<Message> {
         let mut messages = Vec::new();
         for (sequence, slot) in durable.slots.range(executed.next()..).take(SLOTS_MAX) {
-            let Some((assignment, order, Some(batch))) = self.order_at(durable, *sequence) else {
+            let Some((order, batch)) = self.order_at(durable, *sequence) else {
                 continue;
             };
+            let assignment = order.value.0;
             messages.push(Message::PrePrepare { order, batch });
             if !self.is_primary(durable) {
                 let prepare = self.keys.signed(self.me, Prepare(assignment));

@@ -314,8 +314,7 @@ impl<K: Keys> Pbft<K> {
             }
             self.accept(state, assignment, signature, None, out);
             // Backups may lack the batch.
-            if let Some((_, order, Some(batch))) =
-                self.order_at(&state.durable, assignment.sequence)
+            if let Some((order, batch)) = self.order_at(&state.durable, assignment.sequence)
                 && primary
                 && !batch.0.is_empty()
             {

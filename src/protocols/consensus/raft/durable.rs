@@ -99,7 +99,10 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
 
     fn apply(&mut self, change: Change<A>) {
         match change {
-            Change::Ballot(term, vote) => (self.term, self.vote) = (term, vote),
+            Change::Ballot(term, vote) => {
+                self.term = term;
+                self.vote = vote;
+            }
             Change::Snapshot(snapshot) => self.snapshot = snapshot,
             Change::SnapshotTaken {
                 position,

@@ -65,7 +65,7 @@ impl<A: Application> Raft<A> {
     /// So the removed node campaigns, without counting its own vote, commits the change and steps
     /// down. A restart loses the commit index, so a removed node may campaign again. Pre-votes keep
     /// it from disturbing the leader.
-    pub fn may_campaign(&self, state: &State<Self>) -> bool {
+    pub(crate) fn may_campaign(&self, state: &State<Self>) -> bool {
         let members = state.volatile.members;
         // The closure runs only if `commit < members.index`, so the subtraction cannot underflow.
         let previous = || self.members_at(&state.durable, Index(members.index.0 - 1));

@@ -167,7 +167,7 @@ impl<A: Application> Log<A> {
 
     /// The index of the first entry of `term`, if there is one. Binary search: terms never decrease
     /// along a log.
-    pub fn first_of(&self, term: Term) -> Option<Index> {
+    pub(crate) fn first_of(&self, term: Term) -> Option<Index> {
         let mut from = 0;
         let mut to = self.entries.len();
         while from < to {

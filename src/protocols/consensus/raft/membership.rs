@@ -136,7 +136,7 @@ impl<A: Application> Raft<A> {
     }
 
     /// Restores the membership from the log and the snapshot.
-    pub fn reload_members(&self, state: &mut State<Self>) {
+    pub(crate) fn reload_members(&self, state: &mut State<Self>) {
         state.volatile.members = self.members_at(&state.durable, state.durable.log.last().index);
     }
 

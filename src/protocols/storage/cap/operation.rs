@@ -478,7 +478,7 @@ impl Cap {
 
     /// True if `nodes` satisfy `level`. A majority is counted against all members, not only the
     /// reachable ones.
-    pub fn suffices(&self, level: Level, nodes: NodeSet) -> bool {
+    pub(crate) fn suffices(&self, level: Level, nodes: NodeSet) -> bool {
         match level {
             Level::Local => nodes.contains(self.me),
             Level::Quorum => self.members.majority() <= nodes.intersection(self.members).len(),

@@ -187,6 +187,7 @@ impl Database {
         Self::begin(state, call_id, Level::Quorum, task, out);
     }
 
+    /// Counts a replica's acknowledgement of a write, a read repair or a hint.
     pub(super) fn on_written(
         &self,
         state: &mut State<Self>,
@@ -270,6 +271,7 @@ impl Database {
         true
     }
 
+    /// True if the nodes in `stored` suffice to acknowledge a write of `key` at `level`.
     fn is_stored(&self, key: &str, level: Level, stored: NodeSet) -> bool {
         match self.quorum_mode {
             QuorumMode::Strict => (self.placement).is_written(key, level, stored, self.nearby),
@@ -283,6 +285,7 @@ impl Database {
         }
     }
 
+    /// Merges a replica's answer into the result of a read.
     pub(super) fn on_data(
         &self,
         state: &mut State<Self>,

@@ -189,6 +189,8 @@ impl Database {
         out.send(peer, Message::Compare { place, digest });
     }
 
+    /// Compares the peer's digest of a subtree with this node's. If they differ, answers with the
+    /// digests of the children, or with the cells if the subtree is a bucket.
     pub(super) fn on_compare(
         &self,
         state: &State<Self>,
@@ -212,6 +214,7 @@ impl Database {
         }
     }
 
+    /// Continues the comparison in each child whose digests differ.
     pub(super) fn on_children(
         &self,
         state: &State<Self>,
@@ -268,6 +271,8 @@ impl Database {
         }
     }
 
+    /// Merges the peer's cells. If the peer asks for it, answers with the cells of the subtree that
+    /// the peer did not send in the same form.
     pub(super) fn on_entries(
         &self,
         state: &mut State<Self>,

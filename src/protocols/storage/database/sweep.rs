@@ -148,6 +148,7 @@ impl Database {
         true
     }
 
+    /// Raises this replica's fence at another replica's request, and answers with its digest.
     pub(super) fn on_fence(
         &self,
         state: &mut State<Self>,
@@ -185,6 +186,7 @@ impl Database {
         }
     }
 
+    /// Counts a fenced replica, if its digest equals this replica's.
     pub(super) fn on_fenced(
         &self,
         state: &mut State<Self>,
@@ -242,6 +244,7 @@ impl Database {
         }
     }
 
+    /// Removes the group's tombstones up to `upto`, and records that stamp as swept in the fence.
     pub(crate) fn drop_tombstones(&self, state: &mut State<Self>, group: NodeSet, upto: Stamp) {
         let is_done = |sweep: &Sweep| sweep.upto <= upto;
         if state.volatile.sweeps.get(&group).is_some_and(is_done) {

@@ -445,6 +445,7 @@ impl Database {
         }
     }
 
+    /// Phase 1, at a replica: answers with a promise, or with the later ballot that forbids one.
     pub(super) fn on_prepare(
         &self,
         state: &mut State<Self>,
@@ -478,6 +479,7 @@ impl Database {
         out.send(from, answer);
     }
 
+    /// Phase 2, at a replica: accepts the proposal unless a later ballot or a fence forbids it.
     #[expect(clippy::too_many_arguments, reason = "a proposal has as many parts")]
     pub(super) fn on_propose(
         &self,
@@ -504,6 +506,7 @@ impl Database {
         out.send(from, answer);
     }
 
+    /// Stores a chosen version at a replica, and acknowledges it.
     #[expect(
         clippy::too_many_arguments,
         reason = "what was chosen has as many parts"
@@ -597,6 +600,7 @@ impl Database {
         }
     }
 
+    /// Phase 1, at the coordinator: counts a promise, and ends the phase at a majority.
     pub(super) fn on_promised(
         &self,
         state: &mut State<Self>,
@@ -687,6 +691,7 @@ impl Database {
         self.begin_phase(state, number, out);
     }
 
+    /// Phase 2, at the coordinator: counts an acceptance. At a majority, the proposal is chosen.
     pub(super) fn on_accepted(
         &self,
         state: &mut State<Self>,
@@ -719,6 +724,7 @@ impl Database {
         Self::forget_displaced(state, &key, ballot);
     }
 
+    /// Counts a replica that has stored the chosen version, and ends the ballot at a majority.
     pub(super) fn on_committed(
         &self,
         state: &mut State<Self>,

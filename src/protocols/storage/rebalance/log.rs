@@ -110,6 +110,8 @@ impl Rebalance {
         self.send(state, [from], Message::Voted { stage, vote }, out);
     }
 
+    /// Accepts a proposed step unless a later ballot is promised, and answers with this acceptor's
+    /// state.
     pub(super) fn on_accept(
         &self,
         state: &mut State<Self>,
@@ -127,6 +129,8 @@ impl Rebalance {
         self.on_prepare(state, from, ballot, out);
     }
 
+    /// Counts an acceptor's answer. At a majority, moves from phase 1 to phase 2, or takes the
+    /// chosen step.
     pub(super) fn on_voted(
         &self,
         state: &mut State<Self>,

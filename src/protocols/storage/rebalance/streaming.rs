@@ -110,19 +110,27 @@ impl View {
     }
 }
 
+/// A key that may go into a chunk, with its data.
+struct Candidate<'a, T> {
+    key: &'a Key,
+    /// The size of the key and the data in a message, in bytes.
+    size: usize,
+    data: T,
+}
+
 /// Collects as many items from `rest` as fit in one message, taking only keys in the `given` ranges
-/// and examining at most `keys_max` keys. Each item of `rest` comes with its size in bytes.
+/// and examining at most `keys_max` keys.
 ///
 /// Returns the items, and the last key examined, or `None` if `rest` was exhausted.
-pub(super) fn chunk<'a, T>(
-    rest: impl Iterator<Item = (&'a Key, usize, T)>,
+fn chunk<'a, T>(
+    rest: impl Iterator<Item = Candidate<'a, T>>,
     given: &[Move],
     keys_max: usize,
 ) -> (Vec<(Key, T)>, Option<Key>) {
     let mut some: Vec<(Key, T)> = Vec::new();
     let mut bytes = 0;
     let mut last = None;
-    for (seen, (key, size, it)) in rest.enumerate() {
+    for (seen, Candidate { key, size, data }) in rest.enumerate() {
         let token = Token::of(key.as_bytes());
         let is_given = given.iter().any(|one| one.range.contains(token));
         let size = if is_given { size } else { 0 };
@@ -132,7 +140,7 @@ pub(super) fn chunk<'a, T>(
         }
         if is_given {
             bytes += size;
-            some.push((key.clone(), it));
+            some.push((key.clone(), data));
         }
         last = Some(key.clone());
     }
@@ -170,7 +178,11 @@ impl Rebalance {
         let sized = keys.into_iter().map(|key| {
             let cell = cells.get(key);
             let promise = promises.get(key);
-            (key, size(key, cell, promise), (cell, promise))
+            Candidate {
+                key,
+                size: size(key, cell, promise),
+                data: (cell, promise),
+            }
         });
         let (some, next) = chunk(sized, &given, keys_max);
         let item = |(key, (cell, promise)): (Key, (Option<&Cell>, Option<&Promise>))| Item {
@@ -188,6 +200,8 @@ impl Rebalance {
         out.send(from, message);
     }
 
+    /// Merges a chunk at a pending replica. Then asks for the next chunk, or reports to the log if
+    /// the stream is complete.
     pub(super) fn on_chunk(
         &self,
         state: &mut State<Self>,

@@ -55,7 +55,7 @@ pub struct Volatile {
     /// For each slot, the last serial number that the leader of this term has answered.
     pub serials: Map<u16, u64>,
     /// At a leader, the last call that it accepted in each slot of each member.
-    pub slots: Map<(NodeId, u16), (u64, CallId, Option<Event>)>,
+    pub slots: Map<(NodeId, u16), SlotCall>,
     /// The members that have granted a pre-vote, this one included. The set is empty unless this
     /// member is asking for pre-votes.
     pub pre_votes: NodeSet,
@@ -63,6 +63,17 @@ pub struct Volatile {
     pub heard: NodeSet,
     /// The growth of the election timeout.
     pub growth: Growth,
+}
+
+/// A leader's record of the last call that a member forwarded in one slot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct SlotCall {
+    /// The serial number of the call within its slot, from 1.
+    pub serial: u64,
+    /// The id by which the store's answer is matched to this slot.
+    pub call_id: CallId,
+    /// The answer, kept for retransmission, or `None` while the call is in progress.
+    pub answer: Option<Event>,
 }
 
 impl Machine for Server {
@@ -230,11 +241,18 @@ impl Server {
         call: Call,
         out: &mut Outbox<Self>,
     ) {
-        let (last, _, answer) =
-            (state.volatile.slots.get(&(from, slot)).cloned()).unwrap_or_default();
+        let SlotCall {
+            serial: last,
+            answer,
+            ..
+        } = (state.volatile.slots.get(&(from, slot)).cloned()).unwrap_or_default();
         if last.checked_add(1) == Some(serial) && self.leader(state) == Some(self.0.me) {
             catch_up(&state.durable, from, &call, out);
-            let taken = (serial, call.id(), None);
+            let taken = SlotCall {
+                serial,
+                call_id: call.id(),
+                answer: None,
+            };
             state.volatile.slots.insert((from, slot), taken);
             self.on_call(state, call, out);
         } else if let Some(event) = answer {
@@ -366,13 +384,18 @@ fn pass_on(
             Output::SetTimer(timer) => out.set_timer(timer),
             Output::CancelTimer(timer) => out.cancel_timer(timer),
             Output::Event(event) => {
-                let find = |call_id| volatile.slots.iter().find(|(_, (_, id, _))| *id == call_id);
+                let find = |id| volatile.slots.iter().find(|(_, call)| call.call_id == id);
                 let taken = event.call_id().and_then(find);
-                let Some((&(to, slot), &(serial, id, _))) = taken else {
+                let Some((&(to, slot), call)) = taken else {
                     out.emit(event);
                     continue;
                 };
-                let answered = (serial, id, Some(event.clone()));
+                let serial = call.serial;
+                let answered = SlotCall {
+                    serial,
+                    call_id: call.call_id,
+                    answer: Some(event.clone()),
+                };
                 volatile.slots.insert((to, slot), answered);
                 out.send(to, Message::Answer(term, slot, serial, event));
             }

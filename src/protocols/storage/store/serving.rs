@@ -212,10 +212,10 @@ impl Store {
         let Phase::Preparing { prepared, purpose } = work.phase else {
             return;
         };
-        let (Some(record), true) = (
-            state.durable.records.get(key).cloned(),
-            self.is_majority(prepared),
-        ) else {
+        if !self.is_majority(prepared) {
+            return;
+        }
+        let Some(record) = state.durable.records.get(key).cloned() else {
             return;
         };
         let term = record.term;

@@ -108,6 +108,8 @@ impl<'a> Execution<'a> {
         written.map_or(Reply::OverQuota, |()| reply)
     }
 
+    /// Executes the transactions of a batch in order, and returns their verdicts. Stops early at
+    /// the cost limit, or at a write in a batch that is not logged.
     fn run(&mut self, batch: &Batch) -> Vec<Verdict> {
         let mut verdicts = Vec::new();
         self.now = self.now.max(batch.now);
@@ -203,6 +205,7 @@ impl<'a> Execution<'a> {
         result
     }
 
+    /// Executes the steps of one transaction. The caller rolls them back if this fails.
     fn transaction(&mut self, steps: &[Step]) -> Verdict {
         let limit = self.cost + self.limits.transaction_cost_max;
         self.cost += 2;
@@ -314,6 +317,8 @@ impl<'a> Execution<'a> {
         self.keyspace.rows = Rows::from_sorted(kept, self.limits.packing);
     }
 
+    /// Replaces the value `old` by `new` and applies `expiry`, if `condition` holds. Returns
+    /// whether it held.
     fn write_if(
         &mut self,
         key: &Bytes,
@@ -351,6 +356,7 @@ impl<'a> Execution<'a> {
         Outcome::Flag(holds)
     }
 
+    /// Sets or removes the value and the deadline of a key, and ends any watch of the key.
     fn write(&mut self, key: &Bytes, value: Option<Bytes>, deadline: Option<u64>) {
         self.set_row(&row(key), value);
         let old = self.keyspace.stored_deadline(key);
@@ -398,6 +404,7 @@ impl<'a> Execution<'a> {
         self.change_mark(STAMP, key, self.latest_watch(key), None);
     }
 
+    /// Changes the number that is attached to `key` from `old` to `new`, in both of its tables.
     fn change_mark(
         &mut self,
         (table, index): Mark,

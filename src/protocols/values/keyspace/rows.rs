@@ -32,11 +32,14 @@ pub(super) const ROW_BYTES: u64 = 16;
 pub(super) enum Table {
     /// The values of keys that begin with [`ESCAPE`].
     Escaped,
+    /// The deadline of each key that has one.
     Deadlines,
+    /// An index of the deadlines, sorted by time and then by key.
     ByDeadline,
     /// For each watched key, the number of its latest watch. The key's stamp, which is the number
     /// of its first watch since it was last written, follows that number if the two differ.
     Stamps,
+    /// An index of the watched keys, sorted by the number of their latest watch.
     ByStamp,
     /// One row: the number of the last watch.
     LastWatch,
@@ -63,6 +66,7 @@ impl Table {
     }
 }
 
+/// Splits a big-endian `u64` off the front of `bytes`.
 pub(super) fn split_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
     bytes
         .split_first_chunk()

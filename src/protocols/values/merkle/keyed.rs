@@ -130,14 +130,15 @@ impl Shape {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct KeyedTree<D: Value> {
-    nodes: Map<Place, Node<D>>,
+    nodes: Map<Place, Subtree<D>>,
     /// Digests by position and key.
     leaves: Map<(u64, String), D>,
 }
 
+/// The number of keys at or below one place, and their combined digest.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
-struct Node<D: Value> {
+struct Subtree<D: Value> {
     count: u64,
     digest: D,
 }
@@ -278,7 +279,7 @@ impl<D: Value> KeyedTree<D> {
         let count = self.at(shape, place).count();
         let digest = self.of_bucket(hasher, shape, place);
         let count = u64::try_from(count).unwrap_or(u64::MAX);
-        self.nodes.insert(place, Node { count, digest });
+        self.nodes.insert(place, Subtree { count, digest });
     }
 
     /// Recomputes a branching place from its children, or turns it back into a bucket if few keys
@@ -295,7 +296,7 @@ impl<D: Value> KeyedTree<D> {
             return self.build(hasher, shape, place);
         }
         let digest = joined(hasher, self.children(hasher, shape, place));
-        self.nodes.insert(place, Node { count, digest });
+        self.nodes.insert(place, Subtree { count, digest });
     }
 }
 

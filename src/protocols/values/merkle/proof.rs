@@ -136,7 +136,8 @@ impl PathLength {
 
 /// Rejects a proof of the wrong length before any of it is hashed.
 fn check_length<D>(path: &[D], expected: usize) -> Result<(), Refusal> {
-    let [expected, found] = [expected as u64, path.len() as u64];
+    let expected = expected as u64;
+    let found = path.len() as u64;
     if found < expected {
         return Err(Refusal::TooShort { expected, found });
     }
