@@ -13,7 +13,7 @@ use quorate_histories::{
     Specification, Store, Verdict,
 };
 
-use crate::error::Error;
+use crate::error::{Error, ModelError};
 use crate::history::{History, Outcome, Record};
 use crate::models::{self, Meaning};
 use crate::report::{Finding, Report};
@@ -177,7 +177,7 @@ fn apply_model<'a>(
     history: &'a History,
     model: Model,
     options: &Options,
-) -> Result<Report<'a>, String> {
+) -> Result<Report<'a>, ModelError> {
     let records = &history.records[..];
     let limits = options.limits;
     let initial = &options.initial;
@@ -217,7 +217,7 @@ fn apply_model<'a>(
             models::queue(record, numbers)
         }),
         Model::Lock if history.notes.contains_key(History::NO_PROCESS_NOTE) => {
-            return Err("expected a field process to tell the holder; or try --model mutex".into());
+            return Err(ModelError::NoProcess);
         }
         Model::Lock => run(&Lock, records, limits, &mut |record| {
             models::lock(record, numbers.of(&record.client))
@@ -249,7 +249,7 @@ fn judge_transactions<'a>(
     history: &'a History,
     model: Model,
     options: &Options,
-) -> Result<Report<'a>, String> {
+) -> Result<Report<'a>, ModelError> {
     let settings = transactions::Settings {
         model: model.name(),
         has_lists: model == Model::ListAppend,
@@ -300,10 +300,10 @@ fn run<'a, S: Specification>(
     records: &'a [Record],
     limits: Limits,
     meaning: &mut dyn FnMut(&'a Record) -> Meaning<S::Call, S::Reply>,
-) -> Result<histories::Report, String> {
+) -> Result<histories::Report, ModelError> {
     let mut meanings = Vec::with_capacity(records.len());
     for record in records {
-        meanings.push(meaning(record).map_err(|why| format!("{}: {why}", record.place()))?);
+        meanings.push(meaning(record).map_err(|error| error.at(record.place()))?);
     }
     let (mut keys, mut parts) = (Numbers::default(), Vec::new());
     for ((record, (call, reply)), id) in records.iter().zip(&meanings).zip(0..) {

@@ -4,40 +4,9 @@
 //! Parsing is most of the cost of a long history. The libraries for EDN build a tree of their own
 //! first, which is several times slower. Tests compare this parser with `clojure-reader`.
 
-use std::fmt::{self, Display};
-
+use crate::error::EdnError;
 use crate::fields::Fields;
 use crate::value::{Interner, List, NESTING_MAX, Spares, Value};
-
-/// The reason why a text is not EDN.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Malformed {
-    Unfinished,
-    Unmatched(u8),
-    TooDeep,
-    RepeatedField,
-    RepeatedElement,
-    Tag,
-    Escape,
-    Number,
-    Word,
-}
-
-impl Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Unfinished => f.write_str("something is not closed, or a value is missing"),
-            Self::Unmatched(closer) => write!(f, "an unmatched {}", char::from(closer)),
-            Self::TooDeep => write!(f, "more than {NESTING_MAX} levels of nesting"),
-            Self::RepeatedField => f.write_str("a field occurs twice"),
-            Self::RepeatedElement => f.write_str("an element of a set occurs twice"),
-            Self::Tag => f.write_str("a # that starts no tag, set or pattern"),
-            Self::Escape => f.write_str("an unknown escape in a string"),
-            Self::Number => f.write_str("a malformed number"),
-            Self::Word => f.write_str("a malformed character or keyword"),
-        }
-    }
-}
 
 const fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b',' | b'\t'..=b'\r')
@@ -91,7 +60,7 @@ impl<'a> Parser<'a> {
 
     /// Skips space, comments and discarded values, and returns the next byte.
     #[inline]
-    fn peek(&mut self, depth: usize) -> Result<u8, Malformed> {
+    fn peek(&mut self, depth: usize) -> Result<u8, EdnError> {
         // Nearly always there is one space to skip, or nothing.
         self.at += usize::from(self.byte(0) == Some(b' '));
         match self.byte(0) {
@@ -101,9 +70,9 @@ impl<'a> Parser<'a> {
     }
 
     #[inline(never)]
-    fn peek_further(&mut self, depth: usize) -> Result<u8, Malformed> {
+    fn peek_further(&mut self, depth: usize) -> Result<u8, EdnError> {
         loop {
-            match self.byte(0).ok_or(Malformed::Unfinished)? {
+            match self.byte(0).ok_or(EdnError::Unfinished)? {
                 byte if is_space(byte) => self.at += 1,
                 b';' => self.at += self.rest().find(['\n', '\r']).unwrap_or(self.rest().len()),
                 b'#' if self.byte(1) == Some(b'_') => {
@@ -145,7 +114,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads the next value.
-    pub(crate) fn value(&mut self, depth: usize) -> Result<Value, Malformed> {
+    pub(crate) fn value(&mut self, depth: usize) -> Result<Value, EdnError> {
         let first = self.peek(depth)?;
         if let Some(number) = self.plain_integer() {
             return Ok(Value::Integer(number));
@@ -154,7 +123,7 @@ impl<'a> Parser<'a> {
             b'[' => self.list(b']', depth),
             b'(' => self.list(b')', depth),
             b'{' => map(self.items(b'}', depth)?),
-            closer @ (b']' | b')' | b'}') => Err(Malformed::Unmatched(closer)),
+            closer @ (b']' | b')' | b'}') => Err(EdnError::Unmatched(closer.into())),
             b'#' => self.dispatch(depth),
             b'"' => match self.quoted()? {
                 raw if raw.contains('\\') => Ok(unescaped(raw)?.as_str().into()),
@@ -166,30 +135,30 @@ impl<'a> Parser<'a> {
                 Ok(match word.as_bytes() {
                     [b'0'..=b'9', ..] | [b'+' | b'-', b'0'..=b'9', ..] => match word.parse() {
                         Ok(integer) => Value::Integer(integer),
-                        Err(_) => rare_number(word).ok_or(Malformed::Number)?,
+                        Err(_) => rare_number(word).ok_or(EdnError::Number)?,
                     },
                     b"nil" => Value::Nil,
                     b"true" => Value::Bool(true),
                     b"false" => Value::Bool(false),
-                    b":" => return Err(Malformed::Word),
+                    b":" => return Err(EdnError::Word),
                     _ => Value::Other(self.interner.intern(word)),
                 })
             }
         }
     }
 
-    fn list(&mut self, closer: u8, depth: usize) -> Result<Value, Malformed> {
+    fn list(&mut self, closer: u8, depth: usize) -> Result<Value, EdnError> {
         let start = self.push_items(closer, depth)?;
         Ok(Value::List(self.spares.list(&mut self.items, start)))
     }
 
-    fn items(&mut self, closer: u8, depth: usize) -> Result<Vec<Value>, Malformed> {
+    fn items(&mut self, closer: u8, depth: usize) -> Result<Vec<Value>, EdnError> {
         let start = self.push_items(closer, depth)?;
         Ok(self.items.split_off(start))
     }
 
     /// Reads a collection, from its opening bracket on. Returns the index of its first item.
-    fn push_items(&mut self, closer: u8, depth: usize) -> Result<usize, Malformed> {
+    fn push_items(&mut self, closer: u8, depth: usize) -> Result<usize, EdnError> {
         let depth = deeper(depth)?;
         let start = self.items.len();
         self.at += 1;
@@ -205,7 +174,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a string, and returns the text between its quotes.
-    fn quoted(&mut self) -> Result<&'a str, Malformed> {
+    fn quoted(&mut self) -> Result<&'a str, EdnError> {
         let start = self.at + 1;
         self.at = start;
         while let Some(byte) = self.byte(0) {
@@ -215,17 +184,17 @@ impl<'a> Parser<'a> {
             }
         }
         self.at = self.text.len();
-        Err(Malformed::Unfinished)
+        Err(EdnError::Unfinished)
     }
 
     /// Reads a value that starts with `#`.
-    fn dispatch(&mut self, depth: usize) -> Result<Value, Malformed> {
+    fn dispatch(&mut self, depth: usize) -> Result<Value, EdnError> {
         match self.byte(1) {
             Some(b'{') => {
                 self.at += 1;
                 let set = List::set(self.items(b'}', depth)?);
                 if set.windows(2).any(|pair| is_repeated(&pair[0], &pair[1])) {
-                    return Err(Malformed::RepeatedElement);
+                    return Err(EdnError::RepeatedElement);
                 }
                 Ok(Value::List(set))
             }
@@ -240,14 +209,14 @@ impl<'a> Parser<'a> {
                     let value = self.value(deeper(depth)?)?;
                     Ok(Value::Other(format!("{tag} {value}").into()))
                 }
-                _ => Err(Malformed::Tag),
+                _ => Err(EdnError::Tag),
             },
         }
     }
 
     /// Reads the map of an operation, which may be tagged as a record. None if the next value
     /// is no map.
-    pub(crate) fn fields(&mut self) -> Result<Option<Fields>, Malformed> {
+    pub(crate) fn fields(&mut self) -> Result<Option<Fields>, EdnError> {
         if self.peek(0)? == b'#' && !is_tag(self.word(1)) || self.peek(0)? != b'{' {
             return Ok(None);
         }
@@ -260,11 +229,11 @@ impl<'a> Parser<'a> {
                 _ => self.value(0).map(|_| None)?,
             };
             if self.peek(0)? == b'}' {
-                return Err(Malformed::Unfinished);
+                return Err(EdnError::Unfinished);
             }
             let value = self.value(0)?;
             if field.is_some_and(|index| !fields.insert(index, value)) {
-                return Err(Malformed::RepeatedField);
+                return Err(EdnError::RepeatedField);
             }
         }
         self.at += 1;
@@ -272,10 +241,10 @@ impl<'a> Parser<'a> {
     }
 }
 
-fn deeper(depth: usize) -> Result<usize, Malformed> {
+fn deeper(depth: usize) -> Result<usize, EdnError> {
     (depth < NESTING_MAX)
         .then_some(depth + 1)
-        .ok_or(Malformed::TooDeep)
+        .ok_or(EdnError::TooDeep)
 }
 
 /// True for `#inst`, `#my.Record`, and the `#:namespace` before a map.
@@ -290,16 +259,16 @@ fn is_repeated(first: &Value, second: &Value) -> bool {
 }
 
 /// The map whose keys and values alternate in `items`.
-fn map(items: Vec<Value>) -> Result<Value, Malformed> {
+fn map(items: Vec<Value>) -> Result<Value, EdnError> {
     let mut entries = Vec::with_capacity(items.len() / 2);
     let mut items = items.into_iter();
     while let Some(key) = items.next() {
-        entries.push((key, items.next().ok_or(Malformed::Unfinished)?));
+        entries.push((key, items.next().ok_or(EdnError::Unfinished)?));
     }
     entries.sort_unstable();
     let mut neighbors = entries.windows(2);
     if neighbors.any(|pair| is_repeated(&pair[0].0, &pair[1].0)) {
-        return Err(Malformed::RepeatedField);
+        return Err(EdnError::RepeatedField);
     }
     Ok(Value::map(entries))
 }
@@ -337,7 +306,7 @@ fn rare_number(word: &str) -> Option<Value> {
     }
 }
 
-fn character(word: &str) -> Result<Value, Malformed> {
+fn character(word: &str) -> Result<Value, EdnError> {
     const NAMES: [&str; 6] = ["newline", "return", "space", "tab", "backspace", "formfeed"];
     let word = match word {
         "\\ " => r"\space",
@@ -350,10 +319,10 @@ fn character(word: &str) -> Result<Value, Malformed> {
     let is_code = name.len() == 5 && name.strip_prefix('u').is_some_and(|it| is_digits(it, 16));
     (name.chars().count() == 1 || NAMES.contains(&name) || is_code)
         .then(|| Value::Other(word.into()))
-        .ok_or(Malformed::Word)
+        .ok_or(EdnError::Word)
 }
 
-fn unescaped(raw: &str) -> Result<String, Malformed> {
+fn unescaped(raw: &str) -> Result<String, EdnError> {
     // As in Java, `\u` gives a unit of UTF-16, and two of those may make one character.
     let mut units = Vec::with_capacity(raw.len());
     let mut rest = raw;
@@ -371,12 +340,12 @@ fn unescaped(raw: &str) -> Result<String, Malformed> {
                 length = 5;
                 let digits = escape.get(1..length).filter(|it| is_digits(it, 16));
                 let unit = digits.and_then(|digits| u16::from_str_radix(digits, 16).ok());
-                unit.ok_or(Malformed::Escape)?
+                unit.ok_or(EdnError::Escape)?
             }
-            _ => return Err(Malformed::Escape),
+            _ => return Err(EdnError::Escape),
         });
         rest = &escape[length..];
     }
     units.extend(rest.encode_utf16());
-    String::from_utf16(&units).map_err(|_| Malformed::Escape)
+    String::from_utf16(&units).map_err(|_| EdnError::Escape)
 }

@@ -3,6 +3,9 @@
 use std::io;
 use std::path::PathBuf;
 
+use crate::place::Place;
+use crate::value::{NESTING_MAX, UnexpectedValue, Value, brief};
+
 /// The reason why a history cannot be read or checked. An invalid history is no error, but a
 /// verdict.
 #[derive(Debug, thiserror::Error)]
@@ -40,25 +43,19 @@ pub enum Error {
     #[error("only recordings are checked together: give other histories one at a time")]
     NotARecording,
     /// A recording cannot be decoded.
-    #[error("{reason}")]
-    Recording {
-        /// The description of the damage.
-        reason: String,
-    },
+    #[error(transparent)]
+    Recording(#[from] RecordingError),
     /// A line of a history is malformed.
     #[error("line {line}: {reason}")]
     Line {
         /// The number of the line, from 1.
         line: usize,
-        /// The text that was expected, and the text that was found.
-        reason: String,
+        /// The problem with the line.
+        reason: LineError,
     },
     /// A text is no value.
-    #[error("expected one value in JSON or EDN: {reason}")]
-    Value {
-        /// The text that was expected, and the text that was found.
-        reason: String,
-    },
+    #[error("expected one value in JSON or EDN: {0}")]
+    Value(EdnError),
     /// More text follows a value.
     #[error("expected one value in JSON or EDN, found more")]
     TrailingText,
@@ -75,7 +72,222 @@ pub enum Error {
     ModelMismatch {
         /// The name of the chosen or guessed model.
         model: &'static str,
-        /// The text that was expected, and the text that was found.
-        reason: String,
+        /// The part of the input that does not fit the model.
+        reason: ModelError,
     },
+}
+
+/// The reason why a text is not EDN.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EdnError {
+    /// The text ends inside a value, or a key of a map has no value.
+    #[error("something is not closed, or a value is missing")]
+    Unfinished,
+    /// This closing bracket has no opening one.
+    #[error("an unmatched {0}")]
+    Unmatched(char),
+    /// Collections are nested too deeply.
+    #[error("more than {} levels of nesting", NESTING_MAX)]
+    TooDeep,
+    /// A map has a key twice.
+    #[error("a field occurs twice")]
+    RepeatedField,
+    /// A set has an element twice.
+    #[error("an element of a set occurs twice")]
+    RepeatedElement,
+    /// The text after a `#` has no meaning.
+    #[error("a # that starts no tag, set or pattern")]
+    Tag,
+    /// The text after a backslash in a string has no meaning.
+    #[error("an unknown escape in a string")]
+    Escape,
+    /// A word begins like a number, but is not one.
+    #[error("a malformed number")]
+    Number,
+    /// A character literal or a keyword is malformed.
+    #[error("a malformed character or keyword")]
+    Word,
+}
+
+/// The reason why a line of a history in text cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum LineError {
+    /// Reading or decompressing the file failed.
+    #[error("the input is damaged, cut off or unreadable: {0}")]
+    Unreadable(io::Error),
+    /// The file is not text.
+    #[error("expected text in UTF-8 (of Jepsen's files, give history.edn)")]
+    NotUtf8,
+    /// The list around all operations lacks this closing bracket.
+    #[error("expected {0}, found the end of the file")]
+    UnclosedList(char),
+    /// This character follows the list around all operations.
+    #[error("expected the end of the file, found {0:?}")]
+    TrailingText(char),
+    /// An operation is not valid EDN.
+    #[error("expected a map in EDN: {0}")]
+    Edn(EdnError),
+    /// An operation is not valid JSON.
+    #[error("expected an object in JSON: {}", without_position(.0))]
+    Json(serde_json::Error),
+    /// A line of a log does not begin with four values in EDN.
+    #[error("{line}: {reason}")]
+    LogLine {
+        /// The text of the line, and the forms that it may have.
+        line: UnexpectedValue,
+        /// The error of the parser.
+        reason: EdnError,
+    },
+    /// The line or one of its fields has the wrong type or shape.
+    #[error(transparent)]
+    Unexpected(#[from] UnexpectedValue),
+    /// The line is an event, but the earlier lines are whole operations.
+    #[error("expected a whole operation with a start, as in the lines before")]
+    NoStart,
+    /// A whole operation has neither an end nor a type.
+    #[error("expected an end, which is null if the outcome is unknown")]
+    NoEnd,
+    /// Some operations name their process, and others do not.
+    #[error("expected a field process in all operations, or in none")]
+    MixedProcesses,
+    /// A successful call of this function has no result, although the function reads.
+    #[error("expected a field result or value in a completed {}", .0.name())]
+    NoResult(Value),
+    /// A process calls again before its previous call has an outcome.
+    #[error("expected the outcome of {open} before process {process} calls again")]
+    CalledTwice {
+        /// The process.
+        process: Value,
+        /// The call that has no outcome yet.
+        open: Place,
+    },
+    /// This process has a completion, although all its calls have completed already.
+    #[error("expected an invoke of process {0} before its outcome")]
+    CompletedTwice(Value),
+    /// A completion names another function than its call.
+    #[error("expected the function of {call}, found {}", brief(.found))]
+    OtherFunction {
+        /// The call.
+        call: Place,
+        /// The function of the completion.
+        found: Value,
+    },
+    /// A completion names another key than its call.
+    #[error("expected the key of {call}, found {}", brief(.found))]
+    OtherKey {
+        /// The call.
+        call: Place,
+        /// The key of the completion.
+        found: Value,
+    },
+    /// An increment has only a completion, whose value may be the amount or the sum.
+    #[error(
+        "expected an invoke with the amount of this increment, or the amount as value and the sum \
+        as result"
+    )]
+    NoAmount,
+    /// A completion without a process fits no open call.
+    #[error("expected an invoke before this outcome")]
+    NoInvocation,
+    /// A completion without a process fits both of these different calls.
+    #[error("expected a field process, to tell whether this completes {0} or {1}")]
+    AmbiguousCompletion(Place, Place),
+}
+
+/// The message of the JSON parser without its line and column, which count from the start of the
+/// operation and not from that of the file.
+fn without_position(error: &serde_json::Error) -> String {
+    let mut message = error.to_string();
+    if let Some(end) = message.find(" at line") {
+        message.truncate(end);
+    }
+    message
+}
+
+/// The reason why a recording of `quorate serve --record` cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum RecordingError {
+    /// Reading or decompressing the file failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// Another version of quorate made the recording.
+    #[error(
+        "expected a recording of this version: use the check-history of the quorate that made it"
+    )]
+    OtherVersion,
+    /// The file ends before its first frame does.
+    #[error("expected a header, found the end of the file")]
+    NoHeader,
+    /// The frame with this number has a wrong checksum. The header is frame 0.
+    #[error("frame {0} is damaged: its checksum is wrong")]
+    WrongChecksum(usize),
+    /// A request is a command of a protocol that is not built in.
+    #[error("expected a key-value store: use the `check-history` of the program that made it")]
+    NotAStore,
+    /// A reply has several concurrent values.
+    #[error("expected one value, found siblings: this protocol is not linearizable")]
+    Siblings,
+    /// Another error, with the frame that it concerns.
+    #[error("frame {frame}: {error}")]
+    InFrame {
+        /// The number of the frame.
+        frame: usize,
+        /// The problem with the frame.
+        error: Box<RecordingError>,
+    },
+}
+
+/// The reason why a model cannot interpret a history.
+#[derive(Debug, thiserror::Error)]
+pub enum ModelError {
+    /// Another error, with the operation that it concerns.
+    #[error("{place}: {error}")]
+    InOperation {
+        /// The operation.
+        place: Place,
+        /// The problem with the operation.
+        error: Box<ModelError>,
+    },
+    /// An argument, a result or the initial value has the wrong type or shape.
+    #[error(transparent)]
+    Unexpected(#[from] UnexpectedValue),
+    /// The model does not have the function of an operation.
+    #[error("{0}; --model chooses other functions")]
+    UnknownFunction(UnexpectedValue),
+    /// A call of this function has no value to store.
+    #[error("expected a value to {0}")]
+    NoArgument(&'static str),
+    /// The model `lock` needs to know the process of each operation.
+    #[error("expected a field process to tell the holder; or try --model mutex")]
+    NoProcess,
+    /// A transaction breaks a rule of [`quorate_histories::transactions::History::push`].
+    #[error("expected {}", .0.expected)]
+    Transaction(quorate_histories::transactions::Malformed),
+    /// In the model `long-fork`, a transaction has a write and further steps.
+    #[error(
+        "expected a transaction that only reads, or that writes one key; --model rw-register takes \
+        any"
+    )]
+    WriteAmongSteps,
+    /// In the model `long-fork`, a key is written twice.
+    #[error(
+        "expected one write of key {key}, found another at {earlier}; --model rw-register takes \
+        many"
+    )]
+    SecondWrite {
+        /// The key.
+        key: Value,
+        /// The first write of the key.
+        earlier: Place,
+    },
+}
+
+impl ModelError {
+    /// This error, with the operation that it concerns.
+    pub(crate) fn at(self, place: Place) -> Self {
+        Self::InOperation {
+            place,
+            error: Box::new(self),
+        }
+    }
 }

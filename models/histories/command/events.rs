@@ -4,7 +4,7 @@ use std::mem::take;
 
 use foldhash::HashMap;
 
-use crate::error::Error;
+use crate::error::{Error, LineError};
 use crate::fields::Fields;
 use crate::history::{History, Outcome, Record};
 use crate::value::{self, Spares, Value};
@@ -16,7 +16,7 @@ const ALIKE_NOTE: &str = "equal calls without a process overlap: each was taken 
 
 /// The position of a line.
 #[derive(Clone, Copy)]
-struct Place {
+struct Position {
     /// The time of a whole operation's start, or else the number of events before.
     time: usize,
     line: usize,
@@ -55,12 +55,12 @@ impl Events {
         self.history.note(note);
     }
 
-    pub(crate) fn add(&mut self, mut fields: Fields, line: usize) -> Result<(), String> {
+    pub(crate) fn add(&mut self, mut fields: Fields, line: usize) -> Result<(), LineError> {
         let is_invocation = fields.kind.name() == "invoke";
         let is_interval =
             fields.start.present().is_some() && !is_invocation && self.has_intervals != Some(false);
         if *self.has_intervals.get_or_insert(is_interval) != is_interval {
-            return Err("expected a whole operation with a start, as in the lines before".into());
+            return Err(LineError::NoStart);
         }
         let mut time = self.count;
         if is_interval {
@@ -79,28 +79,28 @@ impl Events {
         }
         let has_process = fields.process.present().is_some();
         if *self.has_processes.get_or_insert(has_process) != has_process {
-            return Err("expected a field process in all operations, or in none".into());
+            return Err(LineError::MixedProcesses);
         }
         if fields.function.name().is_empty() {
             // Elle's histories may leave the function out.
             if fields.function != Value::Nil || !matches!(fields.value, Value::List(_)) {
                 let expected = "a field f with the name of the function";
-                return Err(fields.function.is_not(expected));
+                return Err(fields.function.is_not(expected).into());
             }
             fields.function = Value::Text(arcstr::literal!("txn"));
         }
-        let place = Place { time, line };
+        let position = Position { time, line };
         if is_interval {
-            self.add_whole(fields, place)
+            self.add_whole(fields, position)
         } else if is_invocation {
-            self.invoke(fields, place)
+            self.invoke(fields, position)
         } else {
-            self.complete(fields, place)
+            self.complete(fields, position)
         }
     }
 
     /// Adds the record of a call of unknown outcome, and returns its index.
-    fn push(&mut self, fields: &Fields, argument: Value, place: Place) -> usize {
+    fn push(&mut self, fields: &Fields, argument: Value, position: Position) -> usize {
         let index = self.history.records.len();
         let client = fields.process.present().cloned().unwrap_or_else(|| {
             self.history.note(History::NO_PROCESS_NOTE);
@@ -112,19 +112,19 @@ impl Events {
             key: fields.key.clone(),
             argument,
             outcome: Outcome::Unknown,
-            called: place.time,
-            returned: place.time,
-            lines: [place.line; 2],
+            called: position.time,
+            returned: position.time,
+            lines: [position.line; 2],
         });
         index
     }
 
     /// Gives a record its outcome.
-    fn settle(&mut self, index: usize, outcome: Outcome, place: Place) {
+    fn settle(&mut self, index: usize, outcome: Outcome, position: Position) {
         let record = &mut self.history.records[index];
         record.outcome = outcome;
-        record.returned = place.time;
-        record.lines[1] = place.line;
+        record.returned = position.time;
+        record.lines[1] = position.line;
         // The steps of a completed transaction say all that those of its call did.
         if let Outcome::Ok(steps) = &mut record.outcome
             && record.function.name() == "txn"
@@ -137,9 +137,9 @@ impl Events {
         self.unpacked.push(index);
     }
 
-    fn add_whole(&mut self, mut fields: Fields, start: Place) -> Result<(), String> {
+    fn add_whole(&mut self, mut fields: Fields, start: Position) -> Result<(), LineError> {
         if !fields.has("end") && fields.kind == Value::Nil {
-            return Err("expected an end, which is null if the outcome is unknown".into());
+            return Err(LineError::NoEnd);
         }
         let result = take(if fields.function.names_read() && !fields.has("result") {
             &mut fields.value
@@ -155,7 +155,10 @@ impl Events {
             end.time = fields.end.integer("an end that is an integer from 0")?;
         }
         if end.time < start.time {
-            return Err(fields.end.is_not("an end that is not before the start"));
+            return Err(fields
+                .end
+                .is_not("an end that is not before the start")
+                .into());
         }
         let mut outcome = fields.outcome(result)?;
         // As for a read, the value of a transaction without a result stands for it.
@@ -167,24 +170,24 @@ impl Events {
         Ok(())
     }
 
-    fn invoke(&mut self, mut fields: Fields, place: Place) -> Result<(), String> {
+    fn invoke(&mut self, mut fields: Fields, position: Position) -> Result<(), LineError> {
         let argument = take(&mut fields.value);
-        let index = self.push(&fields, argument, place);
+        let index = self.push(&fields, argument, position);
         let process = fields.process;
         if process == Value::Nil {
             self.open_calls.get_or_insert_default().push(index);
         } else if let Some(Process::Calling(open)) =
             (self.processes).insert(process.clone(), Process::Calling(index))
         {
-            return Err(format!(
-                "expected the outcome of {} before process {process} calls again",
-                self.history.records[open].place()
-            ));
+            return Err(LineError::CalledTwice {
+                process,
+                open: self.history.records[open].place(),
+            });
         }
         Ok(())
     }
 
-    fn complete(&mut self, fields: Fields, place: Place) -> Result<(), String> {
+    fn complete(&mut self, fields: Fields, position: Position) -> Result<(), LineError> {
         let is_explicit = fields.has("result");
         let result = if is_explicit {
             &fields.result
@@ -195,25 +198,27 @@ impl Events {
         let index = match self.processes.get_mut(&fields.process) {
             Some(process) => match std::mem::replace(process, Process::Idle) {
                 Process::Calling(index) => index,
-                Process::Uninvoked(last) => self.push_uninvoked(&fields, last + 1, place)?,
+                Process::Uninvoked(last) => self.push_uninvoked(&fields, last + 1, position)?,
                 // A second outcome of one call must not count as another operation.
                 Process::Idle => {
-                    return Err(format!(
-                        "expected an invoke of process {} before its outcome",
-                        fields.process
-                    ));
+                    return Err(LineError::CompletedTwice(fields.process.clone()));
                 }
             },
             None if self.open_calls.is_some() => self.take_open_call(&fields)?,
-            None => self.push_uninvoked(&fields, 0, place)?,
+            None => self.push_uninvoked(&fields, 0, position)?,
         };
         let record = &self.history.records[index];
         if record.function != fields.function && record.function.name() != fields.function.name() {
-            let expected = format!("the function of {}", record.place());
-            return Err(fields.function.is_not(&expected));
+            return Err(LineError::OtherFunction {
+                call: record.place(),
+                found: fields.function,
+            });
         }
         if fields.key.present().is_some_and(|key| *key != record.key) {
-            return Err(fields.key.is_not(&format!("the key of {}", record.place())));
+            return Err(LineError::OtherKey {
+                call: record.place(),
+                found: fields.key,
+            });
         }
         if !is_explicit
             && matches!(outcome, Outcome::Ok(_))
@@ -221,7 +226,7 @@ impl Events {
         {
             outcome = Outcome::Echo;
         }
-        self.settle(index, outcome, place);
+        self.settle(index, outcome, position);
         Ok(())
     }
 
@@ -230,13 +235,11 @@ impl Events {
         &mut self,
         fields: &Fields,
         time: usize,
-        end: Place,
-    ) -> Result<usize, String> {
+        end: Position,
+    ) -> Result<usize, LineError> {
         let has_result_as_value = fields.kind.name() == "ok" && !fields.has("result");
         if has_result_as_value && fields.function.name() == "increment" {
-            return Err("expected an invoke with the amount of this increment, \
-                or the amount as value and the sum as result"
-                .into());
+            return Err(LineError::NoAmount);
         }
         let mut argument = fields.value.clone();
         // Only `[key nil]` is both the result and the argument of a read.
@@ -251,11 +254,11 @@ impl Events {
             self.processes.insert(fields.process.clone(), process);
         }
         self.history.note(UNINVOKED_NOTE);
-        Ok(self.push(fields, argument, Place { time, ..end }))
+        Ok(self.push(fields, argument, Position { time, ..end }))
     }
 
     /// Finds the call of a completion by its content, where no process tells it.
-    fn take_open_call(&mut self, fields: &Fields) -> Result<usize, String> {
+    fn take_open_call(&mut self, fields: &Fields) -> Result<usize, LineError> {
         let records = &mut self.history.records;
         let open_calls = self.open_calls.get_or_insert_default();
         let mut candidates = open_calls.clone();
@@ -267,17 +270,14 @@ impl Events {
         if candidates.iter().any(is_repeated) {
             candidates.retain(is_repeated);
         }
-        let (&oldest, others) = candidates
-            .split_first()
-            .ok_or("expected an invoke before this outcome")?;
+        let (&oldest, others) = candidates.split_first().ok_or(LineError::NoInvocation)?;
         for &other in others {
             let first = &records[oldest];
             let second = &records[other];
             if first.key != second.key || first.argument != second.argument {
-                return Err(format!(
-                    "expected a field process, to tell whether this completes {} or {}",
+                return Err(LineError::AmbiguousCompletion(
                     first.place(),
-                    second.place()
+                    second.place(),
                 ));
             }
             // Whichever call this completes, the others may be the oldest one.

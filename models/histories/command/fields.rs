@@ -1,5 +1,6 @@
 //! One line of a history in any text format: an event, or a whole operation.
 
+use crate::error::LineError;
 use crate::history::Outcome;
 use crate::value::Value;
 
@@ -55,19 +56,19 @@ impl Fields {
     }
 
     /// The outcome that the field `type` names, with this result if it is `ok`.
-    pub(crate) fn outcome(&self, result: Value) -> Result<Outcome, String> {
+    pub(crate) fn outcome(&self, result: Value) -> Result<Outcome, LineError> {
         let needs_result = self.function.names_read() || self.function.name() == "txn";
         match self.kind.name() {
-            "ok" if needs_result && !self.has("value") && !self.has("result") => Err(format!(
-                "expected a field result or value in a completed {}",
-                self.function.name()
-            )),
+            "ok" if needs_result && !self.has("value") && !self.has("result") => {
+                Err(LineError::NoResult(self.function.clone()))
+            }
             "ok" => Ok(Outcome::Ok(result)),
             "fail" => Ok(Outcome::Failed),
             "info" => Ok(Outcome::Unknown),
             _ => Err(self
                 .kind
-                .is_not("a field type with invoke, ok, fail or info")),
+                .is_not("a field type with invoke, ok, fail or info")
+                .into()),
         }
     }
 }

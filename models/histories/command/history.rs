@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
 use crate::error::Error;
+use crate::place::Place;
 use crate::value::Value;
 
 /// The end of an operation.
@@ -52,12 +53,13 @@ impl Record {
     }
 
     /// The place in the file, or else in time.
-    pub(crate) fn place(&self) -> String {
+    pub(crate) fn place(&self) -> Place {
         match self.lines {
-            [0, _] if self.returned <= self.called => format!("time {}", self.called),
-            [0, _] => format!("time {} to {}", self.called, self.returned),
-            [call, end] if end > call => format!("lines {call} and {end}"),
-            [call, _] => format!("line {call}"),
+            [0, _] => Place::Times {
+                called: self.called,
+                returned: self.returned,
+            },
+            [call, outcome] => Place::Lines { call, outcome },
         }
     }
 }
@@ -125,7 +127,10 @@ impl History {
                 value
                     .tuple("[key value]")
                     .cloned()
-                    .map_err(|reason| Error::Line { line, reason })
+                    .map_err(|reason| Error::Line {
+                        line,
+                        reason: reason.into(),
+                    })
             };
             match &record.outcome {
                 // A read that has no line for its call shows its key only in the result.
@@ -143,7 +148,7 @@ impl History {
                 if key != record.key {
                     return Err(Error::Line {
                         line: end,
-                        reason: key.is_not("the key of the call"),
+                        reason: key.is_not("the key of the call").into(),
                     });
                 }
                 record.outcome = Outcome::Ok(result);

@@ -28,6 +28,7 @@ mod folder;
 mod history;
 mod json;
 mod models;
+mod place;
 mod recording;
 mod report;
 mod text;
@@ -41,13 +42,14 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 pub use check::{MODELS, Model, Options, check};
-pub use error::Error;
+pub use error::{EdnError, Error, LineError, ModelError, RecordingError};
 pub use folder::history_file;
 pub use history::{History, Outcome, Record};
+pub use place::Place;
 pub use report::Report;
 pub use text::{parse, parse_value};
 pub use transactions::ISOLATION_LEVELS;
-pub use value::{List, Value};
+pub use value::{List, UnexpectedValue, Value};
 
 /// Reads one text file, the folder of a Jepsen run, or the recordings of one cluster. The content
 /// tells the format, and whether it is compressed with gzip. The path `-` is the standard input.
@@ -66,8 +68,7 @@ pub fn read(paths: &[PathBuf], clock_error_us: usize) -> Result<History, Error> 
             let length = recording::MAGIC.len() as u64;
             file.by_ref().take(length).read_to_end(&mut start)?;
             if start == recording::MAGIC {
-                recording::read(&mut file, clock_error_us, &mut history)
-                    .map_err(|reason| Error::Recording { reason })?;
+                recording::read(&mut file, clock_error_us, &mut history)?;
             } else if paths.len() == 1 {
                 history = text::read(&mut start.as_slice().chain(file))?;
             } else {

@@ -7,12 +7,13 @@ use quorate_histories::{
     StoreCall, StoreReply,
 };
 
+use crate::error::ModelError;
 use crate::history::Record;
-use crate::value::{Numbers, Value};
+use crate::value::{Numbers, UnexpectedValue, Value};
 
 /// A call and its reply, or what was expected of the record. The reply counts only if the record
 /// has a result.
-pub(crate) type Meaning<C, R> = Result<(C, R), String>;
+pub(crate) type Meaning<C, R> = Result<(C, R), ModelError>;
 
 fn result(record: &Record) -> &Value {
     record.result().unwrap_or(&Value::Nil)
@@ -22,14 +23,13 @@ fn is_refused(record: &Record) -> bool {
     *result(record) == Value::Bool(false)
 }
 
-pub(crate) fn unknown<T>(record: &Record, functions: &str) -> Result<T, String> {
-    Err(format!(
-        "{}; --model chooses other functions",
-        record.function.is_not(functions)
+pub(crate) fn unknown<T>(record: &Record, functions: &'static str) -> Result<T, ModelError> {
+    Err(ModelError::UnknownFunction(
+        record.function.is_not(functions),
     ))
 }
 
-fn amount(record: &Record) -> Result<i64, String> {
+fn amount(record: &Record) -> Result<i64, UnexpectedValue> {
     record
         .argument
         .present()
@@ -39,7 +39,7 @@ fn amount(record: &Record) -> Result<i64, String> {
 pub(crate) fn numbered<'a>(
     list: &'a Value,
     numbers: &mut Numbers<'a>,
-) -> Result<Vec<usize>, String> {
+) -> Result<Vec<usize>, UnexpectedValue> {
     Ok(list
         .items("a list as the result of a read")?
         .iter()
@@ -95,7 +95,7 @@ pub(crate) fn store(
         "write" | "put" => (StoreCall::Put(text(&record.argument)?), StoreReply::Done),
         "delete" => (StoreCall::Put(None), StoreReply::Done),
         "append" => (
-            StoreCall::Append(text(&record.argument)?.ok_or("expected a value to append")?),
+            StoreCall::Append(text(&record.argument)?.ok_or(ModelError::NoArgument("append"))?),
             StoreReply::Done,
         ),
         "increment" if !matches!(result(record), Value::Nil | Value::Bool(_)) => (
@@ -159,7 +159,7 @@ pub(crate) fn queue<'a>(
                 numbers.of(record
                     .argument
                     .present()
-                    .ok_or("expected a value to enqueue")?),
+                    .ok_or(ModelError::NoArgument("enqueue"))?),
             ),
             None,
         ),

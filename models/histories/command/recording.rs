@@ -5,17 +5,16 @@
 //! reads it here.
 
 use std::collections::HashMap;
-use std::io::Read;
+use std::io::{self, Read};
 
 use serde_core::Deserialize;
 
+use crate::error::RecordingError;
 use crate::history::{History, Outcome, Record};
 use crate::value::Value;
 
 /// The first bytes of a recording.
 pub(crate) const MAGIC: &[u8] = b"qrtrec";
-const OTHER_VERSION: &str =
-    "expected a recording of this version: use the check-history of the quorate that made it";
 const REQUEST: u32 = 3;
 const REPLY: u32 = 4;
 
@@ -23,25 +22,21 @@ const REPLY: u32 = 4;
 struct Frame<'a>(&'a [u8]);
 
 impl<'a> Frame<'a> {
-    fn take<T: Deserialize<'a>>(&mut self) -> Result<T, &'static str> {
-        let (value, rest) = postcard::take_from_bytes(self.0).map_err(|_| OTHER_VERSION)?;
+    fn take<T: Deserialize<'a>>(&mut self) -> Result<T, RecordingError> {
+        let (value, rest) =
+            postcard::take_from_bytes(self.0).map_err(|_| RecordingError::OtherVersion)?;
         self.0 = rest;
         Ok(value)
     }
 
     /// A `Command`, if it is one of a key-value store.
-    fn command(&mut self, has_strings: bool) -> Result<Option<Record>, &'static str> {
+    fn command(&mut self, has_strings: bool) -> Result<Option<Record>, RecordingError> {
         let function = match self.take::<usize>()? {
             variant @ 0..=4 => ["get", "put", "cas", "delete", "increment"][variant],
             7 if has_strings => "append",
             5..=8 => return Ok(None),
-            9 => {
-                return Err(
-                    "expected a key-value store: use the `check-history` of the program that made \
-                     it",
-                );
-            }
-            _ => return Err(OTHER_VERSION),
+            9 => return Err(RecordingError::NotAStore),
+            _ => return Err(RecordingError::OtherVersion),
         };
         let key = self.take::<&str>()?.into();
         let argument = match function {
@@ -65,30 +60,26 @@ impl<'a> Frame<'a> {
     }
 
     /// An `Answer`.
-    fn outcome(&mut self) -> Result<Outcome, &'static str> {
+    fn outcome(&mut self) -> Result<Outcome, RecordingError> {
         Ok(match self.take::<u32>()? {
             0 | 1 => Outcome::Ok(Value::Bool(true)),
             2 | 3 => Outcome::Ok(self.take::<Option<&str>>()?.into()),
-            4 => {
-                return Err(
-                    "expected one value, found siblings: this protocol is not linearizable",
-                );
-            }
+            4 => return Err(RecordingError::Siblings),
             5 => Outcome::Ok(Value::Integer(self.take()?)),
             6 => Outcome::Ok(Value::Bool(self.take()?)),
             7..=10 => Outcome::Failed,
             11 | 12 => Outcome::Unknown,
-            _ => return Err(OTHER_VERSION),
+            _ => return Err(RecordingError::OtherVersion),
         })
     }
 }
 
 /// The next bytes of the input. Fewer than `count` only at its end.
-fn next_bytes(input: &mut dyn Read, count: u32) -> Result<Vec<u8>, String> {
+fn next_bytes(input: &mut dyn Read, count: u32) -> io::Result<Vec<u8>> {
     // A damaged length must not reserve gigabytes.
     let mut bytes = Vec::with_capacity(count.min(1 << 16) as usize);
-    let read = input.take(count.into()).read_to_end(&mut bytes);
-    read.map(|_| bytes).map_err(|error| error.to_string())
+    input.take(count.into()).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// The content of the frame with this number. None at the end, or if the frame is cut off.
@@ -96,14 +87,14 @@ fn next_frame(
     input: &mut dyn Read,
     number: usize,
     history: &mut History,
-) -> Result<Option<Vec<u8>>, String> {
+) -> Result<Option<Vec<u8>>, RecordingError> {
     let header = next_bytes(input, 8)?;
     if let (&[length, checksum], _) = header.as_chunks() {
         let length = u32::from_le_bytes(length);
         let content = next_bytes(input, length)?;
         if content.len() == length as usize {
             if crc32fast::hash(&content) != u32::from_le_bytes(checksum) {
-                return Err(format!("frame {number} is damaged: its checksum is wrong"));
+                return Err(RecordingError::WrongChecksum(number));
             }
             return Ok(Some(content));
         }
@@ -119,12 +110,12 @@ pub(crate) fn read(
     input: &mut dyn Read,
     clock_error_us: usize,
     history: &mut History,
-) -> Result<(), String> {
+) -> Result<(), RecordingError> {
     if next_bytes(input, 2)? != [0, 2] {
-        return Err(OTHER_VERSION.into());
+        return Err(RecordingError::OtherVersion);
     }
     let header = next_frame(input, 0, history)?;
-    let header = header.ok_or("expected a header, found the end of the file")?;
+    let header = header.ok_or(RecordingError::NoHeader)?;
     let (settings, booted): (&str, usize) = Frame(&header).take()?;
     let mut top_level = settings.lines().take_while(|line| !line.starts_with('['));
     let member = Value::Other(
@@ -141,7 +132,7 @@ pub(crate) fn read(
         .lines()
         .any(|line| matches!(line, r#"protocol = "raft""# | r#"protocol = "pbft""#));
     let mut open = HashMap::new();
-    let mut add = |mut frame: Frame<'_>, history: &mut History| -> Result<(), &'static str> {
+    let mut add = |mut frame: Frame<'_>, history: &mut History| -> Result<(), RecordingError> {
         let variant: u32 = frame.take()?;
         if variant < REQUEST {
             return Ok(());
@@ -167,13 +158,16 @@ pub(crate) fn read(
                     (frame.outcome()?, now.saturating_add(clock_error_us));
             }
             (REPLY, None) => {}
-            (_, _) => return Err(OTHER_VERSION),
+            (_, _) => return Err(RecordingError::OtherVersion),
         }
         Ok(())
     };
     let mut number = 1;
     while let Some(content) = next_frame(input, number, history)? {
-        add(Frame(&content), history).map_err(|why| format!("frame {number}: {why}"))?;
+        add(Frame(&content), history).map_err(|error| RecordingError::InFrame {
+            frame: number,
+            error: Box::new(error),
+        })?;
         number += 1;
     }
     Ok(())

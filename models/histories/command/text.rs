@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use crate::edn::Parser;
-use crate::error::Error;
+use crate::error::{Error, LineError};
 use crate::events::Events;
 use crate::fields::Fields;
 use crate::history::History;
@@ -42,9 +42,7 @@ pub fn parse_value(text: &str) -> Result<Value, Error> {
     match parser.value(0) {
         Ok(value) if parser.rest().trim().is_empty() => Ok(value),
         Ok(_) => Err(Error::TrailingText),
-        Err(why) => Err(Error::Value {
-            reason: why.to_string(),
-        }),
+        Err(why) => Err(Error::Value(why)),
     }
 }
 
@@ -76,7 +74,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn read(&mut self) -> Result<(), String> {
+    fn read(&mut self) -> Result<(), LineError> {
         if self.window.peek()? == Some('\u{feff}') {
             self.window.consume('\u{feff}'.len_utf8());
         }
@@ -92,7 +90,7 @@ impl Reader<'_> {
             let (fields, length) = match (self.window.peek()?, closer, format) {
                 (next, _, _) if next == closer => break,
                 (None, Some(closer), _) => {
-                    return Err(format!("expected {closer}, found the end of the file"));
+                    return Err(LineError::UnclosedList(closer));
                 }
                 (_, _, Format::Edn) => self.edn_map()?,
                 (_, _, Format::Json) => self.json_object()?,
@@ -107,13 +105,13 @@ impl Reader<'_> {
             }
         }
         self.window.consume(usize::from(closer.is_some()));
-        self.window.peek()?.map_or(Ok(()), |next| {
-            Err(format!("expected the end of the file, found {next:?}"))
-        })
+        self.window
+            .peek()?
+            .map_or(Ok(()), |next| Err(LineError::TrailingText(next)))
     }
 
     /// Tells the format by the start of the first operation.
-    fn format(&mut self, is_in_list: bool) -> Result<Format, String> {
+    fn format(&mut self, is_in_list: bool) -> Result<Format, LineError> {
         match self.window.peek()? {
             Some('{') => loop {
                 match self.window.rest()[1..].trim_start().chars().next() {
@@ -128,7 +126,7 @@ impl Reader<'_> {
     }
 
     /// The next map, and its length in bytes.
-    fn edn_map(&mut self) -> Result<(Fields, usize), String> {
+    fn edn_map(&mut self) -> Result<(Fields, usize), LineError> {
         loop {
             let text = self.window.rest();
             let mut parser = Parser::new(text, &mut self.interner, &mut self.events.spares);
@@ -141,15 +139,15 @@ impl Reader<'_> {
             };
             if unread > 0 || !self.window.widen()? {
                 return Err(match why {
-                    Ok(other) => other.is_not("a map in EDN"),
-                    Err(why) => format!("expected a map in EDN: {why}"),
+                    Ok(other) => other.is_not("a map in EDN").into(),
+                    Err(why) => LineError::Edn(why),
                 });
             }
         }
     }
 
     /// The next object, and its length in bytes.
-    fn json_object(&mut self) -> Result<(Fields, usize), String> {
+    fn json_object(&mut self) -> Result<(Fields, usize), LineError> {
         loop {
             // The first digits of a number can be an error by themselves, as `1e` is.
             let is_in_number = |last: char| last.is_ascii_digit() || "+-.eE".contains(last);
@@ -159,15 +157,13 @@ impl Reader<'_> {
                 Err(error) => error,
             };
             if !error.is_eof() || !self.window.widen()? {
-                let why = error.to_string();
-                let why = why.split(" at line").next().unwrap_or(&why);
-                return Err(format!("expected an object in JSON: {why}"));
+                return Err(LineError::Json(error));
             }
         }
     }
 
     /// Reads `INFO jepsen.util - 3 :ok :cas [1 2]`, with or without the part up to the dash.
-    fn log_line(&mut self) -> Result<(Fields, usize), String> {
+    fn log_line(&mut self) -> Result<(Fields, usize), LineError> {
         let length = self.window.line_length()?;
         let line = &self.window.rest()[..length];
         let malformed = || {
@@ -185,11 +181,14 @@ impl Reader<'_> {
         );
         let mut fields = Fields::default();
         for name in ["process", "type", "f", "value"] {
-            let value = (parser.value(0)).map_err(|why| format!("{}: {why}", malformed()))?;
+            let value = parser.value(0).map_err(|reason| LineError::LogLine {
+                line: malformed(),
+                reason,
+            })?;
             fields.insert(Fields::index(name).expect("the name is known"), value);
         }
         if !matches!(&fields.kind, Value::Other(word) if word.starts_with(':')) {
-            return Err(malformed());
+            return Err(malformed().into());
         }
         if (fields.kind.name(), fields.function.name()) == ("fail", "cas")
             && logged.is_some()

@@ -5,9 +5,10 @@ mod wording;
 use quorate_histories::transactions::{self, Access, Isolation, Transaction};
 use quorate_histories::{Limit, Limits, Verdict};
 
+use crate::error::ModelError;
 use crate::history::{History, Outcome, Record};
 use crate::report::{Finding, Level, Report};
-use crate::value::{Numbers, Value};
+use crate::value::{Numbers, UnexpectedValue, Value};
 use wording::Wording;
 
 /// The names of the isolation levels, from strong to weak.
@@ -59,7 +60,7 @@ pub(crate) struct Settings<'a> {
 }
 
 /// The steps of a transaction, with the values of its reads if it committed.
-pub(crate) fn steps(record: &Record) -> Result<&[Value], String> {
+pub(crate) fn steps(record: &Record) -> Result<&[Value], UnexpectedValue> {
     record
         .result()
         .and_then(Value::present)
@@ -95,7 +96,11 @@ impl<'a> Codec<'a> {
     }
 
     /// The content of a key. For a register, nil is a value like any other.
-    fn content(&mut self, value: &'a Value, expected: &str) -> Result<Vec<usize>, String> {
+    fn content(
+        &mut self,
+        value: &'a Value,
+        expected: &'static str,
+    ) -> Result<Vec<usize>, UnexpectedValue> {
         if self.has_lists {
             Ok(value
                 .items(expected)?
@@ -107,7 +112,7 @@ impl<'a> Codec<'a> {
         }
     }
 
-    fn access(&mut self, step: &'a Value, has_result: bool) -> Result<Access, String> {
+    fn access(&mut self, step: &'a Value, has_result: bool) -> Result<Access, UnexpectedValue> {
         let expected = "a step [function key value]";
         let (function, key, value) = match step.items(expected)? {
             [function, key, value] => (function, key, value),
@@ -131,7 +136,7 @@ impl<'a> Codec<'a> {
         })
     }
 
-    fn transaction(&mut self, record: &'a Record) -> Result<Transaction, String> {
+    fn transaction(&mut self, record: &'a Record) -> Result<Transaction, UnexpectedValue> {
         if record.key != Value::Nil {
             return Err(record.key.is_not("keys only in the steps of a transaction"));
         }
@@ -170,16 +175,16 @@ impl<'a> Codec<'a> {
         &mut self,
         records: &'a [Record],
         settings: &Settings<'a>,
-    ) -> Result<Option<transactions::History>, String> {
+    ) -> Result<Option<transactions::History>, ModelError> {
         let initial = self.content(settings.initial, "a list for --initial")?;
         let mut history = transactions::History::starting_with(initial);
         for record in records {
-            let pushed = self.transaction(record).and_then(|transaction| {
-                history
-                    .push(&transaction)
-                    .map_err(|error| format!("expected {}", error.expected))
-            });
-            pushed.map_err(|why| format!("{}: {why}", record.place()))?;
+            let transaction = self
+                .transaction(record)
+                .map_err(|error| ModelError::Unexpected(error).at(record.place()))?;
+            history
+                .push(&transaction)
+                .map_err(|error| ModelError::Transaction(error).at(record.place()))?;
             // An entry of the table of numbers takes about this much, with the room to grow.
             if history.bytes_to_check() + 48 * self.others.values.len()
                 > settings.limits.memory_bytes
@@ -194,7 +199,7 @@ impl<'a> Codec<'a> {
 pub(crate) fn check<'a>(
     history: &'a History,
     settings: &Settings<'_>,
-) -> Result<Report<'a>, String> {
+) -> Result<Report<'a>, ModelError> {
     let records = &history.records[..];
     let mut codec = Codec {
         has_lists: settings.has_lists,

@@ -38,6 +38,16 @@ pub enum Value {
 
 const _: () = assert!(size_of::<Value>() <= 16);
 
+/// A value of the wrong type or shape.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected {expected}, found {}", brief(.found))]
+pub struct UnexpectedValue {
+    /// A description of the values that are allowed here.
+    pub expected: &'static str,
+    /// The value that was given.
+    pub found: Value,
+}
+
 impl Value {
     /// The map with these pairs of key and value, given in any order.
     pub fn map(mut entries: Vec<(Self, Self)>) -> Self {
@@ -46,25 +56,17 @@ impl Value {
         Self::Map(Arc::new(entries))
     }
 
-    /// The pairs of key and value of a map, sorted by key.
-    ///
-    /// # Errors
-    ///
-    /// The complaint that this value is not the `expected` one, if it is no map.
-    pub(crate) fn entries(&self, expected: &str) -> Result<&[(Self, Self)], String> {
-        if let Self::Map(entries) = self {
-            Ok(entries)
-        } else {
-            Err(self.is_not(expected))
-        }
+    /// The pairs of key and value of a map, sorted by key. None if this value is not a map.
+    pub(crate) fn entries(&self) -> Option<&[(Self, Self)]> {
+        let Self::Map(entries) = self else {
+            return None;
+        };
+        Some(entries)
     }
 
     /// The value of a map's field, whose key is the keyword or the string with this name.
     pub fn field(&self, name: &str) -> Option<&Self> {
-        let Self::Map(entries) = self else {
-            return None;
-        };
-        let entry = entries.iter().find(|(key, _)| key.name() == name);
+        let entry = self.entries()?.iter().find(|(key, _)| key.name() == name);
         entry.map(|(_, value)| value)
     }
 
@@ -89,14 +91,17 @@ impl Value {
     }
 
     /// The complaint that this value is not what it should be.
-    pub(crate) fn is_not(&self, expected: &str) -> String {
-        format!(
-            "expected {expected}, found {}",
-            shortened(self.to_string(), 60)
-        )
+    pub(crate) fn is_not(&self, expected: &'static str) -> UnexpectedValue {
+        UnexpectedValue {
+            expected,
+            found: self.clone(),
+        }
     }
 
-    pub(crate) fn integer<T: TryFrom<i64>>(&self, expected: &str) -> Result<T, String> {
+    pub(crate) fn integer<T: TryFrom<i64>>(
+        &self,
+        expected: &'static str,
+    ) -> Result<T, UnexpectedValue> {
         let number = if let Self::Integer(number) = *self {
             number.try_into().ok()
         } else {
@@ -106,7 +111,7 @@ impl Value {
     }
 
     /// The items of a list. Nil has none.
-    pub(crate) fn items(&self, expected: &str) -> Result<&[Self], String> {
+    pub(crate) fn items(&self, expected: &'static str) -> Result<&[Self], UnexpectedValue> {
         match self {
             Self::Nil => Ok(&[]),
             Self::List(items) => Ok(items),
@@ -116,7 +121,10 @@ impl Value {
         }
     }
 
-    pub(crate) fn tuple<const N: usize>(&self, expected: &str) -> Result<&[Self; N], String> {
+    pub(crate) fn tuple<const N: usize>(
+        &self,
+        expected: &'static str,
+    ) -> Result<&[Self; N], UnexpectedValue> {
         self.items(expected)?
             .try_into()
             .map_err(|_| self.is_not(expected))
@@ -163,6 +171,11 @@ impl Display for Value {
             }
         }
     }
+}
+
+/// The text of a value, short enough to quote in a sentence.
+pub(crate) fn brief(value: &Value) -> String {
+    shortened(value.to_string(), 60)
 }
 
 /// The text without its middle, if it has more than so many characters.

@@ -2,6 +2,8 @@
 
 use std::io::Read;
 
+use crate::error::LineError;
+
 /// The number of bytes that are read at a time.
 const CHUNK: usize = 1 << 16;
 
@@ -45,7 +47,7 @@ impl<'a> Window<'a> {
     }
 
     /// Reads more of the file. Returns false, and changes nothing, if all of it has been read.
-    pub(crate) fn widen(&mut self) -> Result<bool, String> {
+    pub(crate) fn widen(&mut self) -> Result<bool, LineError> {
         if self.is_exhausted {
             return Ok(false);
         }
@@ -59,21 +61,17 @@ impl<'a> Window<'a> {
         Ok(true)
     }
 
-    fn read_chunk(&mut self) -> Result<(), String> {
+    fn read_chunk(&mut self) -> Result<(), LineError> {
         let mut chunk = self.input.take(CHUNK as u64);
         let read = chunk.read_to_end(&mut self.undecoded);
-        self.is_exhausted = read
-            .map_err(|error| format!("the input is damaged, cut off or unreadable: {error}"))?
-            < CHUNK;
+        self.is_exhausted = read.map_err(LineError::Unreadable)? < CHUNK;
         let valid = match str::from_utf8(&self.undecoded) {
             Ok(text) => text,
             Err(error) => {
                 let valid = &self.undecoded[..error.valid_up_to()];
                 if error.error_len().is_some() || self.is_exhausted {
                     self.line += line_ends(self.rest().as_bytes()) + line_ends(valid);
-                    return Err(
-                        "expected text in UTF-8 (of Jepsen's files, give history.edn)".into(),
-                    );
+                    return Err(LineError::NotUtf8);
                 }
                 str::from_utf8(valid).expect("the error is after this prefix")
             }
@@ -84,7 +82,7 @@ impl<'a> Window<'a> {
     }
 
     /// Widens the window to the end of the line, and returns the length of the text up to there.
-    pub(crate) fn line_length(&mut self) -> Result<usize, String> {
+    pub(crate) fn line_length(&mut self) -> Result<usize, LineError> {
         loop {
             if let Some(length) = self.rest().find('\n') {
                 return Ok(length);
@@ -96,7 +94,7 @@ impl<'a> Window<'a> {
     }
 
     /// Consumes space, commas and comments, and returns the next character.
-    pub(crate) fn peek(&mut self) -> Result<Option<char>, String> {
+    pub(crate) fn peek(&mut self) -> Result<Option<char>, LineError> {
         loop {
             match self.rest().chars().next() {
                 Some(space @ (' ' | '\t' | '\r' | '\n' | ',')) => {

@@ -105,8 +105,8 @@ fn fits_long_fork(records: &[Record]) -> bool {
 fn has_balances(result: &Value) -> bool {
     let is_balance = |(_, amount): &(Value, Value)| matches!(amount, Value::Integer(_));
     result
-        .entries("")
-        .is_ok_and(|all| all.iter().any(is_balance))
+        .entries()
+        .is_some_and(|all| all.iter().any(is_balance))
 }
 
 fn has_amount(record: &Record) -> bool {

@@ -12,6 +12,7 @@ use quorate_histories::{
 };
 
 use super::{conclude, index_of};
+use crate::error::ModelError;
 use crate::history::{Outcome, Record};
 use crate::models;
 use crate::report::{Report, listed};
@@ -28,7 +29,7 @@ fn parts_of<'a>(
     index: usize,
     record: &'a Record,
     numbers: &mut Numbers<'a>,
-) -> Result<Vec<Part>, String> {
+) -> Result<Vec<Part>, ModelError> {
     let part = |call, step, reply| Part {
         record: index,
         call: DrainedCall { call, step },
@@ -107,13 +108,13 @@ fn lacking(records: &[Record], drain: usize, conflict: &[usize]) -> Option<Strin
     (is_last && !lacking.is_empty()).then(|| format!("lacks {}", listed(&lacking)))
 }
 
-pub(super) fn check(report: &mut Report<'_>, limits: Limits) -> Result<(), String> {
+pub(super) fn check(report: &mut Report<'_>, limits: Limits) -> Result<(), ModelError> {
     let records = &report.history.records;
     let mut numbers = Numbers::default();
     let mut parts = Vec::new();
     for (index, record) in records.iter().enumerate() {
         let found = parts_of(index, record, &mut numbers);
-        let found = found.map_err(|why| format!("{}: {why}", record.place()))?;
+        let found = found.map_err(|error| error.at(record.place()))?;
         if record.outcome != Outcome::Failed {
             parts.extend(found);
         }

@@ -76,7 +76,7 @@ fn row(record: &Record, first: usize) -> Json {
         record.returned.saturating_sub(first),
         outcome,
         shortened(describe(record), 400),
-        record.place()
+        record.place().to_string()
     ])
 }
 

@@ -9,7 +9,7 @@ use quorate_histories::transactions::{
 use super::{Codec, name_of, steps};
 use crate::history::Record;
 use crate::report::{Case, Finding};
-use crate::value::{Value, shortened};
+use crate::value::{Value, brief, shortened};
 
 /// The most possible writers of a value that a finding lists.
 const WRITERS_LISTED: usize = 8;
@@ -17,10 +17,6 @@ const WRITERS_LISTED: usize = 8;
 pub(super) struct Wording<'a> {
     pub(super) records: &'a [Record],
     pub(super) codec: &'a Codec<'a>,
-}
-
-fn brief(value: &Value) -> String {
-    shortened(value.to_string(), 60)
 }
 
 /// The number of transactions whose order of writes the cases of an anomaly suppose.

@@ -6,10 +6,11 @@ use quorate_histories::Verdict;
 use quorate_histories::workloads::bank::{self, Balance, Bank, Fault};
 
 use super::{by_key, refute};
+use crate::error::ModelError;
 use crate::history::{History, Record};
 use crate::models::unknown;
 use crate::report::{Finding, Report, counted, listed};
-use crate::value::Value;
+use crate::value::{UnexpectedValue, Value};
 
 /// The numbers of accounts. A read that is a list names accounts by position, so the names are not
 /// all values of the history.
@@ -27,7 +28,7 @@ impl Accounts {
         })
     }
 
-    fn balances(&mut self, value: &Value) -> Result<Vec<Balance>, String> {
+    fn balances(&mut self, value: &Value) -> Result<Vec<Balance>, UnexpectedValue> {
         let mut balance = |name: &Value, amount: &Value| {
             let amount = amount
                 .present()
@@ -37,7 +38,7 @@ impl Accounts {
                 amount: amount.transpose()?,
             })
         };
-        if let Ok(entries) = value.entries("") {
+        if let Some(entries) = value.entries() {
             let entries = entries.iter();
             return entries
                 .map(|(name, amount)| balance(name, amount))
@@ -61,7 +62,7 @@ struct Ledger {
 }
 
 impl Ledger {
-    fn add(&mut self, index: usize, record: &Record) -> Result<(), String> {
+    fn add(&mut self, index: usize, record: &Record) -> Result<(), ModelError> {
         match (record.function.name(), record.result()) {
             ("read" | "get", None) => {}
             ("read" | "get", Some(result)) => {
@@ -81,7 +82,7 @@ impl Ledger {
     }
 
     /// The invariant: as `--initial` gives it, and otherwise as most reads show it.
-    fn bank(&mut self, initial: &Value, allows_negative: bool) -> Result<Bank, String> {
+    fn bank(&mut self, initial: &Value, allows_negative: bool) -> Result<Bank, UnexpectedValue> {
         let mut accounts = &bank::usual_accounts(&self.reads) | &self.named;
         let total = if let Value::Integer(total) = initial {
             i128::from(*total)
@@ -181,7 +182,7 @@ pub(crate) fn check<'a>(
     history: &'a History,
     initial: &Value,
     allows_negative: bool,
-) -> Result<Report<'a>, String> {
+) -> Result<Report<'a>, ModelError> {
     let records = &history.records;
     let mut report = Report::new(history, "bank", "balanced");
     let mut totals = BTreeSet::new();
@@ -190,7 +191,7 @@ pub(crate) fn check<'a>(
         let mut ledger = Ledger::default();
         for &index in &part {
             let added = ledger.add(index, &records[index]);
-            added.map_err(|why| format!("{}: {why}", records[index].place()))?;
+            added.map_err(|error| error.at(records[index].place()))?;
         }
         let bank = ledger.bank(initial, allows_negative)?;
         totals.extend(

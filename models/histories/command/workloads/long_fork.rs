@@ -6,13 +6,11 @@ use quorate_histories::Verdict;
 use quorate_histories::workloads::long_fork::{self, Read};
 
 use super::refute;
+use crate::error::ModelError;
 use crate::history::{History, Outcome, Record};
 use crate::report::{Finding, Report};
 use crate::transactions::steps;
 use crate::value::{Numbers, Value};
-
-const SHAPE: &str = "expected a transaction that only reads, or that writes one key; \
-    --model rw-register takes any";
 
 /// The one write of a key, or a failed one if there is no other.
 struct Write<'a> {
@@ -27,21 +25,27 @@ struct Step<'a> {
     value: &'a Value,
 }
 
-fn parse(record: &Record) -> Result<Vec<Step<'_>>, String> {
+fn parse(record: &Record) -> Result<Vec<Step<'_>>, ModelError> {
     if record.key != Value::Nil {
-        return Err(record.key.is_not("keys only in the steps of a transaction"));
+        return Err(record
+            .key
+            .is_not("keys only in the steps of a transaction")
+            .into());
     }
     let mut parsed = Vec::new();
     for step in steps(record)? {
         let (function, key, value) = match step.items("") {
             Ok([function, key, value]) => (function, key, value),
             Ok([function, key]) if record.result().is_none() => (function, key, &Value::Nil),
-            Ok(_) | Err(_) => return Err(step.is_not("a step [function key value]")),
+            Ok(_) | Err(_) => return Err(step.is_not("a step [function key value]").into()),
         };
         let is_write = match function.name() {
             _ if function.names_read_step() => false,
             "w" | "write" if *value != Value::Nil => true,
-            _ => return Err(step.is_not("a step [r key value], or [w key value] with a value")),
+            _ => {
+                let expected = "a step [r key value], or [w key value] with a value";
+                return Err(step.is_not(expected).into());
+            }
         };
         parsed.push(Step {
             is_write,
@@ -50,15 +54,15 @@ fn parse(record: &Record) -> Result<Vec<Step<'_>>, String> {
         });
     }
     if parsed.len() > 1 && parsed.iter().any(|step| step.is_write) {
-        return Err(SHAPE.into());
+        return Err(ModelError::WriteAmongSteps);
     }
     Ok(parsed)
 }
 
-fn writes(records: &[Record]) -> Result<HashMap<&Value, Write<'_>>, String> {
+fn writes(records: &[Record]) -> Result<HashMap<&Value, Write<'_>>, ModelError> {
     let mut writes: HashMap<&Value, Write<'_>> = HashMap::new();
     for (index, record) in records.iter().enumerate() {
-        let steps = parse(record).map_err(|why| format!("{}: {why}", record.place()))?;
+        let steps = parse(record).map_err(|error| error.at(record.place()))?;
         let Some(&Step { key, value, .. }) = steps.first().filter(|step| step.is_write) else {
             continue;
         };
@@ -66,12 +70,11 @@ fn writes(records: &[Record]) -> Result<HashMap<&Value, Write<'_>>, String> {
         match earlier.filter(|earlier| earlier.outcome != Outcome::Failed) {
             Some(_) if record.outcome == Outcome::Failed => {}
             Some(earlier) => {
-                return Err(format!(
-                    "{}: expected one write of key {key}, found another at {}; \
-                     --model rw-register takes many",
-                    record.place(),
-                    earlier.place()
-                ));
+                let error = ModelError::SecondWrite {
+                    key: key.clone(),
+                    earlier: earlier.place(),
+                };
+                return Err(error.at(record.place()));
             }
             None => {
                 let record = index;
@@ -149,7 +152,7 @@ fn tally(report: &mut Report<'_>, finding: Finding) {
     }
 }
 
-pub(crate) fn check<'a>(history: &'a History, initial: &Value) -> Result<Report<'a>, String> {
+pub(crate) fn check<'a>(history: &'a History, initial: &Value) -> Result<Report<'a>, ModelError> {
     let records = &history.records;
     let mut report = Report::new(history, "long-fork", "free of long forks");
     let writes = writes(records)?;

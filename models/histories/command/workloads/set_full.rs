@@ -4,6 +4,7 @@ use quorate_histories::Verdict;
 use quorate_histories::workloads::set_full::{self, Add, Fate, Read, Timeline, Witness};
 
 use super::{by_key, refute};
+use crate::error::ModelError;
 use crate::history::{History, Outcome, Record};
 use crate::models::{numbered, unknown};
 use crate::report::{Finding, Report, counted, listed};
@@ -22,7 +23,7 @@ struct Operations<'a> {
 }
 
 impl<'a> Operations<'a> {
-    fn add(&mut self, index: usize, record: &'a Record) -> Result<(), String> {
+    fn add(&mut self, index: usize, record: &'a Record) -> Result<(), ModelError> {
         match (record.function.name(), record.result()) {
             ("add", _) if record.outcome == Outcome::Failed => {}
             ("add", result) => {
@@ -190,7 +191,7 @@ impl Census {
     }
 }
 
-pub(crate) fn check(history: &History, is_linearizable: bool) -> Result<Report<'_>, String> {
+pub(crate) fn check(history: &History, is_linearizable: bool) -> Result<Report<'_>, ModelError> {
     let records = &history.records;
     let criterion = if is_linearizable {
         "linearizable by element"
@@ -204,7 +205,7 @@ pub(crate) fn check(history: &History, is_linearizable: bool) -> Result<Report<'
         let mut set = Operations::default();
         for index in part {
             let added = set.add(index, &records[index]);
-            added.map_err(|why| format!("{}: {why}", records[index].place()))?;
+            added.map_err(|error| error.at(records[index].place()))?;
         }
         has_read |= !set.reads.is_empty();
         let timelines = set_full::check(&set.adds, &set.reads);
