@@ -102,7 +102,8 @@ impl<'a> Explanation<'a> {
     /// Searches an order of those operations. None if that takes too long.
     fn order_without(&mut self, start: usize, end: usize) -> Option<Answer> {
         let answer = self.required_without(start, end).and_then(|required| {
-            let (mut portfolio, mut answer) = (Portfolio::new(required), Ok(None));
+            let mut portfolio = Portfolio::new(required);
+            let mut answer = Ok(None);
             while answer == Ok(None) && portfolio.work <= self.work / 6 {
                 answer = portfolio.turn(self.object, self.budget);
             }
@@ -123,7 +124,9 @@ impl<'a> Explanation<'a> {
             .iter()
             .take_while(|&&at| is_ordered[at])
             .count();
-        let (count, mut length, mut stride) = (self.conflict.len(), valid + 1, 1_usize);
+        let count = self.conflict.len();
+        let mut length = valid + 1;
+        let mut stride = 1_usize;
         if length < count && self.is_evident_without(0, 0) {
             let lengths: Vec<usize> = (length..count).collect();
             length =
@@ -133,7 +136,10 @@ impl<'a> Explanation<'a> {
         while valid + 1 < self.conflict.len() {
             match self.order_without(length, self.conflict.len()) {
                 Some(None) => self.conflict.truncate(length),
-                Some(Some(longer)) => (valid, order) = (length, longer),
+                Some(Some(longer)) => {
+                    valid = length;
+                    order = longer;
+                }
                 None => valid = length,
             }
             stride = stride.saturating_mul(4);
@@ -164,7 +170,8 @@ impl<'a> Explanation<'a> {
     /// *Simplifying and isolating failure-inducing input*, TSE 28(2), 2002). The last operation is
     /// known to be needed.
     fn shrink(&mut self, stands_without: fn(&mut Self, usize, usize) -> bool) {
-        let (is_located, count) = (self.is_minimal, self.conflict.len());
+        let is_located = self.is_minimal;
+        let count = self.conflict.len();
         // Most conflicts are among the last few operations.
         if let Some(kept) = [16, 128]
             .into_iter()
@@ -174,7 +181,8 @@ impl<'a> Explanation<'a> {
         }
         let mut size = self.conflict.len();
         while size > 1 {
-            (size, self.is_minimal) = (size / 2, is_located);
+            size = size / 2;
+            self.is_minimal = is_located;
             let mut start = 0;
             while start + 1 < self.conflict.len() {
                 let end = (start + size).min(self.conflict.len() - 1);

@@ -101,8 +101,10 @@ const UNINDEXED: usize = 64;
 
 impl<C, R> Default for History<C, R> {
     fn default() -> Self {
-        let (events, index) = Default::default();
-        Self { events, index }
+        Self {
+            events: Vec::new(),
+            index: BTreeSet::new(),
+        }
     }
 }
 
@@ -280,7 +282,8 @@ impl<'a, C, R> Operation<'a, C, R> {
     /// An operation from the time and content of its call, and of its reply unless the outcome is
     /// unknown.
     pub fn new(id: OperationId, call: (usize, &'a C), reply: Option<(usize, &'a R)>) -> Self {
-        let ((called_at, call), (returned_at, reply)) = (call, reply.unzip());
+        let (called_at, call) = call;
+        let (returned_at, reply) = reply.unzip();
         Self {
             id,
             call,

@@ -74,10 +74,9 @@ pub use linearizability::{
 pub use specification::{Effect, OperationOf, Specification};
 pub use specifications::collections::{Log, LogCall, LogReply, Queue, QueueCall, Set, SetCall};
 pub use specifications::counter::{Counter, CounterCall};
-pub use specifications::drained::{DrainStep, DrainedCall, DrainedQueue, DrainedState};
+pub use specifications::drained::{DrainStep, DrainedCall, DrainedQueue};
 pub use specifications::lock::{Lock, LockCall, LockReply};
 pub use specifications::register::{
     CasCall, CasRegister, CasReply, KeyValue, KeyValueCall, Register, RegisterCall, RegisterReply,
 };
 pub use specifications::store::{Store, StoreCall, StoreReply};
-pub use specifications::treap::Treap;

@@ -195,24 +195,40 @@ fn erase<'a, S: Specification>(
         .collect()
 }
 
+/// The search of a part, between two of its turns.
+struct Paused {
+    /// The index of the part.
+    at: usize,
+    portfolio: Portfolio,
+    /// The memory that the search holds meanwhile.
+    bytes: usize,
+}
+
 /// Searches the parts in turns, and for `extra` work after the first violation.
 fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
-    let (mut verdict, mut unstarted, mut held) = (Verdict::Valid, 0..parts.len(), 0);
+    let mut verdict = Verdict::Valid;
+    let mut unstarted = 0..parts.len();
+    let mut held = 0;
     // Parts that run out of memory beside others are deferred, and then searched alone.
-    let (mut waiting, mut deferred) = (VecDeque::new(), Vec::new());
+    let mut waiting = VecDeque::new();
+    let mut deferred = Vec::new();
     loop {
-        let start = |at: usize| {
-            (
-                at,
-                Portfolio::new(returned_by(&*parts[at].object, NEVER)),
-                0,
-            )
+        let start = |at: usize| Paused {
+            at,
+            portfolio: Portfolio::new(returned_by(&*parts[at].object, NEVER)),
+            bytes: 0,
         };
         let next = unstarted.next().map(start).or_else(|| waiting.pop_front());
-        let Some((at, mut portfolio, bytes)) = next.or_else(|| deferred.pop()) else {
+        let Some(Paused {
+            at,
+            mut portfolio,
+            bytes,
+        }) = next.or_else(|| deferred.pop())
+        else {
             return verdict;
         };
-        let (part, before) = (&mut parts[at], portfolio.work);
+        let part = &mut parts[at];
+        let before = portfolio.work;
         held -= bytes;
         let answer = if verdict == Verdict::Invalid && extra == 0 {
             Err(Limit::Violation)
@@ -229,15 +245,24 @@ fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
             Ok(None) => {
                 let bytes = portfolio.bytes() + part.object.bytes();
                 held += bytes;
-                waiting.push_back((at, portfolio, bytes));
+                waiting.push_back(Paused {
+                    at,
+                    portfolio,
+                    bytes,
+                });
             }
             Ok(Some(Some(order))) => {
-                (part.verdict, part.order) = (Verdict::Valid, order);
+                part.verdict = Verdict::Valid;
+                part.order = order;
                 part.object.reset();
             }
             Err(Limit::Memory) if held > 0 => {
                 portfolio.stop(&mut *part.object);
-                deferred.push((at, portfolio, 0));
+                deferred.push(Paused {
+                    at,
+                    portfolio,
+                    bytes: 0,
+                });
             }
             Ok(Some(None)) | Err(_) => {
                 part.order = portfolio.stop(&mut *part.object);
@@ -254,7 +279,8 @@ fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
 /// each operation takes effect at its call, or right after the previous one of its part if that is
 /// later. It has not returned by then, since the previous one was called before this one returned.
 fn merged(parts: &[Part<'_>]) -> Vec<OperationId> {
-    let (mut instants, mut ids) = (Vec::new(), Vec::new());
+    let mut instants = Vec::new();
+    let mut ids = Vec::new();
     for part in parts.iter().filter(|part| part.verdict == Verdict::Valid) {
         let mut instant = 0;
         for span in part.order.iter().map(|&at| part.object.span(at)) {
@@ -305,7 +331,8 @@ fn report(mut parts: Vec<Part<'_>>, budget: Budget) -> Report {
                     .push(Explanation::new(&mut *object, budget, work).minimize(order));
             }
             Verdict::Unknown(limit) => {
-                let (first, explained) = (object.span(0).id, ids(&*object, &order));
+                let first = object.span(0).id;
+                let explained = ids(&*object, &order);
                 report.undecided.push(Undecided {
                     limit,
                     first,

@@ -65,7 +65,8 @@ impl<'a, S: Specification> Typed<'a, S> {
         let capacity = operations.len().min(24);
         let mut states = Vec::with_capacity(INITIAL + 1 + capacity);
         states.resize(INITIAL, specification.part(S::key_of(operations[0].call)));
-        let (interned, classes) = (HashTable::with_capacity(capacity), HashTable::new());
+        let interned = HashTable::with_capacity(capacity);
+        let classes = HashTable::new();
         let mut typed = Self {
             specification,
             operations,
@@ -107,7 +108,8 @@ impl<S: Specification> Object for Typed<'_, S> {
     fn intern(&mut self) -> State {
         let mut hasher = Counting(FixedState::default().build_hasher(), 0);
         self.states[NEXT].hash(&mut hasher);
-        let (states, new) = (&self.states, self.states.len());
+        let states = &self.states;
+        let new = self.states.len();
         let is_equal = |known: State| states[known] == states[NEXT];
         let state = find_or_insert(&mut self.interned, hasher.finish(), new, &is_equal);
         if state == new {
@@ -138,7 +140,8 @@ impl<S: Specification> Object for Typed<'_, S> {
     }
 
     fn class(&mut self, operation: usize) -> usize {
-        let (all, own) = (self.operations, self.operations[operation]);
+        let all = self.operations;
+        let own = self.operations[operation];
         let hash = FixedState::default().hash_one((own.call, own.reply.is_some()));
         let is_equal = |known: usize| {
             all[known].call == own.call && all[known].reply.is_some() == own.reply.is_some()
@@ -153,7 +156,8 @@ impl<S: Specification> Object for Typed<'_, S> {
     }
 
     fn may_lead_to(&self, state: State, kinds: u8, operation: usize) -> bool {
-        let (state, operation) = (&self.states[state], &self.operations[operation]);
+        let state = &self.states[state];
+        let operation = &self.operations[operation];
         if kinds != 0 {
             return S::may_lead_to(state, kinds, operation.call, operation.reply);
         }

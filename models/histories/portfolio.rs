@@ -50,7 +50,8 @@ impl Portfolio {
     /// Frees the searches, and returns the longest order that they found. Another turn starts anew.
     pub(crate) fn stop(&mut self, object: &mut dyn Object) -> Vec<usize> {
         (0..self.searches.len()).for_each(|at| self.keep_longest(at));
-        (self.searches, self.work) = (Vec::new(), 0);
+        self.searches = Vec::new();
+        self.work = 0;
         object.reset();
         self.longest.clone()
     }

@@ -145,7 +145,8 @@ impl Problem {
         let mut items = Vec::with_capacity(required.len());
         let mut end = 0;
         for (operation, &is_required) in required.iter().enumerate() {
-            let (span, reads) = (object.span(operation), object.reads(operation));
+            let span = object.span(operation);
+            let reads = object.reads(operation);
             let is_pending = span.returned == NEVER && !reads;
             end = end.max(if is_required { span.returned } else { 0 });
             items.push(Item {
@@ -198,8 +199,10 @@ impl Problem {
         budget: Budget,
     ) -> Result<(), Limit> {
         let writes = Writes::new(&self.items);
-        let (mut expires, mut all_expire) = (vec![0; self.items.len()], 0);
-        let (mut sources, mut only_sources) = (Vec::new(), Vec::new());
+        let mut expires = vec![0; self.items.len()];
+        let mut all_expire = 0;
+        let mut sources = Vec::new();
+        let mut only_sources = Vec::new();
         for (count, at) in select(&self.items, &Item::is_observer)
             .into_iter()
             .enumerate()
@@ -207,7 +210,8 @@ impl Problem {
             if count % 256 == 255 {
                 budget.check_time()?;
             }
-            let (items, end) = (&self.items, self.items[at].deadline + 1);
+            let items = &self.items;
+            let end = self.items[at].deadline + 1;
             let leads = |state| object.may_lead_to(state, kinds, at);
             let since = writes.overwritten_before(items[at].called);
             let Some(candidates) = writes.between(since.unwrap_or(0), end) else {
@@ -376,8 +380,9 @@ impl Writes {
             item.written()
                 .and((item.deadline != NEVER).then_some(item.deadline))
         });
-        let (mut times, mut latest, mut earliest) =
-            (Vec::with_capacity(by_deadline.len()), None, NEVER);
+        let mut times = Vec::with_capacity(by_deadline.len());
+        let mut latest = None;
+        let mut earliest = NEVER;
         for item in by_deadline.iter().map(|&at| &items[at]) {
             latest = latest.max(item.is_barrier().then_some(item.called));
             times.push(WriteTimes {
@@ -390,7 +395,8 @@ impl Writes {
             earliest = earliest.min(time.earliest_call);
             time.earliest_call = earliest;
         }
-        let (mut pending, mut places) = (Vec::new(), vec![None; items.len()]);
+        let mut pending = Vec::new();
+        let mut places = vec![None; items.len()];
         for at in sorted(items, &|item| {
             (item.deadline == NEVER).then_some(item.called)
         }) {

@@ -83,7 +83,7 @@ enum Phase {
 
 /// A node on the current path.
 #[derive(Clone, Copy)]
-struct Node {
+struct SearchNode {
     /// The item that led here.
     item: usize,
     is_omitted: bool,
@@ -119,9 +119,9 @@ struct Failure {
 pub(crate) struct Search {
     problem: Rc<Problem>,
     pub(crate) strategy: Strategy,
-    node: Node,
+    node: SearchNode,
     /// The ancestors of the node.
-    path: Vec<Node>,
+    path: Vec<SearchNode>,
     /// The items with a deadline that may come next, sorted.
     open: Vec<usize>,
     /// The first remaining pending item of each class, sorted.
@@ -151,7 +151,7 @@ impl Search {
         } else {
             Phase::New
         };
-        let node = Node {
+        let node = SearchNode {
             item: 0,
             is_omitted: true,
             state: INITIAL,
@@ -219,7 +219,8 @@ impl Search {
         budget: Budget,
     ) -> Result<Option<End>, Limit> {
         let problem = Rc::clone(&self.problem);
-        let (mut end, mut check_at) = (self.work.saturating_add(work), self.work + 1024);
+        let mut end = self.work.saturating_add(work);
+        let mut check_at = self.work + 1024;
         let mut depth = self.longest.0.len().max(self.path.len());
         while self.work < end {
             if self.node.due == problem.by_call.len() && !problem.is_refuted {
@@ -241,7 +242,8 @@ impl Search {
                 return Ok(Some(End::Inconclusive));
             }
             if self.path.len() > depth {
-                (depth, end) = (depth + 1, end.saturating_add(credit));
+                depth = depth + 1;
+                end = end.saturating_add(credit);
             }
             if self.work >= check_at {
                 check_at = self.work + 1024;
@@ -259,7 +261,7 @@ impl Search {
         let is_by_call = self.strategy == Strategy::ByCall;
         loop {
             self.work += 1;
-            let Node {
+            let SearchNode {
                 phase,
                 due,
                 run,
@@ -318,7 +320,8 @@ impl Search {
             if has_moved {
                 return true;
             }
-            (self.node.phase, self.node.cursor) = (next, 0);
+            self.node.phase = next;
+            self.node.cursor = 0;
         }
     }
 
@@ -410,7 +413,8 @@ impl Search {
             at = earlier;
         }
         let is_allowed = self.allows(object, &problem.items[at]);
-        (self.node.cursor, self.node.first) = (1, (at, !is_allowed));
+        self.node.cursor = 1;
+        self.node.first = (at, !is_allowed);
         let is_taken = is_allowed && self.needs_previous(object, &problem.items[at]);
         if is_taken {
             self.push(at, object.intern());
@@ -420,7 +424,8 @@ impl Search {
 
     fn take_open(&mut self, problem: &Problem, object: &mut dyn Object) -> bool {
         while let Some(&at) = self.open.get(self.node.cursor) {
-            let (item, place) = (&problem.items[at], self.node.cursor);
+            let item = &problem.items[at];
+            let place = self.node.cursor;
             self.node.cursor += 1;
             let has_twin = |open: &[usize]| {
                 let mut earlier = open[..place].iter().map(|&other| &problem.items[other]);
@@ -449,7 +454,8 @@ impl Search {
 
     /// Tries the latest calls first: most operations take effect soon or never.
     fn take_pending(&mut self, problem: &Problem, object: &mut dyn Object) -> bool {
-        let (deadline, run) = (self.deadline(), self.node.run);
+        let deadline = self.deadline();
+        let run = self.node.run;
         let is_full = self.strategy == Strategy::Approximate(run);
         let called = self
             .pending
@@ -522,7 +528,8 @@ impl Search {
         let Some(kinds) = problem.kinds else {
             return Some(state);
         };
-        let (items, deadline) = (&problem.items, self.deadline());
+        let items = &problem.items;
+        let deadline = self.deadline();
         let remains = |item: &&Item| self.taken[item.operation] == 0;
         let barriers =
             &problem.barriers[problem.barriers.partition_point(|&at| at < self.node.due)..];
@@ -591,7 +598,8 @@ impl Search {
             }
             // Looks for a pending item that is left now and was not then, back to where the paths
             // meet.
-            let (mut used, mut has_more) = (failure.used, false);
+            let mut used = failure.used;
+            let mut has_more = false;
             while used > 0 && !has_more && !self.has_merged {
                 let (at, parent) = self.uses[used - 1];
                 let taken = self.taken[problem.items[at].operation];
@@ -610,8 +618,9 @@ impl Search {
     /// Moves to the child that this item leads to.
     fn push(&mut self, at: usize, state: State) {
         self.path.push(self.node);
-        let (item, node) = (&self.problem.items[at], &mut self.node);
-        *node = Node {
+        let item = &self.problem.items[at];
+        let node = &mut self.node;
+        *node = SearchNode {
             item: at,
             is_omitted: false,
             state,
@@ -640,7 +649,8 @@ impl Search {
 
     /// Finds the due item, and opens those that were called by its deadline.
     fn admit(&mut self) {
-        let (Problem { items, by_call, .. }, node) = (&*self.problem, &mut self.node);
+        let Problem { items, by_call, .. } = &*self.problem;
+        let node = &mut self.node;
         while node.due < by_call.len() && self.taken[items[node.due].operation] != 0 {
             node.due += 1;
         }
@@ -663,7 +673,7 @@ impl Search {
             return false;
         };
         self.longest.1 = self.longest.1.min(self.path.len());
-        let Node {
+        let SearchNode {
             item: at,
             key,
             used,
@@ -672,7 +682,8 @@ impl Search {
             ..
         } = self.node;
         if phase == Phase::Failed {
-            let (hash, start) = (self.hash(), self.failed_open.len());
+            let hash = self.hash();
+            let start = self.failed_open.len();
             if start == 0 {
                 self.failures.reserve(24, |failure| failure.hash);
                 self.failed_open.reserve(128);
@@ -724,7 +735,8 @@ impl Search {
     /// if it comes last, or if the next operation reaches the same state without it.
     fn order(&self, object: &mut dyn Object) -> Vec<usize> {
         let mut order = Vec::with_capacity(self.path.len());
-        let (mut node, mut next) = (&self.node, None);
+        let mut node = &self.node;
+        let mut next = None;
         for parent in self.path.iter().rev() {
             let item = &self.problem.items[node.item];
             let is_same = |(next, state)| {

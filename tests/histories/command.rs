@@ -11,7 +11,7 @@ use quorate_histories::Store;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::generate::{self, make_stale, store_call};
+use crate::generate::{self, Size, make_stale, store_call};
 
 /// The result of a command that has ended.
 pub(crate) struct Finished {
@@ -90,7 +90,8 @@ fn every_format_is_told_by_its_content_with_or_without_gzip() {
         let text = format.replace('?', read);
         let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         packed.write_all(text.as_bytes()).unwrap();
-        let (packed, plain) = (packed.finish().unwrap(), run(&text, "--initial nil"));
+        let packed = packed.finish().unwrap();
+        let plain = run(&text, "--initial nil");
         assert_eq!(plain.status, status, "{text}: {}", plain.output);
         assert_eq!(run(&packed, "--initial nil").output, plain.output);
         assert_eq!(run(&packed[..packed.len() - 3], "").status, 2);
@@ -440,7 +441,8 @@ fn damaged_text_never_panics() {
         let [mut text, other] =
             [(); 2].map(|()| rng.choice(FORMATS).unwrap().replace('?', "1").into_bytes());
         for _ in 0..rng.usize(1..4) {
-            let (at, from) = (rng.usize(..text.len() - 8), rng.usize(..other.len() - 8));
+            let at = rng.usize(..text.len() - 8);
+            let from = rng.usize(..other.len() - 8);
             text.splice(
                 at..at + rng.usize(..8),
                 other[from..from + rng.usize(..8)].iter().copied(),
@@ -492,7 +494,12 @@ fn the_example_of_the_book_is_true() {
 #[ignore = "needs Chromium"]
 fn the_page_of_ten_thousand_operations_works_in_a_browser() {
     let rng = &mut Rng::with_seed(2);
-    let mut history = generate::run(&Store::default(), rng, (10_000, 10, 2), |rng, number| {
+    let size = Size {
+        operations: 10_000,
+        clients: 10,
+        unknown_percent: 2,
+    };
+    let mut history = generate::run(&Store::default(), rng, size, |rng, number| {
         (rng.usize(..3), store_call(rng, number))
     });
     make_stale(rng, &mut history);

@@ -58,7 +58,8 @@ impl Oracle<'_> {
 
     /// The order of a session. The histories of the tests have one call of a client at a time.
     pub(crate) fn in_session(&self, one: usize, other: usize) -> bool {
-        let (first, second) = (&self.all[one], &self.all[other]);
+        let first = &self.all[one];
+        let second = &self.all[other];
         is_committed(first)
             && first.client.is_some()
             && first.client == second.client

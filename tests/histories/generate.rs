@@ -27,27 +27,39 @@ pub(crate) fn borrowed<C, R>(history: &[Owned<C, R>]) -> Vec<Operation<'_, C, R>
         .collect()
 }
 
-/// The numbers of operations and of clients, and the percentage of unknown outcomes.
-pub(crate) type Shape = (usize, usize, usize);
+/// The size of a random history.
+#[derive(Clone, Copy)]
+pub(crate) struct Size {
+    pub(crate) operations: usize,
+    pub(crate) clients: usize,
+    /// The share of the operations whose outcome is unknown.
+    pub(crate) unknown_percent: usize,
+}
 
 /// Runs clients that are nearly always busy. Of the calls of unknown outcome, a third take effect
 /// in time, a third after their client has given up, and a third never. `call` gets the number of
 /// the operation.
 pub(crate) fn generate<C, R>(
     rng: &mut Rng,
-    (length, clients, unknown): Shape,
+    Size {
+        operations,
+        clients,
+        unknown_percent,
+    }: Size,
     mut call: impl FnMut(&mut Rng, usize) -> C,
     mut apply: impl FnMut(&C) -> R,
 ) -> Vec<Owned<C, R>> {
-    let (mut free_at, mut effects, mut history) = (vec![0; clients], Vec::new(), Vec::new());
-    for number in 0..length {
+    let mut free_at = vec![0; clients];
+    let mut effects = Vec::new();
+    let mut history = Vec::new();
+    for number in 0..operations {
         let client = (0..clients).min_by_key(|&client| free_at[client]).unwrap();
         let called = free_at[client];
         let slowness = if rng.usize(..20) == 0 { 4000 } else { 1000 };
         let effect = called + rng.usize(1..slowness);
         let returned = effect + rng.usize(1..slowness);
         free_at[client] = returned + rng.usize(1..500);
-        match (rng.usize(..100) < unknown).then(|| rng.usize(..3)) {
+        match (rng.usize(..100) < unknown_percent).then(|| rng.usize(..3)) {
             None => effects.push((effect, number, Some(returned))),
             Some(0) => effects.push((effect, number, None)),
             Some(1) => effects.push((returned + rng.usize(..5000), number, None)),
@@ -94,7 +106,8 @@ pub(crate) fn register_call(rng: &mut Rng, number: usize) -> CasCall<usize> {
 
 /// The mix of Jepsen's tests: reads, writes and compare-and-swaps of five values.
 pub(crate) fn cas_call(rng: &mut Rng, _: usize) -> CasCall<usize> {
-    let (expected, new) = (rng.usize(..5), rng.usize(..5));
+    let expected = rng.usize(..5);
+    let new = rng.usize(..5);
     [
         CasCall::Get,
         CasCall::Put(new),
@@ -115,11 +128,11 @@ pub(crate) fn store_call(rng: &mut Rng, number: usize) -> StoreCall {
 pub(crate) fn run<S: Specification<Key: Clone>>(
     initial: &S,
     rng: &mut Rng,
-    shape: Shape,
+    size: Size,
     call: impl FnMut(&mut Rng, usize) -> S::Call,
 ) -> Vec<Owned<S::Call, S::Reply>> {
     let mut parts = BTreeMap::new();
-    generate(rng, shape, call, |call| {
+    generate(rng, size, call, |call| {
         let part = parts
             .entry(S::key_of(call).clone())
             .or_insert_with_key(|key| initial.part(key));
@@ -155,7 +168,7 @@ pub(crate) fn written(accesses: &[Access]) -> impl Iterator<Item = usize> {
 /// use at a time, and a new one replaces the oldest every 30 transactions, as in Elle's tests.
 pub(crate) fn transactions(
     rng: &mut Rng,
-    shape: Shape,
+    size: Size,
     keys: usize,
     has_lists: bool,
     level: Isolation,
@@ -183,28 +196,25 @@ pub(crate) fn transactions(
             })
             .collect()
     };
-    let (mut states, mut lag) = (VecDeque::from([Database::new()]), rng.fork());
-    let history = generate(rng, shape, call, |accesses| {
+    let mut states = VecDeque::from([Database::new()]);
+    let mut lag = rng.fork();
+    let history = generate(rng, size, call, |accesses| {
         let may_lag = level != Isolation::StrictSerializable
             && (level != Isolation::Serializable || written(accesses).count() == 0);
-        let (mut next, mut snapshot) = (
-            states[0].clone(),
-            states[if may_lag {
-                lag.usize(..states.len())
-            } else {
-                0
-            }]
-            .clone(),
-        );
+        let mut next = states[0].clone();
+        let mut snapshot = states[if may_lag {
+            lag.usize(..states.len())
+        } else {
+            0
+        }]
+        .clone();
         if level == Isolation::Snapshot
             && written(accesses).any(|key| snapshot.get(&key) != next.get(&key))
         {
             return None;
         }
-        let (mut seen, current) = (
-            execute(&mut snapshot, accesses),
-            execute(&mut next, accesses),
-        );
+        let mut seen = execute(&mut snapshot, accesses);
+        let current = execute(&mut next, accesses);
         for (at, access) in current.into_iter().enumerate() {
             if matches!(
                 access,

@@ -6,7 +6,9 @@ use std::time::Duration;
 use fastrand::Rng;
 use quorate_histories::*;
 
-use crate::generate::{Owned, borrowed, cas_call, make_stale, register_call, run, store_call};
+use crate::generate::{
+    Owned, Size, borrowed, cas_call, make_stale, register_call, run, store_call,
+};
 
 const SMALL: Limits = Limits {
     time: None,
@@ -153,8 +155,14 @@ fn long_histories_with_many_unknown_outcomes_are_decided() {
         call: impl Fn(&mut Rng, usize) -> S::Call,
     ) {
         for unknown in [0, 5, 30] {
-            let (rng, name) = (&mut Rng::with_seed(1), std::any::type_name::<S>());
-            let mut history = run(initial, rng, (1000, 10, unknown), &call);
+            let rng = &mut Rng::with_seed(1);
+            let name = std::any::type_name::<S>();
+            let size = Size {
+                operations: 1000,
+                clients: 10,
+                unknown_percent: unknown,
+            };
+            let mut history = run(initial, rng, size, &call);
             assert_eq!(
                 decide(initial, &borrowed(&history), SMALL),
                 Verdict::Valid,

@@ -7,7 +7,7 @@ use std::fmt::Debug;
 use fastrand::Rng;
 use quorate_histories::*;
 
-use crate::generate::{Owned, borrowed, generate};
+use crate::generate::{Owned, Size, borrowed, generate};
 
 /// A sequential object: its step is false if the reply is impossible.
 struct Oracle<'a, P, C, R>(&'a dyn Fn(&mut P, &C, Option<&R>) -> bool);
@@ -21,7 +21,8 @@ impl<P: Clone + Default, C, R> Oracle<'_, P, C, R> {
                 .iter()
                 .filter(|next| !waiting().any(|one| one.precedes(next)))
                 .any(|next| {
-                    let (mut state, mut rest) = (state.clone(), left.to_vec());
+                    let mut state = state.clone();
+                    let mut rest = left.to_vec();
                     rest.retain(|one| one.id != next.id && !one.precedes(next));
                     self.0(&mut state, next.call, next.reply)
                         && self.has_order(&state, &rest, required)
@@ -34,7 +35,8 @@ impl<P: Clone + Default, C, R> Oracle<'_, P, C, R> {
         order: &[OperationId],
         required: &[OperationId],
     ) -> bool {
-        let (mut state, of) = (P::default(), |id: &OperationId| all[id.0 as usize]);
+        let mut state = P::default();
+        let of = |id: &OperationId| all[id.0 as usize];
         required.iter().all(|id| order.contains(id))
             && order.iter().enumerate().all(|(at, id)| {
                 let is_in_time = order[at + 1..]
@@ -73,8 +75,10 @@ impl<P: Clone + Default, C, R> Oracle<'_, P, C, R> {
 /// Swaps replies, moves operations, and rounds times so that many are equal.
 fn disturb<C, R: Clone>(rng: &mut Rng, history: &mut [Owned<C, R>]) {
     for _ in 0..rng.usize(..4) {
-        let (one, other) = (rng.usize(..history.len()), rng.usize(..history.len()));
-        let (called, reply) = (history[other].call.0, history[other].reply.clone());
+        let one = rng.usize(..history.len());
+        let other = rng.usize(..history.len());
+        let called = history[other].call.0;
+        let reply = history[other].reply.clone();
         let is_alike = std::mem::discriminant(&history[one].call.1)
             == std::mem::discriminant(&history[other].call.1);
         if (is_alike || rng.usize(..20) == 0)
@@ -112,19 +116,31 @@ fn compare<S: Specification<Call: Debug, Reply: Clone + Debug>, P: Clone + Defau
     let mut verdicts = BTreeMap::new();
     // Every sixteenth history is too long for the oracle: there the strategies check each other.
     for seed in crate::seeds(14_000) {
-        let (rng, mut state, is_small) = (&mut Rng::with_seed(seed), P::default(), seed % 16 != 0);
-        let shape = if is_small {
-            (rng.usize(2..10), rng.usize(1..5), rng.usize(..50))
+        let rng = &mut Rng::with_seed(seed);
+        let mut state = P::default();
+        let is_small = seed % 16 != 0;
+        let size = if is_small {
+            Size {
+                operations: rng.usize(2..10),
+                clients: rng.usize(1..5),
+                unknown_percent: rng.usize(..50),
+            }
         } else {
-            (rng.usize(10..22), rng.usize(2..4), rng.usize(..12))
+            Size {
+                operations: rng.usize(10..22),
+                clients: rng.usize(2..4),
+                unknown_percent: rng.usize(..12),
+            }
         };
-        let (is_unique, mut coin, vagueness) = (rng.bool(), rng.fork(), rng.usize(..3));
+        let is_unique = rng.bool();
+        let mut coin = rng.fork();
+        let vagueness = rng.usize(..3);
         let call = |rng: &mut Rng, number| {
             let unique = u8::try_from(number).unwrap();
             let value = if is_unique { unique } else { rng.u8(..3) };
             call(rng, value)
         };
-        let mut history = generate(rng, shape, call, |call| {
+        let mut history = generate(rng, size, call, |call| {
             let reply = apply(&mut state, call, None);
             vague(call, &reply)
                 .filter(|_| coin.usize(..2) < vagueness)
@@ -351,7 +367,8 @@ fn locks_agree_with_brute_force() {
         call,
         |(holder, shown, issued): &mut (Option<usize>, u64, u64), call, reply| match *call {
             LockCall::Acquire(caller) if holder.is_none() => {
-                (*holder, *issued) = (Some(caller), *issued + 2);
+                *holder = Some(caller);
+                *issued = *issued + 2;
                 let Some(&LockReply::Token(token)) = reply else {
                     return LockReply::Token(*issued);
                 };

@@ -47,7 +47,8 @@ fn spellings(operations: &str) -> [String; 8] {
         let (argument, result) = values.split_once('>').unwrap_or((values, values));
         let event = |kind, value| format!("{{:process 0 :type :{kind} :f :{f} :value {value}}}\n");
         let events = event("invoke", argument) + &event("ok", result);
-        let (start, end) = (2 * index, 2 * index + 1);
+        let start = 2 * index;
+        let end = 2 * index + 1;
         let whole = format!(":f :{f} :value {argument} :result {result} :start {start} :end {end}");
         let json = |text: &str| {
             let value = text.replace(' ', ",").replace("nil", "null");

@@ -9,7 +9,7 @@ use quorate_histories::transactions::*;
 use quorate_histories::{Limit, Limits, Verdict};
 
 use crate::executions::Oracle;
-use crate::generate::{Database, execute, transactions, written};
+use crate::generate::{Database, Size, execute, transactions, written};
 
 /// The levels of the stores that `generate::transactions` simulates.
 const STORES: [Isolation; 4] = [ReadCommitted, Snapshot, Serializable, StrictSerializable];
@@ -164,7 +164,8 @@ fn ring(rng: &mut Rng, has_lists: bool) -> Vec<Transaction> {
     // One more transaction reads the order of writes.
     let mut all: Vec<Transaction> = (0..=length).map(concurrent).collect();
     for key in 0..length {
-        let (from, to) = (key, (key + 1) % length);
+        let from = key;
+        let to = (key + 1) % length;
         match rng.usize(..if to == 0 { 5 } else { 7 }) {
             0 | 1 => {
                 all[from].accesses.push(Access::Read(key, Vec::new()));
@@ -209,9 +210,14 @@ fn small(rng: &mut Rng, repeats_values: bool) -> (Vec<Transaction>, Vec<usize>) 
     } else if rng.bool() {
         loose(rng, has_lists)
     } else {
-        let shape = (rng.usize(2..7), rng.usize(1..5), 10);
-        let (keys, store) = (rng.usize(1..5), STORES[rng.usize(..4)]);
-        transactions(rng, shape, keys, has_lists, store)
+        let size = Size {
+            operations: rng.usize(2..7),
+            clients: rng.usize(1..5),
+            unknown_percent: 10,
+        };
+        let keys = rng.usize(1..5);
+        let store = STORES[rng.usize(..4)];
+        transactions(rng, size, keys, has_lists, store)
     };
     (0..rng.usize(..4)).for_each(|_| disturb(rng, &mut all, has_lists));
     if rng.usize(..10) == 0 {
@@ -375,7 +381,12 @@ fn all_levels_agree_with_brute_force_if_values_repeat() {
 
 #[test]
 fn a_limit_gives_unknown_and_never_a_verdict() {
-    let all = transactions(&mut Rng::with_seed(1), (3000, 10, 2), 10, true, Snapshot);
+    let size = Size {
+        operations: 3000,
+        clients: 10,
+        unknown_percent: 2,
+    };
+    let all = transactions(&mut Rng::with_seed(1), size, 10, true, Snapshot);
     let memory = Limits {
         memory_bytes: 100_000,
         ..Limits::default()
@@ -399,8 +410,14 @@ fn a_limit_gives_unknown_and_never_a_verdict() {
 fn shuffled_histories_without_times_are_valid() {
     for seed in crate::seeds(300) {
         let rng = &mut Rng::with_seed(seed);
-        let (level, keys) = (STORES[rng.usize(1..3)], rng.usize(2..8));
-        let mut all = transactions(rng, (60, 5, 0), keys, false, level);
+        let level = STORES[rng.usize(1..3)];
+        let keys = rng.usize(2..8);
+        let size = Size {
+            operations: 60,
+            clients: 5,
+            unknown_percent: 0,
+        };
+        let mut all = transactions(rng, size, keys, false, level);
         all.retain(|one| one.outcome != Outcome::Aborted);
         for one in &mut all {
             one.client = None;
@@ -444,7 +461,12 @@ fn the_shortest_of_several_cycles_is_reported() {
 fn long_histories_meet_the_level_of_their_database_and_no_higher() {
     for has_lists in [false, true] {
         for (strength, level) in STORES.into_iter().enumerate() {
-            let all = transactions(&mut Rng::with_seed(1), (3000, 10, 2), 10, has_lists, level);
+            let size = Size {
+                operations: 3000,
+                clients: 10,
+                unknown_percent: 2,
+            };
+            let all = transactions(&mut Rng::with_seed(1), size, 10, has_lists, level);
             let verdicts = STORES.map(|level| {
                 check(&all, level, Limits::default()).unwrap().verdict == Verdict::Valid
             });
@@ -462,7 +484,11 @@ fn long_histories_meet_the_level_of_their_database_and_no_higher() {
 fn sessions_guide_the_search_where_times_do_not() {
     let mut all = transactions(
         &mut Rng::with_seed(1),
-        (5000, 10, 0),
+        Size {
+            operations: 5000,
+            clients: 10,
+            unknown_percent: 0,
+        },
         10,
         false,
         StrictSerializable,
@@ -515,7 +541,11 @@ fn the_writers_of_five_values_are_found_in_longer_histories() {
         let level = StrictSerializable;
         let mut all = transactions(
             &mut Rng::with_seed(seed),
-            (60, 3, 0),
+            Size {
+                operations: 60,
+                clients: 3,
+                unknown_percent: 0,
+            },
             10,
             seed % 2 == 0,
             level,

@@ -14,7 +14,7 @@ use quorate_histories::{
 };
 
 use crate::command::{expect, log};
-use crate::generate::generate;
+use crate::generate::{Size, generate};
 
 #[test]
 fn a_bank_has_the_faults_of_its_definition() {
@@ -227,7 +227,8 @@ fn has_execution(queue: &VecDeque<usize>, left: &[QueueOperation]) -> bool {
     (0..left.len())
         .filter(|&at| left[at].called <= deadline)
         .any(|at| {
-            let (mut queue, mut left) = (queue.clone(), left.to_vec());
+            let mut queue = queue.clone();
+            let mut left = left.to_vec();
             let mut next = left.remove(at);
             if let Call::Enqueue(element) = next.call {
                 queue.push_back(element);
@@ -251,17 +252,19 @@ fn has_execution(queue: &VecDeque<usize>, left: &[QueueOperation]) -> bool {
 
 /// A run in which each drain is atomic, and which is then disturbed.
 fn queue_history(rng: &mut Rng) -> Vec<QueueOperation> {
-    let (shape, is_unique) = (
-        (rng.usize(2..9), rng.usize(1..4), rng.usize(..30)),
-        rng.bool(),
-    );
+    let size = Size {
+        operations: rng.usize(2..9),
+        clients: rng.usize(1..4),
+        unknown_percent: rng.usize(..30),
+    };
+    let is_unique = rng.bool();
     let call = |rng: &mut Rng, number| match rng.usize(..7) {
         0 => Call::Dequeue,
         1 | 2 => Call::Drain,
         _ => Call::Enqueue(if is_unique { number } else { rng.usize(..3) }),
     };
     let mut queue = VecDeque::new();
-    let run = generate(rng, shape, call, |call| match call {
+    let run = generate(rng, size, call, |call| match call {
         Call::Enqueue(element) => {
             queue.push_back(*element);
             VecDeque::new()
@@ -374,7 +377,11 @@ fn a_long_drain_of_concurrent_enqueues_needs_no_backtracking() {
     let mut queue = VecDeque::new();
     let enqueues = generate(
         &mut Rng::with_seed(1),
-        (2000, 5, 5),
+        Size {
+            operations: 2000,
+            clients: 5,
+            unknown_percent: 5,
+        },
         |_, at| at,
         |at| queue.push_back(*at),
     );

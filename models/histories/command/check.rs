@@ -305,13 +305,12 @@ fn run<'a, S: Specification>(
     for record in records {
         meanings.push(meaning(record).map_err(|error| error.at(record.place()))?);
     }
-    let (mut keys, mut parts) = (Numbers::default(), Vec::new());
+    let mut keys = Numbers::default();
+    let mut parts = Vec::new();
     for ((record, (call, reply)), id) in records.iter().zip(&meanings).zip(0..) {
         if record.outcome != Outcome::Failed {
-            let (key, reply) = (
-                keys.of(&record.key),
-                record.result().map(|_| (record.returned, reply)),
-            );
+            let key = keys.of(&record.key);
+            let reply = record.result().map(|_| (record.returned, reply));
             parts.resize_with(keys.values.len(), Vec::new);
             parts[key].push(Operation::new(
                 OperationId(id),
@@ -365,7 +364,8 @@ fn conclude(
     });
     report.findings.extend(violations);
     let undecided = found.undecided.iter().map(|undecided| {
-        let (key, order) = (key_of(undecided.first), indices(&undecided.explained));
+        let key = key_of(undecided.first);
+        let order = indices(&undecided.explained);
         let last = order.last().map_or(String::new(), |&last| {
             format!(", up to {}", records[last].place())
         });

@@ -137,7 +137,8 @@ pub(crate) fn read(
         if variant < REQUEST {
             return Ok(());
         }
-        let (now, call) = (booted.saturating_add(frame.take()?), frame.take::<u64>()?);
+        let now = booted.saturating_add(frame.take()?);
+        let call = frame.take::<u64>()?;
         match (variant, open.remove(&call)) {
             (REQUEST, _) => match frame.command(has_strings)? {
                 Some(record) => {
@@ -154,8 +155,8 @@ pub(crate) fn read(
             },
             (REPLY, Some(at)) => {
                 let record = &mut history.records[at];
-                (record.outcome, record.returned) =
-                    (frame.outcome()?, now.saturating_add(clock_error_us));
+                record.outcome = frame.outcome()?;
+                record.returned = now.saturating_add(clock_error_us);
             }
             (REPLY, None) => {}
             (_, _) => return Err(RecordingError::OtherVersion),

@@ -188,11 +188,9 @@ impl<'a> Report<'a> {
             Verdict::Invalid => "not ",
             Verdict::Unknown(_) => "unknown whether ",
         };
-        let (all, unknown, failed) = (
-            self.history.records.len(),
-            self.count(&Outcome::Unknown),
-            self.count(&Outcome::Failed),
-        );
+        let all = self.history.records.len();
+        let unknown = self.count(&Outcome::Unknown);
+        let failed = self.count(&Outcome::Failed);
         let all = counted(all, "operation");
         let guessed = if self.is_guessed { " (guessed)" } else { "" };
         format!(

@@ -64,6 +64,15 @@ impl<V> SetCall<V> {
     }
 }
 
+/// The operations on one element of a set, by their indices.
+struct Element<'a, V> {
+    value: &'a V,
+    adds: &'a [usize],
+    removes: &'a [usize],
+    /// The earliest return of a read that has the element, or `usize::MAX` if none was found yet.
+    seen: usize,
+}
+
 impl<V: Clone + Ord + Hash> Specification for Set<V> {
     type Call = SetCall<V>;
     type Reply = BTreeSet<V>;
@@ -111,16 +120,13 @@ impl<V: Clone + Ord + Hash> Specification for Set<V> {
         let calls = || all.iter().map(|operation| operation.call);
         let adds = places(calls().map(SetCall::added));
         let removes = places(calls().map(SetCall::removed));
-        // For each element: its adds, its removes, and the first return of a read that has it.
         let mut elements: Vec<_> = adds
             .iter()
-            .map(|(element, adds)| {
-                (
-                    *element,
-                    &adds[..],
-                    places_of(&removes, element),
-                    usize::MAX,
-                )
+            .map(|(element, adds)| Element {
+                value: *element,
+                adds,
+                removes: places_of(&removes, element),
+                seen: usize::MAX,
             })
             .collect();
         for (at, read) in all
@@ -132,12 +138,18 @@ impl<V: Clone + Ord + Hash> Specification for Set<V> {
                 continue;
             };
             let mut reply = reply.iter().peekable();
-            for (element, adds, removes, seen) in &mut elements {
+            for Element {
+                value,
+                adds,
+                removes,
+                seen,
+            } in &mut elements
+            {
                 let is_added_before = |other: usize| {
                     *seen < all[other].called_at
                         || (required[adds[0]] && all[adds[0]].precedes(&all[other]))
                 };
-                if reply.next_if_eq(element).is_some() {
+                if reply.next_if_eq(value).is_some() {
                     if let [add] = **adds {
                         before(add, at);
                         removes
@@ -162,9 +174,9 @@ impl<V: Clone + Ord + Hash> Specification for Set<V> {
             }
         }
         // No order needs to add an element that no read has.
-        let unseen = elements.iter().filter(|element| element.3 == usize::MAX);
+        let unseen = elements.iter().filter(|element| element.seen == usize::MAX);
         unseen
-            .flat_map(|element| element.1)
+            .flat_map(|element| element.adds)
             .filter(|&&add| !required[add])
             .for_each(|&add| before(add, add));
     }
@@ -191,6 +203,17 @@ impl<V> QueueCall<V> {
         };
         Some(element)
     }
+}
+
+/// An enqueue, with the earliest and the latest time at which its element leaves the queue. A
+/// dequeue that finds nothing counts as an element that enters and leaves at once.
+///
+/// The order of the fields matters: the maximum is the element that is certain to stay longest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Departure {
+    earliest: usize,
+    latest: usize,
+    operation: usize,
 }
 
 impl<V: Clone + Ord + Hash> Specification for Queue<V> {
@@ -269,10 +292,9 @@ impl<V: Clone + Ord + Hash> Specification for Queue<V> {
                 .skip(places_of(&enqueues, element).len())
                 .for_each(|&at| before(at, at));
         }
-        // Operations under way, each with the earliest and the latest time at which its element
-        // leaves. A dequeue that finds nothing is like an element that enters and leaves at once.
-        let mut open: Vec<(usize, usize, usize)> = Vec::new();
-        // The same for the finished one whose element leaves last.
+        // The operations that may still be under way.
+        let mut open: Vec<Departure> = Vec::new();
+        // Of the finished operations, the one whose element leaves last.
         let mut last = None;
         for (at, operation) in all.iter().enumerate() {
             let (earliest, latest) = match operation.call {
@@ -304,21 +326,25 @@ impl<V: Clone + Ord + Hash> Specification for Queue<V> {
                 }
             };
             let finished = open.extract_if(.., |other| {
-                returned(other.2).min(other.1) < operation.called_at
+                returned(other.operation).min(other.latest) < operation.called_at
             });
             last = last.max(
                 finished
-                    .filter(|other| required[other.2] || other.1 != usize::MAX)
+                    .filter(|other| required[other.operation] || other.latest != usize::MAX)
                     .max(),
             );
-            for &(other_earliest, other_latest, other) in open.iter().chain(&last) {
-                if latest < other_earliest {
-                    before(at, other);
-                } else if other_latest < earliest {
-                    before(other, at);
+            for other in open.iter().chain(&last) {
+                if latest < other.earliest {
+                    before(at, other.operation);
+                } else if other.latest < earliest {
+                    before(other.operation, at);
                 }
             }
-            open.push((earliest, latest, at));
+            open.push(Departure {
+                earliest,
+                latest,
+                operation: at,
+            });
         }
     }
 }
@@ -442,7 +468,8 @@ impl<V: Clone + Ord + Hash> Specification for Log<V> {
         }));
         // The entry at each offset, with an operation that shows it; and the reads, by the length
         // that they saw.
-        let (mut shown, mut reads) = (vec![None; all.len()], Vec::new());
+        let mut shown = vec![None; all.len()];
+        let mut reads = Vec::new();
         for (at, operation) in all.iter().enumerate().filter(|(at, _)| required[*at]) {
             let (first, entries) = match (operation.call, operation.reply) {
                 (LogCall::Append(entry), Some(LogReply::Appended(Some(offset)))) => {
@@ -463,7 +490,8 @@ impl<V: Clone + Ord + Hash> Specification for Log<V> {
                 return before(at, at);
             }
         }
-        let (mut known, mut is_known) = (Vec::new(), vec![false; all.len()]);
+        let mut known = Vec::new();
+        let mut is_known = vec![false; all.len()];
         for (offset, (entry, at)) in shown
             .iter()
             .enumerate()

@@ -119,7 +119,10 @@ impl Specification for Counter {
             // The value is at least `floor + falls`, where `falls` sums the negative amounts called
             // so far. `rises` and `fallen` sum the amounts that have certainly taken effect.
             let initial = sign * i128::from(self.0);
-            let (mut floor, mut rises, mut falls, mut fallen) = (initial, initial, 0, 0);
+            let mut floor = initial;
+            let mut rises = initial;
+            let mut falls = 0;
+            let mut fallen = 0;
             let mut at_call = vec![(0, 0); count];
             for &(_, event) in &events {
                 let at = event % count;
@@ -134,7 +137,8 @@ impl Specification for Counter {
                     before(at, at);
                 }
                 if required[at] {
-                    (rises, fallen) = (rises + amount.max(0), fallen + amount.min(0));
+                    rises = rises + amount.max(0);
+                    fallen = fallen + amount.min(0);
                     floor = floor
                         .max(rises)
                         .max(found.map_or(floor, |found| found + amount.max(0) - at_call[at].1));

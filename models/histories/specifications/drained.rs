@@ -139,7 +139,8 @@ impl<V: Clone + Ord + Hash> Specification for DrainedQueue<V> {
         for chain in [steps, sources] {
             // Calls propagate forwards along a chain, and deadlines backwards.
             for pair in chain.windows(2).chain(chain.windows(2).rev()) {
-                let [(first, earlier), (second, later)] = [pair[0], pair[1]];
+                let (first, earlier) = pair[0];
+                let (second, later) = pair[1];
                 if first.drain == second.drain && first.index < second.index {
                     before(earlier, later);
                 }

@@ -138,7 +138,8 @@ impl<K: Ord + Hash> Specification for Store<K> {
         reply: Option<&StoreReply>,
     ) -> bool {
         let text = value.as_deref().unwrap_or("");
-        let (appends, increments) = (kinds & APPEND != 0, kinds & (UP | DOWN) != 0);
+        let appends = kinds & APPEND != 0;
+        let increments = kinds & (UP | DOWN) != 0;
         let may_become_number = || text.bytes().all(is_numeric);
         let counts_to = |target: &str, short_by: i64| {
             let numbers = number(value.as_deref()).zip(number(Some(target)));
@@ -201,7 +202,8 @@ fn bound_increments(
     required: &[bool],
     before: &mut dyn FnMut(usize, usize),
 ) {
-    let (mut written, mut counted) = (Vec::new(), Vec::new());
+    let mut written = Vec::new();
+    let mut counted = Vec::new();
     for one in all {
         if let StoreCall::Put(new) | StoreCall::CompareAndSwap(_, new) = one.call {
             written.push(number(new.as_deref()));
@@ -269,6 +271,28 @@ impl<'a> Pieces<'a> {
     }
 }
 
+/// The ways to compose a prefix of a value from pieces.
+#[derive(Clone, Copy, Default)]
+struct Ways {
+    /// The number of ways, where 2 stands for several.
+    count: u8,
+    /// The position at which the last piece begins.
+    start: usize,
+    /// The operation that wrote the last piece, if exactly one can have.
+    piece: Option<usize>,
+}
+
+impl Ways {
+    /// The one way to make a prefix of a single piece.
+    fn single(piece: Option<usize>) -> Self {
+        Self {
+            count: 1,
+            start: 0,
+            piece,
+        }
+    }
+}
+
 /// Splits the value of each get into a put and appends. If there is one way to do so, that is their
 /// order.
 fn order_appends(
@@ -277,7 +301,8 @@ fn order_appends(
     has_increments: bool,
     before: &mut dyn FnMut(usize, usize),
 ) {
-    let (mut starts, mut suffixes) = (Pieces::default(), Pieces::default());
+    let mut starts = Pieces::default();
+    let mut suffixes = Pieces::default();
     starts.add("", None);
     for (at, one) in all.iter().enumerate() {
         match one.call {
@@ -288,8 +313,7 @@ fn order_appends(
             StoreCall::Append(_) | StoreCall::Get | StoreCall::Increment(_) => {}
         }
     }
-    // For each prefix of the value: the ways to make it, up to 2; where the last piece begins; its
-    // operation.
+    // Indexed by the length of the prefix.
     let mut ways = Vec::new();
     let mut last_reader = vec![None; all.len()];
     for (get, one) in all.iter().enumerate().filter(|(at, _)| required[*at]) {
@@ -297,26 +321,35 @@ fn order_appends(
             continue;
         };
         ways.clear();
-        ways.resize(value.len() + 1, (0, 0, None));
+        ways.resize(value.len() + 1, Ways::default());
         starts
             .prefixes(value.as_bytes())
-            .for_each(|(end, put)| ways[end] = (1, 0, put));
+            .for_each(|(end, put)| ways[end] = Ways::single(put));
         // Any number may be the result of an increment.
         let digits = value
             .bytes()
             .take_while(|&byte| has_increments && is_numeric(byte))
             .count();
-        ways[..=digits].fill((1, 0, None));
+        ways[..=digits].fill(Ways::single(None));
         for start in 0..value.len() {
-            if ways[start].0 > 0 {
+            if ways[start].count > 0 {
                 for (length, append) in suffixes.prefixes(&value.as_bytes()[start..]) {
-                    ways[start + length] =
-                        (2.min(ways[start + length].0 + ways[start].0), start, append);
+                    ways[start + length] = Ways {
+                        count: 2.min(ways[start + length].count + ways[start].count),
+                        start,
+                        piece: append,
+                    };
                 }
             }
         }
-        let (mut end, mut later, mut is_possible) = (value.len(), get, ways[value.len()].0 > 0);
-        while let (1, start, piece) = ways[end]
+        let mut end = value.len();
+        let mut later = get;
+        let mut is_possible = ways[value.len()].count > 0;
+        while let Ways {
+            count: 1,
+            start,
+            piece,
+        } = ways[end]
             && end > 0
         {
             if let Some(earlier) = piece {

@@ -10,10 +10,10 @@ use foldhash::quality::FixedState;
 /// search trees*, Algorithmica 16, 1996). A search hashes and compares every state: here the hash
 /// is cached, and a comparison skips the subtrees that two states share.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Treap<T: Eq>(Option<Rc<Node<T>>>);
+pub struct Treap<T: Eq>(Option<Rc<TreapNode<T>>>);
 
 #[derive(Debug, PartialEq, Eq)]
-struct Node<T: Eq> {
+struct TreapNode<T: Eq> {
     /// The sum of the priorities in this subtree.
     sum: u64,
     element: T,
@@ -28,7 +28,7 @@ fn priority(element: &impl Hash) -> u64 {
 impl<T: Clone + Ord + Hash> Treap<T> {
     pub(super) const EMPTY: Self = Self(None);
     /// The bytes that a change allocates, if there are some thousand elements.
-    pub(super) const CHANGE_BYTES: usize = 16 * (32 + size_of::<Node<T>>());
+    pub(super) const CHANGE_BYTES: usize = 16 * (32 + size_of::<TreapNode<T>>());
 
     fn sum(&self) -> u64 {
         self.0.as_ref().map_or(0, |node| node.sum)
@@ -38,7 +38,7 @@ impl<T: Clone + Ord + Hash> Treap<T> {
         let sum = priority(element)
             .wrapping_add(left.sum())
             .wrapping_add(right.sum());
-        Self(Some(Rc::new(Node {
+        Self(Some(Rc::new(TreapNode {
             sum,
             element: element.clone(),
             left,
@@ -48,7 +48,7 @@ impl<T: Clone + Ord + Hash> Treap<T> {
 
     /// The elements below the pivot, and those above.
     fn split(&self, pivot: &T) -> (Self, Self) {
-        let Some(Node {
+        let Some(TreapNode {
             element,
             left,
             right,
@@ -98,7 +98,8 @@ impl<T: Clone + Ord + Hash> Treap<T> {
 
     /// The elements, from the largest to the smallest.
     pub(super) fn descending(&self) -> impl Iterator<Item = &T> {
-        let (mut above, mut next) = (Vec::with_capacity(16), self);
+        let mut above = Vec::with_capacity(16);
+        let mut next = self;
         std::iter::from_fn(move || {
             while let Some(node) = &next.0 {
                 above.push(node);

@@ -148,7 +148,8 @@ impl Dependencies<'_> {
         fans: &[u32],
         mut visit: impl FnMut(Edge) -> Result<(), Limit>,
     ) -> Result<(), Limit> {
-        let (all, level) = (self.observations, self.level);
+        let all = self.observations;
+        let level = self.level;
         for (overwrite, at) in all.overwrites.iter().zip(0..) {
             if all.has_committed(overwrite.later) && !overwrite.excuse.applies_at(level) {
                 visit(layout.before(overwrite.earlier, overwrite.later, Label::Overwrite(at)))?;

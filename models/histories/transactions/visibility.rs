@@ -152,7 +152,8 @@ impl<'a> Visibility<'a> {
         else {
             return Ok(None);
         };
-        let (observations, level) = (self.all, self.level);
+        let observations = self.all;
+        let level = self.level;
         let implied = &self.implied(&rivals);
         drop(self);
         Dependencies {
@@ -183,7 +184,9 @@ impl<'a> Visibility<'a> {
             (is_by_read, rival.read, rival.writer)
         };
         rivals.unordered.sort_by_key(place);
-        let (all, level, layout) = (self.all, self.level, self.layout());
+        let all = self.all;
+        let level = self.level;
+        let layout = self.layout();
         let dependencies = Dependencies {
             observations: all,
             level,
@@ -233,10 +236,12 @@ impl<'a> Visibility<'a> {
 
     /// The anomaly that a rival's version is later than the one that was read. Excuses the read.
     fn anomaly(&mut self, rival: Rival, evidence: Evidence) -> Anomaly {
-        let (all, layout) = (self.all, self.layout());
+        let all = self.all;
+        let layout = self.layout();
         let read = all.read(rival.read);
         read.excuse_for_missing.grant_from(self.level);
-        let (from, to) = (rival.writer as usize, read.reader as usize);
+        let from = rival.writer as usize;
+        let to = read.reader as usize;
         let direct = |kind| {
             vec![Dependency {
                 from,
